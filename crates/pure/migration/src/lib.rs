@@ -1,1 +1,13 @@
-//! The replacement of a Consul cluster's servers, as state machines without I/O.
+//! The replacement of a Consul cluster's servers, as state machines without I/O
+//! (docs/internals/migration.md).
+//!
+//! Each server describes itself with a [`State`]. [`progress`] derives the operator's next step
+//! from the states of all servers, so the command that drives a migration stores nothing.
+
+mod plan;
+mod progress;
+mod status;
+
+pub use plan::{Participant, Plan};
+pub use progress::{Phase, Progress, Step, progress};
+pub use status::{PREPARE_PATH, STATUS_PATH, ServerStatus, Standby, State, Status};

@@ -1,0 +1,206 @@
+//! Derives the phase of a migration and the operator's next step from the servers' states.
+
+use std::fmt;
+
+use serde::Serialize;
+
+use crate::status::{ServerStatus, Standby, State};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Progress {
+    pub phase: Phase,
+    pub next: Step,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Phase {
+    NotStarted,
+    /// A minority of the servers are standbys.
+    Standby,
+    /// Consul has lost its majority. Starting Consul on a standby still aborts without loss.
+    Fenced,
+    Committing,
+    /// Proconsul has the data, and some servers have yet to join.
+    Committed,
+    Complete,
+    RollingBack,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Restart these servers as Proconsul. There are several only after the commit.
+    Restart(Vec<ServerStatus>),
+    /// Send the operator's token to this standby.
+    Prepare(ServerStatus),
+    /// Follow the procedure for a cluster of one server.
+    ReplaceSingle(ServerStatus),
+    /// Wait for the leader to add this server, which may need approval.
+    Admit(ServerStatus),
+    /// Wait for the described event.
+    Wait(String),
+    /// The cause of a standstill and its fix. A server that is restarting causes one briefly.
+    Blocked(String),
+    Done,
+}
+
+/// Returns the phase and the next step. Of equally suitable servers, it picks the first.
+pub fn progress(servers: &[ServerStatus]) -> Progress {
+    let any = |test: fn(&State) -> bool| servers.iter().any(|server| test(&server.state));
+    let standbys: Vec<_> = servers
+        .iter()
+        .filter_map(|server| match &server.state {
+            State::Standby(standby) => Some((server, standby)),
+            _ => None,
+        })
+        .collect();
+    let (phase, next) = if any(|state| matches!(state, State::Frozen | State::RolledBack)) {
+        let fix = "a rollback is in progress; finish it with `consul migrate rollback`";
+        (Phase::RollingBack, Step::Blocked(fix.into()))
+    } else if any(|state| matches!(state, State::Active { is_voter: true, .. })) {
+        let next = after_commit(servers);
+        (if next == Step::Done { Phase::Complete } else { Phase::Committed }, next)
+    } else if any(|state| *state == State::Sealed) {
+        let wait = || Step::Wait("the standbys to commit".into());
+        (Phase::Committing, unreachable(servers).unwrap_or_else(wait))
+    } else if standbys.len() > servers.len() / 2 {
+        (Phase::Fenced, while_fenced(&standbys))
+    } else {
+        let phase = if standbys.is_empty() { Phase::NotStarted } else { Phase::Standby };
+        (phase, unreachable(servers).unwrap_or_else(|| before_fence(servers, &standbys)))
+    };
+    Progress { phase, next }
+}
+
+fn unreachable(servers: &[ServerStatus]) -> Option<Step> {
+    let ServerStatus { node, address, .. } =
+        servers.iter().find(|server| server.state == State::Unreachable)?;
+    Some(Step::Blocked(format!(
+        "server {node} does not respond at {address}; start it or restore the network, then run \
+         `consul migrate run`"
+    )))
+}
+
+fn before_fence(servers: &[ServerStatus], standbys: &[(&ServerStatus, &Standby)]) -> Step {
+    if let Some(empty) = servers.iter().find(|it| matches!(it.state, State::Active { .. })) {
+        return Step::Blocked(format!(
+            "server {} runs Proconsul without Consul's data; start Consul on it again",
+            empty.node
+        ));
+    }
+    let consul = |is_leader| servers.iter().find(|it| it.state == State::Consul { is_leader });
+    let Some(leader) = consul(true) else { return Step::Wait("Consul to elect a leader".into()) };
+    if servers.len() == 1 {
+        return Step::ReplaceSingle(leader.clone());
+    }
+    if servers.len().is_multiple_of(2) {
+        return Step::Blocked(format!(
+            "Consul has {} servers; start Consul again on any standby, and add or remove a server",
+            servers.len()
+        ));
+    }
+    if let Some((server, standby)) = standbys.iter().min_by_key(|(_, it)| !it.is_prepared) {
+        if standby.source != Some(leader.address) {
+            return match &standby.problem {
+                Some(problem) => abort(server, problem),
+                None => Step::Wait(format!("{} to confirm Consul's leader", server.node)),
+            };
+        }
+        if !standby.is_prepared {
+            return Step::Prepare((*server).clone());
+        }
+    }
+    match consul(false) {
+        Some(follower) => Step::Restart(vec![follower.clone()]),
+        None => Step::Wait("Consul to finish its election".into()),
+    }
+}
+
+fn while_fenced(standbys: &[(&ServerStatus, &Standby)]) -> Step {
+    let able = standbys.iter().filter(|(_, standby)| standby.source.is_some());
+    let coordinator = able.min_by_key(|(_, standby)| !standby.is_prepared);
+    let problem = standbys.iter().find_map(|(server, it)| Some((server, it.problem.as_ref()?)));
+    match (coordinator, problem) {
+        (Some((server, standby)), _) if !standby.is_prepared => Step::Prepare((*server).clone()),
+        (_, Some((server, problem))) => abort(server, problem),
+        (Some((server, _)), None) => Step::Wait(format!("{} to copy Consul's state", server.node)),
+        (None, None) => Step::Blocked(
+            "no standby knows Consul's last leader; start Consul again on one standby, which \
+             loses nothing, then run `consul migrate run`"
+                .into(),
+        ),
+    }
+}
+
+fn abort(server: &ServerStatus, problem: &str) -> Step {
+    Step::Blocked(format!(
+        "{node}: {problem}; unless you can fix that, start Consul again on {node}, which loses \
+         nothing, then run `consul migrate run`",
+        node = server.node
+    ))
+}
+
+fn after_commit(servers: &[ServerStatus]) -> Step {
+    let find = |test: fn(&State) -> bool| servers.iter().find(|server| test(&server.state));
+    if find(|state| matches!(state, State::Active { has_leader: true, .. })).is_none() {
+        return unreachable(servers).unwrap_or(Step::Wait("Proconsul to elect a leader".into()));
+    }
+    if let Some(leader) = find(|state| *state == State::Consul { is_leader: true }) {
+        return Step::Blocked(format!(
+            "Consul's server {} leads another cluster than Proconsul's servers; stop the servers \
+             of the cluster that you do not want",
+            leader.node
+        ));
+    }
+    let remaining = servers.iter().filter(|server| matches!(server.state, State::Consul { .. }));
+    let remaining: Vec<_> = remaining.cloned().collect();
+    if !remaining.is_empty() {
+        return Step::Restart(remaining);
+    }
+    let pending = find(|state| *state != State::Active { has_leader: true, is_voter: true });
+    let Some(server) = pending else { return Step::Done };
+    unreachable(servers).unwrap_or_else(|| match &server.state {
+        State::Active { has_leader: false, is_voter: false } => Step::Admit(server.clone()),
+        State::Standby(Standby { problem: Some(problem), .. }) => {
+            Step::Blocked(format!("{} joins once this is fixed: {problem}", server.node))
+        }
+        _ => Step::Wait(format!("{} to become a voter", server.node)),
+    })
+}
+
+impl fmt::Display for Phase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NotStarted => "not started",
+            Self::Standby => "standby",
+            Self::Fenced => "fenced",
+            Self::Committing => "committing",
+            Self::Committed => "committed",
+            Self::Complete => "complete",
+            Self::RollingBack => "rolling back",
+        })
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Restart(servers) => {
+                let names: Vec<_> = servers.iter().map(|server| &*server.node).collect();
+                write!(f, "restart {} as Proconsul", names.join(" and "))
+            }
+            Self::Prepare(server) => write!(f, "prepare {} with `consul migrate run`", server.node),
+            Self::ReplaceSingle(server) => {
+                write!(f, "run `consul migrate run -config-dir DIR` on {}", server.node)
+            }
+            Self::Admit(ServerStatus { node, address, .. }) => write!(
+                f,
+                "wait for {node} to join; if it has no credential, run `consul operator raft \
+                 approve-peer -address={address}`"
+            ),
+            Self::Wait(event) => write!(f, "wait for {event}"),
+            Self::Blocked(fix) => f.write_str(fix),
+            Self::Done => f.write_str("none; all servers run Proconsul"),
+        }
+    }
+}
