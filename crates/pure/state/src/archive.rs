@@ -16,7 +16,7 @@ use flate2::read::GzDecoder;
 use limits::Limits;
 pub use limits::{MAX_ARCHIVE_BYTES, MAX_STATE_BYTES};
 use serde::{Deserialize, Serialize};
-pub use write::PreparedArchive;
+pub use write::{PreparedArchive, write_consul_archive};
 
 use crate::{
     APPLY_VERSION, ArchiveError, ArchiveSource, Restored, apply::import_consul_snapshot,

@@ -1,39 +1,42 @@
 //! Parses the `state.bin` of Consul archives (1.14 and later): a sequence of records, each prefixed
-//! with a type byte. [`crate::apply`] converts the records into rows.
+//! with a type byte. [`rows`] converts the records into rows.
 
 mod protobuf;
+pub mod rows;
 mod value;
 
-pub(crate) use protobuf::Message;
-pub(crate) use value::{InvalidEncoding, Value};
+pub use protobuf::Message;
+pub use value::{GO_EPOCH_OFFSET_SECS, InvalidEncoding, Value};
+
+use value::MAX_RECORD_ITEMS;
 
 use crate::{ArchiveError, ArchiveSource, framing::ValueReader};
 
-/// Maximum number of msgpack values in one record. Each takes about 50 bytes when it is decoded.
-const MAX_RECORD_ITEMS: u64 = 2 << 20;
-
 /// Record type codes.
-pub(crate) mod kinds {
-    pub(crate) const REGISTER: u8 = 0;
-    pub(crate) const KEY: u8 = 2;
-    pub(crate) const SESSION: u8 = 3;
-    pub(crate) const COORDINATES: u8 = 6;
-    pub(crate) const PREPARED_QUERY: u8 = 7;
-    pub(crate) const AUTOPILOT: u8 = 9;
-    pub(crate) const CA_ROOT: u8 = 13;
-    pub(crate) const CA_PROVIDER: u8 = 14;
-    pub(crate) const CA_CONFIG: u8 = 15;
-    pub(crate) const INDEX: u8 = 16;
-    pub(crate) const ACL_TOKEN: u8 = 17;
-    pub(crate) const ACL_POLICY: u8 = 19;
-    pub(crate) const CONFIG_ENTRY: u8 = 22;
-    pub(crate) const ACL_ROLE: u8 = 23;
-    pub(crate) const ACL_BINDING_RULE: u8 = 25;
-    pub(crate) const ACL_AUTH_METHOD: u8 = 27;
-    pub(crate) const VIRTUAL_ADDRESS: u8 = 32;
-    pub(crate) const PEERING: u8 = 35;
-    pub(crate) const PEERING_BUNDLE: u8 = 38;
-    pub(crate) const PEERING_SECRETS: u8 = 40;
+pub mod kinds {
+    pub const REGISTER: u8 = 0;
+    pub const KEY: u8 = 2;
+    pub const SESSION: u8 = 3;
+    pub const TOMBSTONE: u8 = 5;
+    pub const COORDINATES: u8 = 6;
+    pub const PREPARED_QUERY: u8 = 7;
+    pub const AUTOPILOT: u8 = 9;
+    pub const CA_ROOT: u8 = 13;
+    pub const CA_PROVIDER: u8 = 14;
+    pub const CA_CONFIG: u8 = 15;
+    pub const INDEX: u8 = 16;
+    pub const ACL_TOKEN: u8 = 17;
+    pub const ACL_POLICY: u8 = 19;
+    pub const CONFIG_ENTRY: u8 = 22;
+    pub const ACL_ROLE: u8 = 23;
+    pub const ACL_BINDING_RULE: u8 = 25;
+    pub const ACL_AUTH_METHOD: u8 = 27;
+    pub const SYSTEM_METADATA: u8 = 31;
+    pub const VIRTUAL_ADDRESS: u8 = 32;
+    pub const FREE_VIRTUAL_ADDRESS: u8 = 33;
+    pub const PEERING: u8 = 35;
+    pub const PEERING_BUNDLE: u8 = 38;
+    pub const PEERING_SECRETS: u8 = 40;
 
     /// Returns `true` if records of this type may hold secrets such as tokens or private keys.
     pub(crate) const fn has_secret(kind: u8) -> bool {
@@ -59,7 +62,7 @@ pub(crate) mod kinds {
             REGISTER => "Register",
             KEY => "KVS",
             SESSION => "Session",
-            5 => "Tombstone",
+            TOMBSTONE => "Tombstone",
             COORDINATES => "CoordinateBatchUpdate",
             PREPARED_QUERY => "PreparedQuery",
             AUTOPILOT => "Autopilot",
@@ -76,9 +79,9 @@ pub(crate) mod kinds {
             ACL_AUTH_METHOD => "ACLAuthMethod",
             29 => "ChunkingState",
             30 => "FederationState",
-            31 => "SystemMetadata",
+            SYSTEM_METADATA => "SystemMetadata",
             VIRTUAL_ADDRESS => "ServiceVirtualIP",
-            33 => "FreeVirtualIP",
+            FREE_VIRTUAL_ADDRESS => "FreeVirtualIP",
             PEERING => "Peering",
             PEERING_BUNDLE => "PeeringTrustBundle",
             PEERING_SECRETS => "PeeringSecrets",

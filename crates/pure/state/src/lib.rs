@@ -50,6 +50,7 @@ mod apply_error;
 mod envelope;
 mod reply_cache;
 mod store;
+pub mod table_view;
 
 pub mod feed;
 
@@ -58,7 +59,7 @@ mod backfill;
 mod import_quota;
 mod snapshot;
 
-mod consul_snapshot;
+pub mod consul_snapshot;
 mod framing;
 mod source;
 
@@ -94,6 +95,7 @@ pub use apply_version::{
 };
 pub use archive::{
     Archive, ArchiveMeta, MAX_ARCHIVE_BYTES, MAX_STATE_BYTES, PreparedArchive, Record,
+    write_consul_archive,
 };
 pub use chain_warnings::chain_warnings;
 pub use command::{

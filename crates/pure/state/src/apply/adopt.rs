@@ -14,12 +14,14 @@ mod virtual_addresses;
 use std::collections::BTreeMap;
 
 use model::Indexed;
-use serde::de::DeserializeOwned;
 
 use super::transaction::Transaction;
 use crate::{
     ArchiveSource, Key, Store,
-    consul_snapshot::{self, Records, Value, kinds},
+    consul_snapshot::{
+        self, Records, Value, kinds,
+        rows::{self, decode_row, to_json},
+    },
     restored::{ArchiveError, Restored},
     table::Table,
 };
@@ -160,29 +162,6 @@ impl SnapshotImport<'_> {
         self.store.index = modify.max(1);
         write(&mut Transaction::new(&mut self.store))
     }
-}
-
-/// Deserializes a row from a record with the same fields. Errors never include field values.
-fn decode_row<T: DeserializeOwned>(fields_json: serde_json::Value) -> Result<T, String> {
-    serde_json::from_value(fields_json).map_err(|error| {
-        let text = error.to_string();
-        if text.starts_with("missing field") {
-            text
-        } else {
-            "a field has an invalid value".to_owned()
-        }
-    })
-}
-
-fn to_json(value: &Value<'_>) -> serde_json::Value {
-    value.json().unwrap_or_default()
-}
-
-/// Returns the record as a JSON object. Fails if the record is not a map, which is possible because
-/// the archive is untrusted input.
-fn object_fields(value: &Value<'_>) -> Result<serde_json::Value, String> {
-    let object = to_json(value);
-    if object.is_object() { Ok(object) } else { Err("it is not a map".into()) }
 }
 
 /// Restores the original `CreateIndex` of a row that was just written.

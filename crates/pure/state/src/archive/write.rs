@@ -5,7 +5,8 @@ use std::io::{self, Write};
 use flate2::{Compression, write::GzEncoder};
 
 use super::{
-    ArchiveMeta, META_FILE, NATIVE_VERSION, STATE_FILE, SUMS_FILE, checksum::Checksum, tar,
+    ArchiveMeta, CONSUL_VERSION, META_FILE, NATIVE_VERSION, STATE_FILE, SUMS_FILE,
+    checksum::Checksum, tar,
 };
 use crate::{Store, TableId, table::Table};
 
@@ -58,19 +59,40 @@ impl PreparedArchive {
 
     /// Writes the archive to `to`.
     pub fn write_to(&self, to: &mut dyn Write) -> io::Result<()> {
-        let mut meta = serde_json::to_vec(&self.meta)?;
-        meta.push(b'\n');
-        let meta_checksum = Checksum::of(&meta).into_hex();
-        let sums = format!("{meta_checksum}  {META_FILE}\n{}  {STATE_FILE}\n", self.state_checksum);
-        let mut to = GzEncoder::new(to, Compression::default());
-        tar::write(&mut to, META_FILE, &meta)?;
-        tar::begin_member(&mut to, STATE_FILE, self.meta.size)?;
-        self.store.write_snapshot_to(&mut to)?;
-        tar::end_member(&mut to, self.meta.size)?;
-        tar::write(&mut to, SUMS_FILE, sums.as_bytes())?;
-        tar::finish(&mut to)?;
-        to.finish()?.flush()
+        write_members(to, &self.meta, &self.state_checksum, &|to| self.store.write_snapshot_to(to))
     }
+}
+
+/// Packs a `state.bin` in Consul's format, taken at Raft index `index`, as an archive.
+pub fn write_consul_archive(
+    id: String,
+    index: u64,
+    state: &[u8],
+    to: &mut dyn Write,
+) -> io::Result<()> {
+    let meta =
+        ArchiveMeta { version: CONSUL_VERSION, id, index, term: 1, size: state.len() as u64 };
+    write_members(to, &meta, &Checksum::of(state).into_hex(), &|to| to.write_all(state))
+}
+
+fn write_members(
+    to: &mut dyn Write,
+    meta: &ArchiveMeta,
+    state_checksum: &str,
+    write_state: &dyn Fn(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut meta_json = serde_json::to_vec(meta)?;
+    meta_json.push(b'\n');
+    let meta_checksum = Checksum::of(&meta_json).into_hex();
+    let sums = format!("{meta_checksum}  {META_FILE}\n{state_checksum}  {STATE_FILE}\n");
+    let mut to = GzEncoder::new(to, Compression::default());
+    tar::write(&mut to, META_FILE, &meta_json)?;
+    tar::begin_member(&mut to, STATE_FILE, meta.size)?;
+    write_state(&mut to)?;
+    tar::end_member(&mut to, meta.size)?;
+    tar::write(&mut to, SUMS_FILE, sums.as_bytes())?;
+    tar::finish(&mut to)?;
+    to.finish()?.flush()
 }
 
 impl std::fmt::Debug for PreparedArchive {

@@ -4,13 +4,13 @@ use super::InvalidEncoding;
 
 /// A decoded message: its varint and length-delimited fields, in wire order.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Message<'b> {
+pub struct Message<'b> {
     numbers: Vec<(u64, u64)>,
     bytes: Vec<(u64, &'b [u8])>,
 }
 
 impl<'b> Message<'b> {
-    pub(crate) fn read(mut from: &'b [u8]) -> Result<Self, InvalidEncoding> {
+    pub fn read(mut from: &'b [u8]) -> Result<Self, InvalidEncoding> {
         let mut message = Self::default();
         while !from.is_empty() {
             let key = number(&mut from)?;
@@ -31,26 +31,26 @@ impl<'b> Message<'b> {
     }
 
     /// Returns a varint field, or 0 if absent.
-    pub(crate) fn number(&self, field: u64) -> u64 {
+    pub fn number(&self, field: u64) -> u64 {
         self.numbers.iter().rfind(|(number, _)| *number == field).map_or(0, |(_, value)| *value)
     }
 
     /// Returns a string field, or `""` if absent.
-    pub(crate) fn text(&self, field: u64) -> &'b str {
+    pub fn text(&self, field: u64) -> &'b str {
         self.texts(field).last().unwrap_or_default()
     }
 
-    pub(crate) fn texts(&self, field: u64) -> impl Iterator<Item = &'b str> {
+    pub fn texts(&self, field: u64) -> impl Iterator<Item = &'b str> {
         self.field_values(field).map(|bytes| std::str::from_utf8(bytes).unwrap_or_default())
     }
 
     /// Returns a nested message, or an empty one if absent.
-    pub(crate) fn message(&self, field: u64) -> Result<Self, InvalidEncoding> {
+    pub fn message(&self, field: u64) -> Result<Self, InvalidEncoding> {
         self.field_values(field).last().map_or_else(|| Ok(Self::default()), Self::read)
     }
 
     /// Returns the entries of a `map<string, string>` field.
-    pub(crate) fn string_map<T: FromIterator<(model::Str, model::Str)>>(
+    pub fn string_map<T: FromIterator<(model::Str, model::Str)>>(
         &self,
         field: u64,
     ) -> Result<T, InvalidEncoding> {
@@ -59,7 +59,7 @@ impl<'b> Message<'b> {
     }
 
     /// Returns `true` if the length-delimited field is present.
-    pub(crate) fn has_field(&self, field: u64) -> bool {
+    pub fn has_field(&self, field: u64) -> bool {
         self.field_values(field).next().is_some()
     }
 

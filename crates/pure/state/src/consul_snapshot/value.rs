@@ -1,23 +1,28 @@
 //! Decoder for the msgpack that Consul writes. Strings, bytes and times share one wire type, and
 //! structs are maps of all their fields.
 
+use std::{collections::BTreeMap, time::Duration};
+
+use model::Str;
 use serde_json::{Map, Number, json};
 
 /// The input is not valid msgpack or protobuf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct InvalidEncoding;
+pub struct InvalidEncoding;
 
+/// Maximum number of msgpack values in one record. Each takes about 50 bytes when it is decoded.
+pub(super) const MAX_RECORD_ITEMS: u64 = 2 << 20;
 /// Maximum nesting depth. Consul's values nest about 20 levels deep.
 const MAX_DEPTH: usize = 64;
 /// Seconds from Go's epoch (year 1) to the Unix epoch.
-const GO_EPOCH_OFFSET_SECS: i64 = 62_135_596_800;
+pub const GO_EPOCH_OFFSET_SECS: i64 = 62_135_596_800;
 
 /// Record fields that hold binary data instead of text.
 const BINARY_FIELDS: [&[u8]; 3] = [b"Hash", b"IP", b"Value"];
 
 /// A msgpack value. Strings and bytes borrow from the archive.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Value<'b> {
+pub enum Value<'b> {
     Nil,
     Bool(bool),
     Number(i128),
@@ -31,20 +36,39 @@ pub(crate) enum Value<'b> {
 
 impl<'b> Value<'b> {
     /// Decodes one value from the front of `input` and advances it.
-    pub(crate) fn read(input: &mut &'b [u8]) -> Result<Self, InvalidEncoding> {
-        Self::read_nested(input, 0)
+    pub fn read(input: &mut &'b [u8]) -> Result<Self, InvalidEncoding> {
+        Self::read_bounded(input, MAX_RECORD_ITEMS as usize)
     }
 
-    fn read_nested(input: &mut &'b [u8], depth: usize) -> Result<Self, InvalidEncoding> {
-        if depth > MAX_DEPTH {
+    /// Like [`Self::read`], but fails if lists and maps hold more than `max_items` in total.
+    pub fn read_bounded(
+        input: &mut &'b [u8],
+        mut max_items: usize,
+    ) -> Result<Self, InvalidEncoding> {
+        Self::read_nested(input, MAX_DEPTH, &mut max_items)
+    }
+
+    /// Decodes a value that this program has encoded, without limits.
+    pub fn read_trusted(input: &mut &'b [u8]) -> Result<Self, InvalidEncoding> {
+        let mut budget = usize::MAX;
+        Self::read_nested(input, usize::MAX, &mut budget)
+    }
+
+    /// Decodes a value of at most `depth` levels, and subtracts its items from `budget`.
+    fn read_nested(
+        input: &mut &'b [u8],
+        depth: usize,
+        budget: &mut usize,
+    ) -> Result<Self, InvalidEncoding> {
+        if depth == 0 {
             return Err(InvalidEncoding);
         }
         let [head] = *take(input, 1)? else { return Err(InvalidEncoding) };
         let bytes = |input: &mut &'b [u8], length| take(input, length).map(Self::Bytes);
         Ok(match head {
             0x00..=0x7f => Self::Number(head.into()),
-            0x80..=0x8f => Self::read_map(input, usize::from(head & 15), depth)?,
-            0x90..=0x9f => Self::read_list(input, usize::from(head & 15), depth)?,
+            0x80..=0x8f => Self::read_map(input, usize::from(head & 15), depth, budget)?,
+            0x90..=0x9f => Self::read_list(input, usize::from(head & 15), depth, budget)?,
             0xa0..=0xbf => bytes(input, usize::from(head & 31))?,
             0xc0 => Self::Nil,
             0xc2 | 0xc3 => Self::Bool(head == 0xc3),
@@ -71,11 +95,11 @@ impl<'b> Value<'b> {
             }
             0xdc | 0xdd => {
                 let length = length(input, if head == 0xdc { 2 } else { 4 })?;
-                Self::read_list(input, length, depth)?
+                Self::read_list(input, length, depth, budget)?
             }
             0xde | 0xdf => {
                 let length = length(input, if head == 0xde { 2 } else { 4 })?;
-                Self::read_map(input, length, depth)?
+                Self::read_map(input, length, depth, budget)?
             }
             0xe0..=0xff => Self::Number((head as i8).into()),
             _ => return Err(InvalidEncoding),
@@ -86,11 +110,13 @@ impl<'b> Value<'b> {
         input: &mut &'b [u8],
         length: usize,
         depth: usize,
+        budget: &mut usize,
     ) -> Result<Self, InvalidEncoding> {
         // Each item takes at least one byte, so a forged length cannot force a large allocation.
         let mut items = Vec::with_capacity(length.min(input.len()).min(1_024));
+        *budget = budget.checked_sub(length).ok_or(InvalidEncoding)?;
         for _ in 0..length {
-            items.push(Self::read_nested(input, depth + 1)?);
+            items.push(Self::read_nested(input, depth - 1, budget)?);
         }
         Ok(Self::List(items))
     }
@@ -99,33 +125,35 @@ impl<'b> Value<'b> {
         input: &mut &'b [u8],
         length: usize,
         depth: usize,
+        budget: &mut usize,
     ) -> Result<Self, InvalidEncoding> {
         let mut items = Vec::with_capacity(length.min(input.len()).min(1_024));
+        *budget = budget.checked_sub(length).ok_or(InvalidEncoding)?;
         for _ in 0..length {
-            let key = match Self::read_nested(input, depth + 1)? {
+            let key = match Self::read_nested(input, depth - 1, budget)? {
                 Self::Bytes(key) => key,
                 _ => &[],
             };
-            items.push((key, Self::read_nested(input, depth + 1)?));
+            items.push((key, Self::read_nested(input, depth - 1, budget)?));
         }
         Ok(Self::Map(items))
     }
 
     /// Returns the named field of a struct.
-    pub(crate) fn get(&self, name: &str) -> Option<&Self> {
+    pub fn get(&self, name: &str) -> Option<&Self> {
         let Self::Map(fields) = self else { return None };
         fields.iter().find(|(key, _)| *key == name.as_bytes()).map(|(_, value)| value)
     }
 
     /// Returns the value as a non-negative integer.
-    pub(crate) fn number(&self) -> Option<u64> {
+    pub fn number(&self) -> Option<u64> {
         match self {
             Self::Number(number) => (*number).try_into().ok(),
             _ => None,
         }
     }
 
-    pub(crate) const fn bytes(&self) -> Option<&'b [u8]> {
+    pub const fn bytes(&self) -> Option<&'b [u8]> {
         match self {
             Self::Bytes(bytes) => Some(bytes),
             _ => None,
@@ -133,13 +161,61 @@ impl<'b> Value<'b> {
     }
 
     /// Returns a string field, or `""` if it is missing.
-    pub(crate) fn text(&self, name: &str) -> &'b str {
+    pub fn text(&self, name: &str) -> &'b str {
         let bytes = self.get(name).and_then(Self::bytes).unwrap_or_default();
         std::str::from_utf8(bytes).unwrap_or_default()
     }
 
+    /// Returns the named field of a struct, or `Nil` if it is missing.
+    pub fn field(&self, name: &str) -> &Self {
+        static NIL: Value<'static> = Value::Nil;
+        self.get(name).unwrap_or(&NIL)
+    }
+
+    pub const fn is_nil(&self) -> bool {
+        matches!(self, Self::Nil)
+    }
+
+    /// Returns the items of a list. Other values have none.
+    pub fn items(&self) -> &[Self] {
+        if let Self::List(items) = self { items } else { &[] }
+    }
+
+    /// Returns a boolean field, or `false` if it is missing.
+    pub fn flag(&self, name: &str) -> bool {
+        matches!(self.field(name), Self::Bool(true))
+    }
+
+    /// Returns an integer field, or 0 if it is missing or negative.
+    pub fn unsigned(&self, name: &str) -> u64 {
+        self.field(name).number().unwrap_or_default()
+    }
+
+    /// Returns a duration field, or zero if it is missing or negative.
+    pub fn duration(&self, name: &str) -> Duration {
+        Duration::from_nanos(self.unsigned(name))
+    }
+
+    /// Returns a field that is a list of strings. Invalid UTF-8 becomes U+FFFD.
+    pub fn strings(&self, name: &str) -> Vec<Str> {
+        self.field(name).items().iter().map(Self::lossy_text).collect()
+    }
+
+    /// Returns a field that maps strings to strings. Invalid UTF-8 becomes U+FFFD.
+    pub fn string_map(&self, name: &str) -> BTreeMap<Str, Str> {
+        let Self::Map(entries) = self.field(name) else { return BTreeMap::new() };
+        entries
+            .iter()
+            .map(|(key, value)| (String::from_utf8_lossy(key).into(), value.lossy_text()))
+            .collect()
+    }
+
+    fn lossy_text(&self) -> Str {
+        String::from_utf8_lossy(self.bytes().unwrap_or_default()).into()
+    }
+
     /// Returns the name of a text field, at any depth, that is not valid UTF-8.
-    pub(crate) fn field_with_invalid_text(&self) -> Option<&'b [u8]> {
+    pub fn field_with_invalid_text(&self) -> Option<&'b [u8]> {
         let Self::Map(fields) = self else { return None };
         let mut texts = fields.iter().filter(|(name, _)| !BINARY_FIELDS.contains(name));
         texts.find_map(|(name, value)| value.find_invalid_text(name))
@@ -167,7 +243,7 @@ impl<'b> Value<'b> {
 
     /// Converts to the JSON of Consul's API: times become strings, and invalid UTF-8 in text
     /// becomes U+FFFD. Nil fields and binary data are omitted.
-    pub(crate) fn json(&self) -> Option<serde_json::Value> {
+    pub fn json(&self) -> Option<serde_json::Value> {
         if self.is_binary() { None } else { self.convert_to_json(false) }
     }
 
@@ -270,6 +346,13 @@ mod tests {
         let encoded_time = b"\xb0\x02\0\0\0\x0e\x77\x91\xf7\x01\0\0\0\0\0\x01\x1e";
         assert_eq!(read(encoded_time), Some(json!("1970-01-01T00:00:01Z")));
         assert_eq!(read(b"\xaf\x01\0\0\0\0\0\0\0\0\0\0\0\0\xff\xff"), None, "never");
+    }
+
+    #[test]
+    fn item_limit_counts_nested_values() {
+        let nested = b"\x92\x92\x01\x02\x81\xa1a\x03";
+        assert!(Value::read_bounded(&mut &nested[..], 5).is_ok());
+        assert_eq!(Value::read_bounded(&mut &nested[..], 4), Err(InvalidEncoding));
     }
 
     proptest! {

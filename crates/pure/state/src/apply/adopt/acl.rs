@@ -6,14 +6,12 @@ mod scoped_grants;
 mod tests;
 
 use model::{
-    Indexed, Secret, Tenancy,
-    acl::{AuthMethod, BindingRule, Grants, Link, Policy, Role, Rules, Token},
+    Indexed, Tenancy,
+    acl::{Grants, Link, Rules, Token},
     tenancy::DEFAULT,
 };
-use serde_json::Value as Json;
-use syntax::duration::GoDuration;
 
-use super::{SnapshotImport, decode_row, object_fields, set_create_index};
+use super::{SnapshotImport, rows, set_create_index};
 use crate::{
     AclCommand, ApplyError, Key, Reply,
     acl_warnings::{binding_rule_warning, method_warning, policy_warning},
@@ -26,34 +24,9 @@ use crate::{
 /// Key of Consul's index record for the ACL bootstrap.
 const BOOTSTRAP_INDEX_KEY: &str = "acl-token-bootstrap";
 
-/// Returns the record's fields as JSON, with template variables in their API form. `Hash` is
-/// removed because it is recomputed on write.
-fn fields_without_hash(record: &Value<'_>) -> Result<Json, String> {
-    let mut fields = object_fields(record)?;
-    if let Some(fields) = fields.as_object_mut() {
-        fields.remove("Hash");
-    }
-    normalize_variables(fields.get_mut("BindVars"));
-    if let Some(Json::Array(templates)) = fields.get_mut("TemplatedPolicies") {
-        for template in templates {
-            normalize_variables(template.get_mut("TemplateVariables"));
-        }
-    }
-    Ok(fields)
-}
-
-/// Renames the template variable `Name`, as stored in archives, to the API's `name`.
-fn normalize_variables(variables: Option<&mut Json>) {
-    if let Some(Json::Object(variables)) = variables
-        && let Some(name) = variables.remove("Name")
-    {
-        variables.insert("name".to_owned(), name);
-    }
-}
-
 impl SnapshotImport<'_> {
     pub(super) fn import_policy(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let mut policy: Policy = decode_row(fields_without_hash(record)?)?;
+        let mut policy = rows::policy(record)?;
         // A policy with a namespace comes from Consul Enterprise. Enterprise interprets namespace
         // blocks as Proconsul does, so such a policy needs no rewriting.
         if record.text("Namespace").is_empty()
@@ -78,7 +51,7 @@ impl SnapshotImport<'_> {
     }
 
     pub(super) fn import_role(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let mut role: Role = decode_row(fields_without_hash(record)?)?;
+        let mut role = rows::role(record)?;
         let ((create, modify), key) = (role.indexes(), acl_key(&role.tenancy(), &role.id));
         drop_dangling_links(&self.store.acl_policies, &mut role.grants.policies);
         let name = role.name.clone();
@@ -92,11 +65,7 @@ impl SnapshotImport<'_> {
     }
 
     pub(super) fn import_auth_method(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let mut fields = fields_without_hash(record)?;
-        if let Some(ttl) = fields["MaxTokenTTL"].as_i64() {
-            fields["MaxTokenTTL"] = GoDuration(ttl).to_string().into();
-        }
-        let method: AuthMethod = decode_row(fields)?;
+        let method = rows::auth_method(record)?;
         let (create, modify) = method.indexes();
         let key = acl_key(&method.tenancy(), &method.name.to_lowercase());
         let name = method.name.clone();
@@ -111,7 +80,7 @@ impl SnapshotImport<'_> {
     }
 
     pub(super) fn import_binding_rule(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let rule: BindingRule = decode_row(fields_without_hash(record)?)?;
+        let rule = rows::binding_rule(record)?;
         let ((create, modify), key) = (rule.indexes(), acl_key(&rule.tenancy(), &rule.id));
         let id = rule.id.clone();
         if let Some(warning) = binding_rule_warning(&self.store, &rule) {
@@ -127,7 +96,7 @@ impl SnapshotImport<'_> {
     }
 
     pub(super) fn import_token(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let mut fields = fields_without_hash(record)?;
+        let token = rows::token(record)?;
         let accessor = record.text("AccessorID");
         if accessor.is_empty() {
             // Legacy tokens grant nothing, and could not be deleted without an accessor ID.
@@ -143,17 +112,9 @@ impl SnapshotImport<'_> {
             *self.skipped.entry("tokens of other namespaces or partitions").or_default() += 1;
             return Ok(());
         }
-        let mut roles: Vec<Link> = match fields["Roles"].take() {
-            Json::Null => Vec::new(),
-            roles => decode_row(roles)?,
-        };
-        let time = |field: &Json| match field {
-            Json::Null => Ok(None),
-            time => decode_row(time.clone()).map(Some),
-        };
-        let secret = Secret::new(record.text("SecretID").to_owned());
+        let mut roles = token.roles.clone();
         let number = |field| record.get(field).and_then(Value::number).unwrap_or_default();
-        let mut grants: Grants = decode_row(fields.clone())?;
+        let mut grants = token.grants.clone();
         drop_dangling_links(&self.store.acl_policies, &mut grants.policies);
         drop_dangling_links(&self.store.acl_roles, &mut roles);
         self.warn_about_grants(&grants, "token", accessor);
@@ -163,17 +124,7 @@ impl SnapshotImport<'_> {
             (grants, roles) = (flattened, Vec::new());
             self.warn(&format!("the roles of the token {accessor} were replaced by their contents: an identity or templated policy is repeated with different datacenters, which would grant more permissions than in Consul"));
         }
-        let token = Token {
-            name: record.text("Name").into(),
-            description: record.text("Description").into(),
-            grants,
-            roles,
-            local: fields["Local"] == true,
-            auth_method: record.text("AuthMethod").into(),
-            expiration_time: time(&fields["ExpirationTime"])?,
-            create_time: time(&fields["CreateTime"])?.unwrap_or_default(),
-            ..Token::new(&Tenancy::default(), accessor.into(), secret)
-        };
+        let token = Token { grants, roles, ..token };
         let key = acl_key(&token.tenancy(), accessor);
         let result = self.write_at(number("ModifyIndex"), |tx| {
             acl::apply(tx, &AclCommand::TokenPut { token, create: true })

@@ -1,8 +1,8 @@
 //! Imports prepared queries and network coordinates.
 
-use model::{NodeCoordinate, PreparedQuery, sanitize_name, tenancy::default_name};
+use model::{NodeCoordinate, sanitize_name, tenancy::default_name};
 
-use super::{SnapshotImport, decode_row, object_fields, set_create_index, to_json};
+use super::{SnapshotImport, decode_row, rows, set_create_index, to_json};
 use crate::{
     apply::{coordinates, prepared_query},
     consul_snapshot::Value,
@@ -12,7 +12,7 @@ use crate::{
 impl SnapshotImport<'_> {
     /// Imports a prepared query, even if it fails current validation.
     pub(super) fn import_prepared_query(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let query: PreparedQuery = decode_row(object_fields(record)?)?;
+        let query = rows::prepared_query(record)?;
         if let Err(error) = query.validate() {
             // Omit the query ID from the warning: anyone who knows the ID of an unnamed query can
             // execute it.
