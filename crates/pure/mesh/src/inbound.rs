@@ -6,7 +6,10 @@ use std::{
 };
 
 use model::{
-    PeerName, Str, intention::Service, mesh::discovery_chain::ServiceId, peering::TrustBundle,
+    PeerName, Str,
+    intention::{Caller, Service},
+    mesh::discovery_chain::ServiceId,
+    peering::TrustBundle,
 };
 use state::{
     Reader,
@@ -17,6 +20,7 @@ use state::{
 };
 
 use crate::{
+    authorize::DefaultPolicy,
     jwt::{self, Provider},
     plan::UpstreamError,
     rule::{Rule, rules},
@@ -27,6 +31,23 @@ use crate::{
 pub fn rules_for(reader: &Reader<'_>, service: &Service) -> Vec<Rule> {
     let entries = reader.query_unfiltered(&query::IntentionsTo { services: vec![service.clone()] });
     rules(entries.iter().map(|entry| &**entry), service)
+}
+
+/// Returns `true` if intentions allow at least some calls from `source` to another `service`.
+pub(crate) fn is_upstream(
+    reader: &Reader<'_>,
+    source: &Service,
+    service: &Service,
+    default: DefaultPolicy,
+) -> bool {
+    if service == source || service.name.is_consul() {
+        return false;
+    }
+    let caller = Caller { peer: PeerName::local(), service: source.clone() };
+    match rules_for(reader, service).iter().find(|rule| rule.matches_caller(&caller)) {
+        Some(rule) => rule.allows() || rule.decides_requests(),
+        None => default.allows(),
+    }
 }
 
 /// Returns the JWT providers that the `rules` of `service` name, or the reason that its proxies

@@ -12,7 +12,8 @@
 //! ```
 //!
 //! [`builtin`] lists the parts of a plan that need Envoy, and [`released`] projects a plan for the
-//! built-in proxy of an earlier release.
+//! built-in proxy of an earlier release. [`consul_agent`] has the queries from which Consul's own
+//! agents configure their proxies.
 //!
 //! [`authorize`] is the single implementation of intention matching. It serves the proxies, the
 //! HTTP endpoints `agent/connect/authorize` and `intentions/check`, and `consul intention explain`.
@@ -43,6 +44,8 @@ mod choose;
 
 // Authorization for the API and the CLI.
 mod callers;
+
+pub mod consul_agent;
 
 pub use authorize::{Decision, DefaultPolicy, authorize, decide};
 pub use callers::{CallersQuery, InboundPolicy};

@@ -12,9 +12,9 @@ use std::{
 
 use model::{
     PeerName, ProxyMode, Scope, Str, Tenancy,
-    catalog::{CONSUL_SERVICE_NAME, CompoundServiceName, ConnectProxy, Upstream},
+    catalog::{CompoundServiceName, ConnectProxy, Upstream},
     config_entry::{Entries, EntryKind, ServiceDefaults},
-    intention::{Caller, Service},
+    intention::Service,
     mesh::discovery_chain::{self, Chain, ChainTarget},
 };
 use state::query::{ConfigEntryList, PeeringList, VirtualAddressGet};
@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     builtin::TRANSPARENT_PROXY,
-    inbound::rules_for,
+    inbound::is_upstream,
     plan::{
         ChainMatch, Cluster, Direction, Discovery, FilterChain, Forwarding, Http, Listener,
         Protocol, Route,
@@ -124,17 +124,8 @@ fn targets(builder: &Builder<'_>, proxy: &ConnectProxy) -> BTreeSet<Target> {
 
 /// Returns `true` if the token may read `service` and intentions allow at least some calls to it.
 fn may_call(builder: &Builder<'_>, service: &Service) -> bool {
-    let caller = Caller { peer: PeerName::local(), service: builder.service() };
-    if *service == caller.service
-        || service.name == CONSUL_SERVICE_NAME
-        || !builder.may_read(&service.tenancy, &service.name)
-    {
-        return false;
-    }
-    match rules_for(builder.reader, service).iter().find(|rule| rule.matches_caller(&caller)) {
-        Some(rule) => rule.allows() || rule.decides_requests(),
-        None => builder.default.allows(),
-    }
+    builder.may_read(&service.tenancy, &service.name)
+        && is_upstream(builder.reader, &builder.service(), service, builder.default)
 }
 
 fn tcp_chain(matching: ChainMatch, stat_name: &str, cluster: Str) -> FilterChain {

@@ -3,9 +3,11 @@
 //! precedence over `proxy-defaults`.
 
 mod cached_entries;
+mod resolved;
 mod upstreams;
 
 pub use cached_entries::CachedEntries;
+pub use resolved::{ServiceConfig, ServiceConfigRequest};
 use serde_json::{Map, Value};
 use upstreams::merge_upstream_configs;
 

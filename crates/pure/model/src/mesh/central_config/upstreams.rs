@@ -26,10 +26,10 @@ const PROTOCOL_KEY: &str = "protocol";
 const ATOMIC_KEYS: [&str; 2] = ["limits", "passive_health_check"];
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct UpstreamId {
-    peer: PeerName,
-    tenancy: Tenancy,
-    name: ServiceName,
+pub(super) struct UpstreamId {
+    pub(super) peer: PeerName,
+    pub(super) tenancy: Tenancy,
+    pub(super) name: ServiceName,
 }
 
 /// Merges central configuration into the upstreams of `proxy`. A transparent proxy also gets
@@ -115,7 +115,7 @@ fn merge_upstream_config(upstream: &mut Upstream, config: &Map<String, Value>) {
 /// The sources, from lowest to highest precedence, are `proxy-defaults`, the upstream service's
 /// protocol, the local service's defaults, `UpstreamConfig.Defaults`, the registration's mesh
 /// gateway mode, and `UpstreamConfig.Overrides`.
-fn resolve_upstream_configs(
+pub(super) fn resolve_upstream_configs(
     entries: &impl Entries,
     defaults: &Defaults<'_>,
     tenancy: &Tenancy,

@@ -186,6 +186,21 @@ fn check_mesh(checker: &mut RoundTripChecker) {
     checker.check(mesh::plan::EndpointsQuery::Servers);
 }
 
+fn check_consul_agent_mesh(checker: &mut RoundTripChecker) {
+    use mesh::consul_agent::*;
+    let agent = Capabilities::default();
+    let default = mesh::DefaultPolicy::Implied(false);
+    checker.check(BoundGateways { name: None, agent });
+    checker.check(CentralConfig(Default::default()));
+    checker.check(EnforcedIntentions {
+        service: "web".into(),
+        default,
+        enforcer: Enforcer::Envoy(agent),
+    });
+    checker.check(MeshServices::Exported);
+    checker.check(TrustBundles::MeshGateway("gateway".into()));
+}
+
 fn check_acls(checker: &mut RoundTripChecker) {
     let policies = checker.check(PolicyList { tenancy: tenancy() });
     let policy = checker.store.query(&policies).remove(0);
@@ -253,6 +268,7 @@ fn every_query_and_its_result_round_trip_through_msgpack() {
     let mut checker = RoundTripChecker { store, variants: BTreeSet::new() };
     check_catalog(&mut checker);
     check_mesh(&mut checker);
+    check_consul_agent_mesh(&mut checker);
     check_acls(&mut checker);
     check_remaining_queries(&mut checker);
     let missing: Vec<_> =
