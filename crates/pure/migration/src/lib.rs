@@ -5,6 +5,7 @@
 //! from the states of all servers, so the command that drives a migration stores nothing.
 
 mod plan;
+pub mod pledge;
 mod progress;
 mod status;
 

@@ -64,6 +64,7 @@ pub mod peering;
 pub mod prepared_query;
 pub mod service_export;
 pub mod session;
+pub mod standby;
 pub mod txn;
 
 pub use autopilot::AutopilotConfig;

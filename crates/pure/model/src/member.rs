@@ -33,7 +33,8 @@ pub mod tag {
     /// On a client agent whose own settings allow the calls that match no intention: `allow` if
     /// `default_intention_policy` says so, or else `unset`. Only diagnoses read it.
     pub const DEFAULT_INTENTION: &str = "default_intention";
-    /// `1` if a Proconsul server advertises the client role because a Consul server is alive.
+    /// `1` on a Proconsul server that stays out of a Consul cluster. With the server role, it
+    /// serves nothing; with the client role, it belongs to a separate cluster.
     pub const STANDBY: &str = "standby";
 }
 
@@ -85,6 +86,13 @@ impl Member {
     /// Returns `true` for a HashiCorp Consul server, which must never be used or added to Raft.
     pub fn is_consul_server(&self) -> bool {
         self.tag(tag::ROLE) == Some(SERVER_ROLE) && !self.is_proconsul()
+    }
+
+    /// Returns `true` for a Proconsul server that serves nothing until a migration advances.
+    pub fn is_standby(&self) -> bool {
+        self.is_proconsul()
+            && self.tag(tag::ROLE) == Some(SERVER_ROLE)
+            && self.tag(tag::STANDBY).is_some()
     }
 
     /// Returns the RPC address of a Proconsul server, and `None` for any other member. The

@@ -27,6 +27,7 @@ pub(crate) mod import_planner;
 mod import_quota;
 mod import_staging;
 mod kv;
+pub mod migration;
 pub mod node_ids;
 pub mod peering;
 pub mod peering_outages;
@@ -91,7 +92,8 @@ impl Store {
         // before writing changed nothing when it was rejected.
         let before = (cfg!(debug_assertions) || !validates_before_writing).then(|| self.clone());
         let mut transaction = Transaction { wall_clock, ..Transaction::new(self) };
-        let result = dispatch(&mut transaction, &envelope.command);
+        let result = migration::check_writable(transaction.store, &envelope.command)
+            .and_then(|()| dispatch(&mut transaction, &envelope.command));
         let mut touched = transaction.touched;
         let applied = match result {
             Ok(reply) => {
@@ -226,6 +228,7 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         }
         Command::ImportQuotaPut { config, cas } => Ok(import_quota::put(tx, config, *cas)),
         Command::PeeringOutages { ids } => Ok(peering_outages::replace(tx, ids)),
+        Command::Freeze(step) => Ok(migration::freeze(tx, step)),
         Command::ReapTombstones { index } => Ok(tombstones::reap(tx, *index)),
         Command::Acl(command) => acl::apply(tx, command),
         Command::RestorePart { restore, number, bytes } => {

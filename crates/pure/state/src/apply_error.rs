@@ -143,6 +143,11 @@ pub enum ApplyError {
         "import rejected: unfinished updates would exceed {limit} bytes; if this persists, export smaller services"
     )]
     ImportStagingFull { limit: u64 },
+    /// Consul's agents retry a request whose error has these first words.
+    #[error(
+        "No cluster leader: writes are frozen for a rollback to Consul; finish or cancel it with consul migrate rollback"
+    )]
+    Frozen,
 }
 
 fn join_txn_errors(errors: &[TxnError]) -> String {

@@ -157,6 +157,7 @@ commands! {
     PatchImported since 8,
     ImportQuotaPut since 8,
     PeeringOutages since 8,
+    Freeze since 8,
 }
 
 impl Command {

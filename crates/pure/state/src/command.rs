@@ -414,6 +414,8 @@ pub enum Command {
     },
     /// Replaces the set of peerings, by ID, whose stream is down. Lookups try those peers last.
     PeeringOutages { ids: BTreeSet<Str> },
+    /// Begins, seals or cancels the freeze of a rollback to Consul.
+    Freeze(crate::migration_state::FreezeStep),
 }
 
 /// A command that can register service instances.

@@ -36,6 +36,7 @@ mod import_state;
 mod import_usage;
 mod key;
 mod keys;
+mod migration_state;
 mod service_patch;
 mod table;
 mod tables;
@@ -85,8 +86,8 @@ pub use acl_warnings::acl_warnings;
 pub use agent_nodes::AgentNode;
 pub use apply::{
     Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES, awaited_nodes, config_write_error,
-    gateway_verification, node_ids, peering, peering_outages, peering_tombstones, restore,
-    route_status, tenancy, tombstones,
+    gateway_verification, migration, node_ids, peering, peering_outages, peering_tombstones,
+    restore, route_status, tenancy, tombstones,
 };
 pub use apply_error::{AclApplyError, ApplyError};
 pub use apply_version::{
@@ -106,6 +107,7 @@ pub use envelope::{Annotations, Envelope, EnvelopeError, FORMAT, RequestId};
 pub use execution::{ExecuteRequest, Executed, ExecutionWatch, matches_criteria};
 pub use key::Key;
 pub use keys::session_key;
+pub use migration_state::{FreezeStep, Frozen};
 pub use permissions::TxnVisibility;
 pub use restored::{ArchiveError, Restored, pack_for_log};
 pub use service_query::ServiceQuery;

@@ -69,7 +69,7 @@ fn discard_parts(tx: &mut Transaction<'_>) {
 /// Replaces all rows with those of `restored`, keeping the log time, the reply cache and the apply
 /// version. The store's index is raised above every index that this cluster or the archive's
 /// cluster has returned, so that all blocking queries wake.
-fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result<(), ApplyError> {
+pub(super) fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result<(), ApplyError> {
     if restored.index >= INDEX_LIMIT {
         return Err(ApplyError::Restore(format!("its index {} is out of range", restored.index)));
     }
@@ -85,6 +85,7 @@ fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result<(), ApplyE
         apply_version,
         replies: replies.clone(),
         staged_imports: Table::new(TableId::StagedImports),
+        migration: tx.store.migration.clone(),
         ..restored
     };
     discard_parts(tx);

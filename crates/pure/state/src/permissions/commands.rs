@@ -120,6 +120,7 @@ impl Command {
             | Self::PeeringPromote { .. }
             | Self::PeeringRoute { .. }
             | Self::PeeringOutages { .. }
+            | Self::Freeze(_)
             | Self::PeeringDialer { .. }
             | Self::PeeringEstablish { .. }
             | Self::PeeringTerminate { .. }

@@ -326,6 +326,12 @@ fn version_8_samples() -> Vec<Value> {
         json!({"PatchImported": {"id": ID, "epoch": EPOCH, "sequence": 2, "staged_parts": 0, "services": [patch]}}),
         json!({"ImportQuotaPut": {"config": quota, "cas": 0}}),
         json!({"PeeringOutages": {"ids": ["x"]}}),
+        json!({"Freeze": {"Begin": {
+            "id": "r", "consul_version": "1.22", "omits_unsupported": false,
+            "servers": [{"name": "s", "node_id": ID, "address": "10.0.0.1:8300", "is_voter": true}],
+        }}}),
+        json!({"Freeze": "Cancel"}),
+        json!({"Freeze": {"Seal": "r"}}),
     ]
 }
 

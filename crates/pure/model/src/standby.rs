@@ -1,0 +1,84 @@
+//! A server's part in a migration from or to Consul, as it reports it to servers and operators.
+
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Str;
+
+/// The file in a data directory with which a server without data of its own starts.
+pub const IMPORT_FILE: &str = "import.snap";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ServerPhase {
+    /// Consul's Raft data is in place, so that Consul can be started again.
+    Standby,
+    /// Consul's data is set aside or absent, and the imported state has not arrived.
+    Joining,
+    Active,
+    /// A rollback has stopped all writes.
+    Frozen,
+    /// A rollback has replaced the Raft data with a snapshot for Consul.
+    Exported,
+}
+
+impl ServerPhase {
+    pub const fn is_serving(self) -> bool {
+        matches!(self, Self::Active | Self::Frozen)
+    }
+}
+
+/// A server's account of itself. It holds no cluster data, because a standby cannot check tokens.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ServerReport {
+    pub name: Str,
+    #[serde(rename = "NodeID")]
+    pub node_id: Str,
+    /// The RPC address.
+    pub address: SocketAddr,
+    /// ID of the Raft log. A server gets a new one whenever it starts with Consul's data in place.
+    #[serde(rename = "RaftID")]
+    pub raft_id: u64,
+    pub phase: ServerPhase,
+    /// Set if the Raft log holds a vote or an entry.
+    pub has_log: bool,
+    /// Raft IDs of the servers with which this one is forming a cluster right now.
+    pub invited: Vec<u64>,
+    /// On the leader of a cluster that began with an import: the node IDs of the snapshot's servers.
+    pub former_servers: Vec<Str>,
+    /// Index of the snapshot in [`IMPORT_FILE`].
+    pub import_index: Option<u64>,
+    /// ID of the rollback whose export is on this server's disk.
+    pub export: Option<Str>,
+    /// The reason why the server does not advance, with the remedy.
+    pub problem: Option<String>,
+}
+
+/// A rollback to Consul that has stopped the cluster's writes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rollback {
+    pub id: Str,
+    /// The servers of the Raft configuration.
+    pub servers: Vec<RollbackServer>,
+    /// The release of Consul that must read the export.
+    pub consul_version: Str,
+    pub omits_unsupported: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RollbackServer {
+    pub name: Str,
+    pub node_id: Str,
+    pub address: String,
+    pub is_voter: bool,
+}
+
+/// The response of `GET /v1/operator/migrate/rollback`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct RollbackStatus {
+    pub servers: Vec<ServerReport>,
+    /// Names of the servers that take part, but do not respond as Proconsul.
+    pub missing: Vec<Str>,
+}
