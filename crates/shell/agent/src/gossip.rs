@@ -11,6 +11,7 @@
 //! A lone agent without `retry_join` runs no timer and writes no file.
 
 mod addresses;
+mod consul_servers;
 mod former_members;
 mod retry_join;
 mod role;
@@ -53,6 +54,11 @@ pub enum PoolFailure {
     RetriesExhausted,
     #[error("the node name {0:?} belongs to another member of the cluster; change node_name")]
     NameLost(Str),
+    #[error(
+        "the cluster's servers run HashiCorp Consul, which a Proconsul client agent cannot use; \
+         start Consul on this node again, and replace the servers first (consul migrate run)"
+    )]
+    ConsulServers,
 }
 
 /// Handle to this agent's member of the LAN pool. Clones share it.
@@ -268,7 +274,9 @@ impl LanPool {
         let mut state = self.0.serf.state();
         // The sender lives as long as `self`, so the wait does not fail.
         let name_lost = async { state.wait_for(|it| *it == PoolState::NameLost).await.is_ok() };
+        let is_client = self.local_member().is_some_and(|own| own.server_address().is_none());
         tokio::select! {
+            true = consul_servers::detect(self.0.serf.members()), if is_client => PoolFailure::ConsulServers,
             () = self.0.retries_exhausted.cancelled() => PoolFailure::RetriesExhausted,
             true = name_lost => PoolFailure::NameLost(self.0.name.clone()),
         }

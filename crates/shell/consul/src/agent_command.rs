@@ -111,7 +111,8 @@ async fn serve(
     }
     manager.notify_stopping();
     let stop = async {
-        if matches!(mode, ShutdownMode::Leave) {
+        // A client that only stopped would stay alive in gossip if it is restarted in a loop.
+        if matches!(mode, ShutdownMode::Leave | ShutdownMode::Failed(PoolFailure::ConsulServers)) {
             agent.leave_cluster().await;
         }
         agent.shutdown().await;
