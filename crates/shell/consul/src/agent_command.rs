@@ -112,7 +112,10 @@ async fn serve(
     manager.notify_stopping();
     let stop = async {
         // A client that only stopped would stay alive in gossip if it is restarted in a loop.
-        if matches!(mode, ShutdownMode::Leave | ShutdownMode::Failed(PoolFailure::ConsulServers)) {
+        if matches!(
+            mode,
+            ShutdownMode::Leave | ShutdownMode::Failed(agent::PoolFailure::ConsulServers)
+        ) {
             agent.leave_cluster().await;
         }
         agent.shutdown().await;
