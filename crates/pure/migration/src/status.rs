@@ -36,7 +36,7 @@ pub enum State {
     },
     /// Proconsul runs beside Consul's untouched data.
     Standby(Standby),
-    /// A standby that has stored the imported state, and on which Consul no longer starts.
+    /// A standby that has set Consul's data aside for a coordinator.
     Sealed,
     /// Proconsul runs on its own data.
     Active {
