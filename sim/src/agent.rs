@@ -182,6 +182,8 @@ impl Machine {
             links,
             bootstrap: self.bootstrap,
             raft_multiplier: 1,
+            snapshot_schedule: Default::default(),
+            auto_config: None,
             read_replica: false,
             reconnect_timeout: Duration::from_secs(72 * 3_600),
             max_apply_version: None,

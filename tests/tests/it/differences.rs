@@ -69,11 +69,11 @@ fn unimplemented_config_keys_only_warn() {
 fn rejects_unimplemented_security_settings() {
     let scratch = Scratch::new("protection").unwrap();
     let mut spec = AgentSpec::new(&consul_binary(), "auto", "dc1");
-    spec.extra_hcl = "auto_config { enabled = true }".to_owned();
+    spec.extra_hcl = "acl_datacenter = \"dc1\"".to_owned();
     let mut agent = Agent::launch(&scratch, spec).unwrap();
     let status = agent.process.wait(WAIT_TIMEOUT).unwrap();
     let log = agent.process.log();
-    assert!(!status.success() && log.contains("auto_config"), "{log}");
+    assert!(!status.success() && log.contains("acl_datacenter"), "{log}");
 }
 
 #[test]

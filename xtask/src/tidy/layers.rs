@@ -11,7 +11,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("syntax", &[]),
     ("model", &["syntax"]),
     ("auth", &["syntax", "model"]),
-    ("config", &["syntax", "model"]),
+    ("config", &["syntax", "model", "auth"]),
     ("wire", &[]),
     ("state", &["syntax", "model", "auth"]),
     ("peering", &["throttle", "syntax", "model", "wire", "state"]),

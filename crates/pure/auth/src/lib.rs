@@ -18,6 +18,7 @@ mod binding;
 mod claims;
 mod client_assertion;
 mod interpolation;
+mod intro_token;
 mod jwt;
 mod kubernetes;
 mod method;
@@ -32,6 +33,7 @@ pub use aws_response::{AwsIdentity, AwsSessionCredentials, aws_error_code, parse
 pub use binding::{Binding, apply_binding_rules, check_binding_rule};
 pub use claims::{ClaimMappings, Leeways};
 pub use client_assertion::ClientAssertion;
+pub use intro_token::IntroTokenRules;
 pub use jwt::{Jwt, JwtSettings, KeySource, SUPPORTED_ALGORITHMS};
 pub use kubernetes::{KubernetesSettings, ServiceAccount};
 pub use method::{METHOD_TYPES, Method};

@@ -7,6 +7,7 @@
 mod acl;
 mod agent_tokens;
 mod audit;
+mod auto_config;
 mod auto_encrypt;
 mod autopilot;
 mod bootstrap;
@@ -51,6 +52,7 @@ use crate::watch::Watch;
 
 pub use self::agent_tokens::{AgentTokenConfig, AgentTokenKind};
 pub use self::audit::AuditSink;
+pub use self::auto_config::{AutoConfig, AutoConfigClient};
 pub use self::auto_encrypt::AutoEncrypt;
 pub use self::bootstrap::{BootstrapMode, RaftConfig};
 pub use self::client::ClientConfig;
@@ -102,6 +104,7 @@ pub struct AgentConfig {
     pub ports: Ports,
     /// `tls`: TLS settings for HTTPS, gRPC and internal RPC.
     pub tls: TlsConfig,
+    pub auto_config: AutoConfig,
     /// `acl.tokens`: the agent's tokens.
     pub agent_tokens: AgentTokenConfig,
     pub acl: AclSettings,
@@ -220,6 +223,7 @@ impl AgentConfig {
             cluster,
             listeners,
             ports,
+            auto_config: AutoConfig::build(&resolved, &tls)?,
             tls,
             agent_tokens: AgentTokenConfig::build(&settings),
             acl,
@@ -241,7 +245,7 @@ impl AgentConfig {
             max_query_time: duration(&settings, "max_query_time")?,
             checks,
             central_service_config: is_enabled(&settings, "enable_central_service_config"),
-            logging: LogConfig::build(&settings)?,
+            logging: LogConfig::build(&settings, &mut warnings)?,
             leave: LeaveConfig::build(&settings, server),
             telemetry: TelemetryConfig::build(&settings, &mut warnings)?,
             audit: audit::build(&settings, &mut warnings)?,

@@ -19,6 +19,8 @@ pub enum ConfigError {
     /// settings.
     #[error("these security settings are not supported by this version; remove them to start without that protection: {}", format_errors(.0))]
     Rejected(Vec<RejectedSetting>),
+    #[error("auto_config.{0}")]
+    AutoConfig(String),
     /// A service, check, watch or config entry definition is invalid.
     #[error("{section}[{index}]: {cause} ({origin})")]
     Definition {

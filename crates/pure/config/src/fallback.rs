@@ -26,13 +26,14 @@ pub(crate) fn apply(settings: &mut Settings) -> Vec<Warning> {
         }
     }
 
-    let key = "auto_encrypt.ip_san";
-    let (valid, invalid): (Vec<&str>, Vec<&str>) =
-        settings.strings(key).into_iter().partition(|text| text.parse::<IpAddr>().is_ok());
-    if !invalid.is_empty() {
-        let reason = format!("takes only IP addresses; ignoring {invalid:?}");
-        let valid = Value::from(valid);
-        replace(settings, key, valid, reason);
+    for key in ["auto_encrypt.ip_san", "auto_config.ip_sans"] {
+        let (valid, invalid): (Vec<&str>, Vec<&str>) =
+            settings.strings(key).into_iter().partition(|text| text.parse::<IpAddr>().is_ok());
+        if !invalid.is_empty() {
+            let reason = format!("takes only IP addresses; ignoring {invalid:?}");
+            let valid = Value::from(valid);
+            replace(settings, key, valid, reason);
+        }
     }
 
     let key = "advertise_reconnect_timeout";

@@ -66,7 +66,7 @@ pub enum Support {
     /// does not need it. Holds the reason.
     NoOp(&'static str),
     /// The setting's feature is not implemented, so the setting is ignored with a warning. Holds
-    /// the name of the missing feature.
+    /// the name of the missing feature and, after a semicolon, the alternative.
     Unimplemented(&'static str),
     /// Enabling the setting is an error. Holds the explanation for the error message: the
     /// consequence of ignoring an unimplemented security setting, or the section where a misplaced

@@ -3,6 +3,7 @@
 mod acl;
 mod addresses;
 mod agent;
+mod auto_config;
 mod checks;
 mod connect;
 mod deprecated;
@@ -45,6 +46,7 @@ pub static SECTIONS: &[Section] = &[
     Section { title: "Gossip", keys: gossip::KEYS },
     Section { title: "Raft and autopilot", keys: raft::KEYS },
     Section { title: "TLS", keys: tls::KEYS },
+    Section { title: "Auto-config", keys: auto_config::KEYS },
     Section { title: "Access control", keys: acl::KEYS },
     Section { title: "Telemetry", keys: telemetry::KEYS },
     Section { title: "Deprecated settings", keys: deprecated::KEYS },

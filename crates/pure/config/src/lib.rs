@@ -63,7 +63,7 @@ pub use agent_config::{
     NodeConfig, NodeId, Performance, Ports, RecursorStrategy, Soa, TelemetryConfig, TlsAuthority,
     TlsConfig, TlsFile, TlsIdentity, TlsSection, TlsVersion, UiConfig,
 };
-pub use agent_config::{AutoEncrypt, HttpAccess, UnixSockets};
+pub use agent_config::{AutoConfig, AutoConfigClient, AutoEncrypt, HttpAccess, UnixSockets};
 pub use agent_config::{BootstrapMode, ClientConfig, RaftConfig, RequestLimitMode, RequestLimits};
 pub use agent_config::{GossipConfig, JoinConfig, JoinTarget};
 pub use discovery::{Discovery, DiscoveryError, Provider};

@@ -37,7 +37,7 @@ The **Support** column has the following values:
 | --- | --- |
 | yes | The setting is implemented. |
 | no-op | The setting is accepted but has no effect, for the reason given. |
-| not yet | The setting is ignored with a warning, because the named feature is not implemented yet. |
+| unsupported | The setting is ignored with a warning. The entry names the feature and its alternative. |
 | refused | The setting is an unsupported security setting. The agent does not start if you use it. |
 | Enterprise | The setting is specific to Consul Enterprise and is ignored with a warning. |
 | deprecated | The key is a deprecated name for another setting and is still accepted. |
@@ -104,7 +104,7 @@ fn support_label(support: Support) -> String {
     match support {
         Support::Supported => "yes".to_owned(),
         Support::NoOp(reason) => format!("no-op: {reason}"),
-        Support::Unimplemented(capability) => format!("not yet: {capability}"),
+        Support::Unimplemented(capability) => format!("unsupported: {capability}"),
         Support::Rejected(consequence) => format!("refused: {consequence}"),
         Support::Enterprise(_) => "Enterprise".to_owned(),
         Support::Deprecated => "deprecated".to_owned(),
@@ -136,7 +136,7 @@ mod tests {
                 "| `ports.grpc` | port | `-1` (dev: `8502`) | `-grpc-port` |  | yes | gRPC"
             )
         );
-        assert!(page.contains("| `auto_config.enabled` | boolean |  |  |  | refused: "));
+        assert!(page.contains("| `acl_datacenter` | string |  |  |  | refused: "));
         let doc = all().find(|key| key.path == "ui").unwrap().doc;
         assert!(page.contains(&format!(
             "| `ui` | boolean |  |  |  | deprecated | {doc} Sets `ui_config.enabled`. |"

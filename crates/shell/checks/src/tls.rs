@@ -7,7 +7,12 @@ use std::{
 
 use model::Str;
 use pki::{ClientCaBundle, OperatorIdentity};
-use rustls::{ClientConfig, client::Resumption, crypto::aws_lc_rs, pki_types::CertificateDer};
+use rustls::{
+    ClientConfig,
+    client::Resumption,
+    crypto::aws_lc_rs,
+    pki_types::{CertificateDer, ServerName},
+};
 
 /// TLS settings of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,11 +30,19 @@ type Credentials = (Option<ClientCaBundle>, Option<OperatorIdentity>);
 /// The source of the agent's CAs and certificate. Each run reads it, because a reload and
 /// `auto_encrypt` replace them.
 #[derive(Clone)]
-pub struct AgentTls(Arc<dyn Fn() -> Credentials + Send + Sync>);
+pub struct AgentTls {
+    read: Arc<dyn Fn() -> Credentials + Send + Sync>,
+    /// `server_name`. Consul 1.14 verifies it instead of the host name, and 1.22 ignores it, so
+    /// either name is accepted.
+    alias: Option<ServerName<'static>>,
+}
 
 impl AgentTls {
-    pub fn new(read: impl Fn() -> Credentials + Send + Sync + 'static) -> Self {
-        Self(Arc::new(read))
+    pub fn new(
+        server_name: Option<String>,
+        read: impl Fn() -> Credentials + Send + Sync + 'static,
+    ) -> Self {
+        Self { read: Arc::new(read), alias: server_name.and_then(|name| name.try_into().ok()) }
     }
 }
 
@@ -41,7 +54,7 @@ impl fmt::Debug for AgentTls {
 
 impl PartialEq for AgentTls {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
+        Arc::ptr_eq(&self.read, &other.read)
     }
 }
 
@@ -58,7 +71,7 @@ pub(crate) fn client_config(options: &TlsOptions) -> Result<ClientConfig, String
     if let Some(config) = DEFAULT_CONFIG.get().filter(|_| is_default) {
         return Ok(config.clone());
     }
-    let (authority, identity) = options.agent.as_ref().map(|it| it.0()).unwrap_or_default();
+    let (authority, identity) = options.agent.as_ref().map(|it| (it.read)()).unwrap_or_default();
     let provider = Arc::new(aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -68,8 +81,9 @@ pub(crate) fn client_config(options: &TlsOptions) -> Result<ClientConfig, String
     } else {
         let mut trusted = system_authorities();
         trusted.extend(authority.iter().flat_map(ClientCaBundle::certificates).cloned());
+        let agent = options.agent.as_ref().filter(|_| options.server_name.is_none());
         // This verifier also accepts a server certificate that is itself in the trust store.
-        pki::trust_certificates(builder, trusted)
+        pki::trust_certificates_with_alias(builder, trusted, agent.and_then(|it| it.alias.clone()))
             .map_err(|error| format!("cannot load the system certificate authorities: {error}"))?
     };
     let mut config = match identity {

@@ -1,4 +1,4 @@
-//! Logging setup: text or JSON lines to stdout and an optional file, plus the feed for
+//! Logging setup: text or JSON lines to stdout, a file and syslog, plus the feed for
 //! `/v1/agent/monitor`.
 
 use std::io;
@@ -9,11 +9,13 @@ use crate::{
 };
 use agent::{LogFeed, LogFile};
 use config::{LogConfig, LogLevel};
-use log_lines::OutputLayer;
+use log_lines::{OutputLayer, Syslog};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{
     Layer, Registry, filter::Targets, layer::SubscriberExt, reload, util::SubscriberInitExt,
 };
+
+const SYSLOG_SOCKETS: [&str; 3] = ["/dev/log", "/var/run/syslog", "/var/run/log"];
 
 /// An error from opening the log file.
 #[derive(Debug, thiserror::Error)]
@@ -52,11 +54,19 @@ pub(crate) fn init(config: &LogConfig) -> Result<LogHandle, LogError> {
         ),
     };
     let file = file.map(|file| Box::new(file) as Box<dyn io::Write + Send>);
-    let output = OutputLayer::new(config.json, Vec::from_iter(file)).with_console(io::stdout());
+    let sockets = SYSLOG_SOCKETS.map(Into::into).into();
+    let mut syslog = config.syslog_facility.map(|facility| Syslog::new(sockets, facility));
+    let lacks_syslog = syslog.as_mut().is_some_and(|syslog| !syslog.connect());
+    let output = OutputLayer::new(config.json, Vec::from_iter(file))
+        .with_console(io::stdout())
+        .with_syslog(syslog);
     let (filter, handle) = reload::Layer::new(targets_for_level(config.level));
     let feed = LogFeed::default();
     let monitor = MonitorLayer(feed.clone()).with_filter(MonitorFilter(feed.clone()));
     tracing_subscriber::registry().with(output.with_filter(filter)).with(monitor).init();
+    if lacks_syslog {
+        tracing::warn!("enable_syslog: cannot connect to /dev/log; start the syslog daemon");
+    }
     Ok(LogHandle { feed, filter: handle })
 }
 

@@ -7,6 +7,7 @@
 mod journal;
 mod line;
 mod module;
+mod syslog;
 
 mod event;
 mod output;
@@ -15,3 +16,4 @@ pub use event::line_from_event;
 pub use journal::{is_journal, with_priority};
 pub use line::Line;
 pub use output::OutputLayer;
+pub use syslog::Syslog;

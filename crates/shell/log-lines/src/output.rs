@@ -6,12 +6,13 @@ use parking_lot::Mutex;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::{Layer, layer::Context};
 
-use crate::{is_journal, line_from_event, with_priority};
+use crate::{Syslog, is_journal, line_from_event, with_priority};
 
 /// A layer that writes each event as one line to every writer.
 pub struct OutputLayer {
     json: bool,
     outputs: Mutex<Vec<Output>>,
+    syslog: Option<Mutex<Syslog>>,
 }
 
 struct Output {
@@ -23,7 +24,12 @@ impl OutputLayer {
     /// Creates a layer that writes text lines, or JSON objects if `json` is set.
     pub fn new(json: bool, writers: Vec<Box<dyn Write + Send>>) -> Self {
         let outputs = writers.into_iter().map(|writer| Output { writer, is_journal: false });
-        Self { json, outputs: Mutex::new(outputs.collect()) }
+        Self { json, outputs: Mutex::new(outputs.collect()), syslog: None }
+    }
+
+    #[must_use]
+    pub fn with_syslog(self, syslog: Option<Syslog>) -> Self {
+        Self { syslog: syslog.map(Mutex::new), ..self }
     }
 
     /// Adds stdout or stderr, whose lines carry their priority if it is the systemd journal.
@@ -51,6 +57,9 @@ impl<S: Subscriber> Layer<S> for OutputLayer {
             // Ignore write errors. A full disk or closed pipe must not stop the process, and there
             // is nowhere else to report the error.
             let _ = writer.write_all(line.as_bytes()).and_then(|()| writer.flush());
+        }
+        if let Some(syslog) = &self.syslog {
+            syslog.lock().send(*event.metadata().level(), &line);
         }
     }
 }

@@ -84,7 +84,9 @@ pub use operator::{ClientCaBundle, OperatorChain, OperatorError, OperatorIdentit
 pub use root::{NewRoot, RootError, new_root, vault_root};
 pub use root_key::RootKeyError;
 pub use rpc_tls::{RpcRole, RpcSettings, RpcTlsConfig, RpcTlsError};
-pub use server_verifier::{describe_verification_error, trust_certificates};
+pub use server_verifier::{
+    describe_verification_error, trust_certificates, trust_certificates_with_alias,
+};
 pub use service_leaf::{
     CsrError, IssueError, ServiceCsr, ServiceKeyAndCsr, ServiceLeaf, generate_ingress_csr,
     generate_service_csr, issue_service_leaf,

@@ -29,13 +29,23 @@ pub fn trust_certificates(
     builder: ConfigBuilder<ClientConfig, WantsVerifier>,
     certificates: Vec<CertificateDer<'static>>,
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
+    trust_certificates_with_alias(builder, certificates, None)
+}
+
+/// Configures a client like [`trust_certificates`], but accepts `alias` besides the dialed name.
+pub fn trust_certificates_with_alias(
+    builder: ConfigBuilder<ClientConfig, WantsVerifier>,
+    certificates: Vec<CertificateDer<'static>>,
+    alias: Option<ServerName<'static>>,
+) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates.iter().cloned());
     let provider = Arc::clone(builder.crypto_provider());
     let chain_verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
         .map_err(|_| Error::InvalidCertificate(CertificateError::BadEncoding))?;
-    let verifier = Arc::new(CaFileServerVerifier { inner: chain_verifier, pinned: certificates });
+    let verifier =
+        Arc::new(CaFileServerVerifier { inner: chain_verifier, pinned: certificates, alias });
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
 }
 
@@ -100,6 +110,7 @@ struct CaFileServerVerifier {
     inner: Arc<WebPkiServerVerifier>,
     /// The certificates of the CA file. A server may present one of them as its own certificate.
     pinned: Vec<CertificateDer<'static>>,
+    alias: Option<ServerName<'static>>,
 }
 
 impl ServerCertVerifier for CaFileServerVerifier {
@@ -111,6 +122,11 @@ impl ServerCertVerifier for CaFileServerVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        let alias = self.alias.as_ref().filter(|alias| {
+            ParsedCertificate::try_from(end_entity)
+                .is_ok_and(|it| verify_server_name(&it, alias).is_ok())
+        });
+        let server_name = alias.unwrap_or(server_name);
         let result = self.inner.verify_server_cert(
             end_entity,
             intermediates,

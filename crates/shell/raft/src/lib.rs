@@ -87,7 +87,7 @@ pub use leadership::Leadership;
 pub use log::simulated_disk::SimulatedDisk;
 pub use membership::ReplicationStatus;
 pub use options::{COMMAND_OVERHEAD_BYTES, MAX_COMMAND_BYTES};
-pub use options::{Options, Storage};
+pub use options::{Options, SnapshotSchedule, Storage};
 pub use published::{Change, CommittedBatch, Subscription};
 pub use transport::{Channel, Transport, TransportError};
 

@@ -5,6 +5,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use metrics::Metrics;
 use model::Str;
 
+use crate::rt::channel::watch;
 use crate::transport::{Disconnected, Transport};
 
 /// Default maximum size of an encoded command, in bytes: the maximum KV value (512 KiB) plus
@@ -20,6 +21,16 @@ pub enum Storage {
     Memory,
     /// Data is stored in `raft/` under this data directory, which is created if missing.
     Directory(PathBuf),
+}
+
+/// The operator's rules for log compaction, which can change while Raft runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SnapshotSchedule {
+    /// The number of new entries that triggers a snapshot, and the interval at which it is checked.
+    /// Replaces [`Options::snapshot_after_bytes`].
+    pub trigger: Option<(u64, Duration)>,
+    /// Minimum number of entries that a purge leaves.
+    pub trailing_entries: u64,
 }
 
 /// Storage, bootstrap and limit settings for Raft.
@@ -38,6 +49,7 @@ pub struct Options {
     pub bootstrap: bool,
     /// Total size of new log entries that triggers a snapshot, in bytes.
     pub snapshot_after_bytes: u64,
+    pub snapshot_schedule: watch::Sender<SnapshotSchedule>,
     /// Delay before retrying a failed snapshot.
     pub snapshot_retry_after: Duration,
     /// Maximum size of an encoded command, in bytes.
@@ -66,6 +78,7 @@ impl Options {
             raft_multiplier: 1,
             bootstrap: true,
             snapshot_after_bytes: 16 << 20,
+            snapshot_schedule: watch::Sender::default(),
             snapshot_retry_after: Duration::from_secs(30),
             max_command_bytes: MAX_COMMAND_BYTES,
             max_in_flight_bytes: 64 << 20,

@@ -122,6 +122,7 @@ pub(crate) async fn start_with_storage(
         machine.clone(),
         view.clone(),
         options.snapshot_after_bytes,
+        options.snapshot_schedule.clone(),
         options.snapshot_retry_after,
     );
     let version_task =

@@ -27,7 +27,7 @@ use crate::{
     consul_agent::{self, ConsulProtocol},
     dial::Io,
     error::{Rejection, one_line},
-    handler::{AUTO_ENCRYPT_METHOD, Handler, Peer},
+    handler::{AUTO_CONFIG_METHOD, AUTO_ENCRYPT_METHOD, Handler, Peer},
     handshake::{self, Greeting, Hello, RPC_BYTE, Reply, Standing, TLS_BYTE},
     keep_alive::{KeepAlive, LastRead, Monitored},
     log_limiter::LogLimiter,
@@ -310,7 +310,9 @@ impl Shared {
             while let Some(Ok((request, mut respond))) = connection.accept().await {
                 // Reaping here instead of awaiting the set saves a wake-up for each call.
                 while calls.try_join_next().is_some() {}
-                if *role == RpcRole::Anonymous && method(&request) != AUTO_ENCRYPT_METHOD {
+                if *role == RpcRole::Anonymous
+                    && ![AUTO_ENCRYPT_METHOD, AUTO_CONFIG_METHOD].contains(&method(&request))
+                {
                     let rejection = Rejection::forbidden(CERTIFICATE_REQUIRED);
                     let _ = respond.send_response(rejection.to_response(), true);
                     continue;

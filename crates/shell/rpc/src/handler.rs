@@ -12,8 +12,10 @@ use crate::{
     trust::{ClusterInfo, Trust},
 };
 
-/// The only method that an agent without a required certificate may call.
+/// One of the two methods that an agent without a required certificate may call.
 pub const AUTO_ENCRYPT_METHOD: &str = "AutoEncrypt.Sign";
+/// The other method that needs no certificate. Its request carries a JWT.
+pub const AUTO_CONFIG_METHOD: &str = "AutoConfig.InitialConfiguration";
 
 /// The methods of a server.
 pub trait Handler: Send + Sync + 'static {

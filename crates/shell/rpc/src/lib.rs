@@ -40,7 +40,7 @@ pub use body::{Body, MAX_REQUEST_BYTES, MAX_RESPONSE_BYTES, Meter};
 pub use client::{Client, Lane};
 pub use dial::{Dial, Io, TcpDial};
 pub use error::{BodyError, CallError, Rejection, RejectionKind};
-pub use handler::{AUTO_ENCRYPT_METHOD, Handler, LocalServer, Peer};
+pub use handler::{AUTO_CONFIG_METHOD, AUTO_ENCRYPT_METHOD, Handler, LocalServer, Peer};
 pub use handshake::Hello;
 pub use keep_alive::SILENCE_TIMEOUT;
 pub use proof::{Mac, Nonce};

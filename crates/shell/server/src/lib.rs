@@ -52,6 +52,7 @@ mod status;
 
 // Modules shared by all components.
 mod applications;
+mod client_settings;
 mod error;
 mod links;
 mod options;
@@ -64,12 +65,13 @@ pub use acl::{
 pub use applications::dial_local_applications;
 pub use archives::{ArchiveUpload, RestoreOptions, SaveArchive, SavedArchive};
 pub use ca::{SetCa, SetVaultCa, SignLeaf, SignedLeaf};
+pub use client_settings::{AutoConfigOptions, ClientSettings};
 pub use cluster_client::ClusterClient;
 pub use error::RpcError;
 pub use leader::request::TxnOutcome;
 pub use links::{AgentToken, ClusterLinks, ClusterSecret, Gossip, JoinOutcome, SecretStore};
 pub use membership::admission::ApproveServer;
-pub use operation::UpdateCoordinate;
+pub use operation::{AutoConfigure, AutoConfigured, UpdateCoordinate};
 pub use operation::{
     ChangeIntention, Operate, Operation, Outcome, RemoveServer, SetPreparedQuery,
     TransferLeadership,

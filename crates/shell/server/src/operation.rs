@@ -5,6 +5,7 @@
 //! The final command carries the request ID assigned by the cluster client, so a request that is
 //! resent after a lost response is applied only once.
 
+mod auto_config;
 mod coordinates;
 mod intention;
 mod prepared_query;
@@ -49,10 +50,12 @@ use crate::{
     replica::Replica,
     sessions::{CreateSession, RenewSession, SessionManager},
 };
+use auto_config::auto_configure;
 use intention::change_intention;
 use prepared_query::set_prepared_query;
 use servers::{remove_server, transfer_leadership};
 
+pub use auto_config::{AutoConfigure, AutoConfigured};
 pub(crate) use coordinates::CoordinateBatcher;
 pub use coordinates::UpdateCoordinate;
 pub use intention::ChangeIntention;
@@ -148,6 +151,8 @@ operations! {
     LogIn => Arc<Token>,
     /// Starts an OIDC login and returns the authorization URL.
     BeginOidc => String,
+    /// Exchanges an intro token for a client agent's configuration.
+    AutoConfigure => Box<AutoConfigured>,
     /// Admits a server that has no credential.
     ApproveServer => (),
     /// Removes a server from the Raft configuration.
@@ -181,6 +186,7 @@ impl Operation {
             | Self::SetAclObject(_)
             | Self::SetToken(_)
             | Self::BootstrapAcl(_)
+            | Self::AutoConfigure(_)
             | Self::LogIn(_) => Effect::Deduplicated,
             // These change Raft itself, where no reply is cached.
             Self::RemoveServer(_) | Self::TransferLeadership(_) => Effect::Unrepeatable,
@@ -224,9 +230,12 @@ impl Operation {
             Self::ApproveServer(_) => {
                 Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
             }
-            // No ACL permission is needed: bootstrap succeeds only once, and a login carries its
-            // own credential.
-            Self::BootstrapAcl(_) | Self::LogIn(_) | Self::BeginOidc(_) => Required::Nothing,
+            // No ACL permission is needed: bootstrap succeeds only once, and the others carry
+            // their own credential.
+            Self::BootstrapAcl(_)
+            | Self::LogIn(_)
+            | Self::BeginOidc(_)
+            | Self::AutoConfigure(_) => Required::Nothing,
             Self::SetVaultCa(request) => request.required_permissions(store.ca_state().as_deref()),
             Self::SetCa(_) | Self::RemoveServer(_) | Self::TransferLeadership(_) => {
                 Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
@@ -323,6 +332,12 @@ impl OperationRouter {
                 Outcome::BootstrapAcl(self.tokens.bootstrap_acl(request, params).await?)
             }
             Operation::LogIn(params) => Outcome::LogIn(self.logins.log_in(request, params).await?),
+            Operation::AutoConfigure(params) => {
+                let Self { replica, logins, tokens, ca, .. } = self;
+                Outcome::AutoConfigure(
+                    auto_configure(replica, logins, tokens, ca, request, params).await?,
+                )
+            }
             Operation::ApproveServer(params) => {
                 Outcome::ApproveServer(self.admission.approve(params).await?)
             }

@@ -11,7 +11,7 @@ use std::{
 use metrics::Metrics;
 use model::{AutopilotConfig, Str, acl::AclSettings, connect::CaSettings, peering::PeeringEnabled};
 
-use crate::links::ClusterLinks;
+use crate::{client_settings::AutoConfigOptions, links::ClusterLinks};
 
 /// The way in which a server without a Raft log becomes part of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +81,10 @@ pub struct ServerOptions {
     pub bootstrap: Bootstrap,
     /// `performance.raft_multiplier`: the factor for Raft's heartbeat and election timers.
     pub raft_multiplier: u32,
+    /// The rules for log compaction. A reload sends new ones.
+    pub snapshot_schedule: raft::rt::channel::watch::Sender<raft::SnapshotSchedule>,
+    /// Set by `auto_config.authorization.enabled`.
+    pub auto_config: Option<Arc<AutoConfigOptions>>,
     /// Keeps this server from becoming a voter.
     pub read_replica: bool,
     /// Time after which a failed server, or the node of an absent agent, is removed.

@@ -73,6 +73,7 @@ impl Replica {
         consensus.node_name = options.node_name.clone();
         consensus.bootstrap = options.bootstrap == Bootstrap::Alone;
         consensus.raft_multiplier = options.raft_multiplier;
+        consensus.snapshot_schedule = options.snapshot_schedule.clone();
         let consensus = Consensus::open(consensus).await?;
         Ok(Self {
             shared: Arc::new(Shared {

@@ -58,6 +58,8 @@ pub(crate) fn options(data_dir: Option<&Path>) -> ServerOptions {
         links: crate::ClusterLinks::standalone(),
         bootstrap: crate::Bootstrap::Alone,
         raft_multiplier: 1,
+        snapshot_schedule: Default::default(),
+        auto_config: None,
         read_replica: false,
         reconnect_timeout: Duration::from_secs(72 * 3600),
         max_apply_version: None,

@@ -9,10 +9,13 @@ use crate::settings::Settings;
 /// The `auto_encrypt` section.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AutoEncrypt {
-    /// Requests a certificate from the servers. Never set on a server.
+    /// Requests a certificate from the servers, also for `auto_config`. Never set on a server.
     pub tls: bool,
     /// Issues certificates to client agents. Never set on a client agent.
     pub allow_tls: bool,
+    /// `allow_tls` or `auto_config.authorization.enabled`: agents may connect without a
+    /// certificate to request one, and the Connect CA is trusted for client agents.
+    pub issues_certificates: bool,
     /// DNS names to request in addition to `localhost`.
     pub dns_san: Vec<String>,
     /// IP addresses to request in addition to the loopback addresses.
@@ -28,10 +31,17 @@ impl AutoEncrypt {
             false if allow_tls => return Err(TlsSettingError::AllowTlsOnClient.into()),
             _ => {}
         }
-        let ip_san = settings.strings("auto_encrypt.ip_san");
-        let dns_san = settings.strings("auto_encrypt.dns_san");
+        let uses_auto_config = is_enabled(settings, "auto_config.enabled");
+        let keys = if uses_auto_config {
+            ["auto_config.ip_sans", "auto_config.dns_sans"]
+        } else {
+            ["auto_encrypt.ip_san", "auto_encrypt.dns_san"]
+        };
+        let [ip_san, dns_san] = keys.map(|key| settings.strings(key));
         Ok(Self {
-            tls,
+            tls: tls || uses_auto_config,
+            issues_certificates: allow_tls
+                || is_enabled(settings, "auto_config.authorization.enabled"),
             allow_tls,
             dns_san: dns_san.into_iter().map(str::to_owned).collect(),
             ip_san: ip_san.into_iter().filter_map(|text| text.parse().ok()).collect(),

@@ -7,6 +7,9 @@ use crate::read::{duration, is_enabled, non_negative_int};
 use crate::settings::Settings;
 use crate::warning::Warning;
 
+const DEFAULT_SNAPSHOT_THRESHOLD: u64 = 16_384;
+const DEFAULT_SNAPSHOT_INTERVAL: Duration = Duration::from_secs(30);
+
 /// The behaviour of a server whose Raft log is empty. It is irrelevant once the log has an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BootstrapMode {
@@ -30,6 +33,10 @@ pub struct RaftConfig {
     pub max_apply_version: Option<u32>,
     /// `disable_server_admission`: other servers need no proof, even with ACLs.
     pub admits_any_server: bool,
+    /// `raft_snapshot_threshold` and `raft_snapshot_interval`, if either is set.
+    pub snapshot_trigger: Option<(u64, Duration)>,
+    /// `raft_trailing_logs`; 0 if unset.
+    pub trailing_logs: u64,
 }
 
 impl RaftConfig {
@@ -58,7 +65,21 @@ impl RaftConfig {
             warnings.push(Warning::ReadReplicaIgnored);
         }
         let max_apply_version: u32 = non_negative_int(settings, "raft_max_apply_version")?;
+        // As in Consul, zero selects the default.
+        let count = |key| {
+            let value = settings.int(key).filter(|it| *it > 0 && settings.is_explicit(key));
+            value.map(i64::unsigned_abs)
+        };
+        let threshold = count("raft_snapshot_threshold");
+        let interval = Some(duration(settings, "raft_snapshot_interval")?)
+            .filter(|it| !it.is_zero() && settings.is_explicit("raft_snapshot_interval"));
+        let trigger = (
+            threshold.unwrap_or(DEFAULT_SNAPSHOT_THRESHOLD),
+            interval.unwrap_or(DEFAULT_SNAPSHOT_INTERVAL),
+        );
         Ok(Self {
+            snapshot_trigger: (threshold.is_some() || interval.is_some()).then_some(trigger),
+            trailing_logs: count("raft_trailing_logs").unwrap_or(0),
             mode,
             read_replica,
             rejoin_age_max: duration(settings, "server_rejoin_age_max")?,

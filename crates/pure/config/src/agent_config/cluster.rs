@@ -70,7 +70,8 @@ impl ClusterAddresses {
         &self,
         settings: &Settings,
     ) -> Result<BTreeMap<String, String>, ConfigError> {
-        let mut tagged = BTreeMap::new();
+        // As in Consul, the advertised addresses override the configured ones.
+        let mut tagged = settings.map("tagged_addresses");
         let networks = [
             ("lan", self.advertise_lan, "advertise_addr_ipv4", "advertise_addr_ipv6"),
             ("wan", self.advertise_wan, "advertise_addr_wan_ipv4", "advertise_addr_wan_ipv6"),

@@ -158,6 +158,10 @@ fn collect_ca_config(settings: &Settings, uses_vault: bool) -> Value {
     ];
     let value = |name| Some(settings.get(&format!("connect.ca_config.{name}"))?.value.clone());
     let names = NAMES.into_iter().chain(VAULT_KEYS.into_iter().filter(|_| uses_vault));
+    // Default limits are not stored, because Consul does not show them in the CA configuration.
+    let limits = ["csr_max_per_second", "csr_max_concurrent"].into_iter();
+    let names = names
+        .chain(limits.filter(|name| settings.is_explicit(&format!("connect.ca_config.{name}"))));
     let entries = names.filter_map(|name| Some((name.to_owned(), value(name)?)));
     Value::Object(entries.collect::<Map<_, _>>())
 }

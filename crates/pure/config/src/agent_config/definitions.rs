@@ -64,6 +64,10 @@ pub struct CheckSettings {
     pub enable_local_scripts: bool,
     /// `enable_agent_tls_for_checks`: checks use the agent's CA and certificate.
     pub uses_agent_tls: bool,
+    /// `server_name`: a name that such checks accept besides their host name.
+    pub server_name: Option<String>,
+    /// `discard_check_output`.
+    pub discards_output: bool,
 }
 
 impl Definitions {
@@ -104,6 +108,8 @@ impl CheckSettings {
             update_interval: duration(settings, "check_update_interval")?,
             enable_remote_scripts: remote,
             enable_local_scripts: settings.bool("enable_local_script_checks").unwrap_or(remote),
+            server_name: settings.text("server_name").map(str::to_owned),
+            discards_output: is_enabled(settings, "discard_check_output"),
             uses_agent_tls: is_enabled(settings, "enable_agent_tls_for_checks"),
         })
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::discovery::Discovery;
+use crate::discovery::{Discovery, DiscoveryError};
 use crate::error::ConfigError;
 use crate::read::{duration, is_enabled, non_negative_int};
 use crate::settings::Settings;
@@ -14,6 +14,16 @@ pub enum JoinTarget {
     /// An IP address or DNS name, with an optional port.
     Address(String),
     Discovery(Discovery),
+}
+
+impl JoinTarget {
+    pub(super) fn parse(value: &str) -> Result<Vec<Self>, DiscoveryError> {
+        if Discovery::is_discovery(value) {
+            return Ok(vec![Self::Discovery(Discovery::parse(value)?)]);
+        }
+        // A template may expand to several addresses.
+        Ok(value.split_whitespace().map(|it| Self::Address(it.into())).collect())
+    }
 }
 
 /// Settings for joining the LAN gossip pool.
@@ -39,13 +49,8 @@ impl JoinConfig {
         let values = settings.strings("retry_join");
         let mut targets = Vec::new();
         for (index, value) in values.iter().enumerate() {
-            if !Discovery::is_discovery(value) {
-                // A template may expand to several addresses.
-                targets.extend(value.split_whitespace().map(|it| JoinTarget::Address(it.into())));
-                continue;
-            }
-            match Discovery::parse(value) {
-                Ok(discovery) => targets.push(JoinTarget::Discovery(discovery)),
+            match JoinTarget::parse(value) {
+                Ok(parsed) => targets.extend(parsed),
                 Err(cause) => warnings.push(Warning::JoinTargetSkipped { index, cause }),
             }
         }

@@ -10,6 +10,12 @@ use crate::settings::Settings;
 /// Upper bound for the configurable value size, in bytes. A value must fit in one Raft log entry.
 const MAX_VALUE_SIZE: u64 = 32 << 20;
 
+/// Default limit for a request's headers. A filter expression alone can be 64 KiB.
+const DEFAULT_HEADER_BYTES: u32 = 128 << 10;
+/// The smallest read buffer that hyper accepts.
+const MIN_HEADER_BYTES: i64 = 8 << 10;
+const MAX_HEADER_BYTES: i64 = 16 << 20;
+
 /// Default minimum session TTL.
 const DEFAULT_SESSION_TTL_MIN: Duration = Duration::from_secs(10);
 
@@ -22,6 +28,8 @@ pub struct Limits {
     /// `limits.txn_max_req_len`: maximum size of a transaction request, in bytes; at least
     /// `kv_max_value_size` and at most 32 MiB.
     pub txn_max_req_len: u64,
+    /// `http_config.max_header_bytes`.
+    pub http_max_header_bytes: u32,
     /// `session_ttl_min`: minimum TTL of a session; 10 s by default.
     pub session_ttl_min: Duration,
     /// `limits.https_handshake_timeout`: TLS handshake timeout for HTTPS connections; 5 s by
@@ -75,6 +83,10 @@ impl Limits {
         let kv_max_value_size = size("limits.kv_max_value_size")?;
         Ok(Self {
             kv_max_value_size,
+            http_max_header_bytes: match settings.int("http_config.max_header_bytes") {
+                Some(bytes @ 1..) => bytes.clamp(MIN_HEADER_BYTES, MAX_HEADER_BYTES) as u32,
+                _ => DEFAULT_HEADER_BYTES,
+            },
             txn_max_req_len: kv_max_value_size.max(size("limits.txn_max_req_len")?),
             session_ttl_min: Some(duration(settings, "session_ttl_min")?)
                 .filter(|ttl| !ttl.is_zero())

@@ -1,4 +1,4 @@
-//! `log_level`, `log_json` and `log_file`.
+//! `log_level`, `log_json`, `log_file` and syslog.
 
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::error::ConfigError;
 use crate::read::{duration, is_enabled};
 use crate::settings::Settings;
+use crate::warning::Warning;
 
 /// Rotation interval used when `log_rotate_duration` is unset or zero.
 const DEFAULT_MAX_AGE: Duration = Duration::from_secs(86_400);
@@ -23,6 +24,8 @@ pub struct LogConfig {
     pub json: bool,
     /// `log_file`, written in addition to standard output.
     pub file: Option<LogFile>,
+    /// The code of `syslog_facility`, if `enable_syslog` is set.
+    pub syslog_facility: Option<u8>,
 }
 
 /// A log file and its rotation policy.
@@ -53,8 +56,13 @@ pub enum LogLevel {
 }
 
 impl LogConfig {
-    pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
+    pub(super) fn build(
+        settings: &Settings,
+        warnings: &mut Vec<Warning>,
+    ) -> Result<Self, ConfigError> {
         Ok(Self {
+            syslog_facility: is_enabled(settings, "enable_syslog")
+                .then(|| read_facility(settings, warnings)),
             level: settings.text_or_empty("log_level").parse()?,
             json: is_enabled(settings, "log_json"),
             file: settings
@@ -64,6 +72,27 @@ impl LogConfig {
                 .transpose()?,
         })
     }
+}
+
+/// Returns the facility's code from RFC 3164. An unknown name is only a warning, because earlier
+/// releases started with it.
+fn read_facility(settings: &Settings, warnings: &mut Vec<Warning>) -> u8 {
+    const SYSTEM: &str = "KERN USER MAIL DAEMON AUTH SYSLOG LPR NEWS UUCP CRON AUTHPRIV FTP";
+    const LOCAL0: u8 = 16;
+    let key = "syslog_facility";
+    let name = settings.text_or_empty(key).to_ascii_uppercase();
+    if let Some((_, code)) = SYSTEM.split(' ').zip(0..).find(|(known, _)| *known == name) {
+        return code;
+    }
+    if let Some(Ok(number @ 0..=7)) = name.strip_prefix("LOCAL").map(str::parse::<u8>) {
+        return LOCAL0 + number;
+    }
+    warnings.extend(settings.get(key).map(|setting| Warning::ValueIgnored {
+        key,
+        reason: "is not a facility such as DAEMON or LOCAL7; using LOCAL0".to_owned(),
+        origin: setting.origin.clone(),
+    }));
+    LOCAL0
 }
 
 impl LogFile {

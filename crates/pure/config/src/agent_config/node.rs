@@ -17,6 +17,8 @@ pub struct NodeConfig {
     pub name: String,
     /// Node ID from `node_id`, or a newly generated ID if that setting is absent.
     pub id: NodeId,
+    /// The inverse of `disable_host_node_id`.
+    pub derives_id_from_host: bool,
     /// `node_meta`: at most 64 pairs.
     pub meta: BTreeMap<String, String>,
     /// `datacenter`, lower case; `dc1` by default.
@@ -63,6 +65,7 @@ impl NodeConfig {
         Ok(Self {
             name,
             id,
+            derives_id_from_host: !read::is_enabled(settings, "disable_host_node_id"),
             meta,
             datacenter,
             primary_datacenter,

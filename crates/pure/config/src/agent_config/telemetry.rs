@@ -13,6 +13,8 @@ pub struct TelemetryConfig {
     pub prefix: String,
     /// `disable_hostname`: omits the hostname from gauge names.
     pub disable_hostname: bool,
+    /// `enable_host_metrics`.
+    pub host_metrics: bool,
     /// Metric filter built from `prefix_filter` and `filter_default`.
     pub filter: MetricFilter,
     /// `prometheus_retention_time`; zero disables `/v1/agent/metrics?format=prometheus`.
@@ -45,6 +47,7 @@ impl TelemetryConfig {
         Ok(Self {
             prefix: settings.text_or_empty("telemetry.metrics_prefix").to_owned(),
             disable_hostname: is_enabled(settings, "telemetry.disable_hostname"),
+            host_metrics: is_enabled(settings, "telemetry.enable_host_metrics"),
             filter: MetricFilter::build(settings, warnings),
             prometheus_retention_time: duration(settings, "telemetry.prometheus_retention_time")?,
             statsd: address("telemetry.statsd_address"),

@@ -1,5 +1,6 @@
 //! Tests of the configuration, warnings and errors produced from settings.
 
+mod auto_config;
 mod bootstrap;
 mod effect;
 mod errors;
@@ -306,14 +307,15 @@ fn warns_once_per_key_without_effect() {
     let (_, warnings) = build(
         &["-data-dir", "/d", "-retry-join-wan", "a"],
         "retry_join_wan = [\"b\"]\nsegment = \"x\"\nreporting { license { enabled = true } }\n\
-         connect { ca_config { csr_max_concurrent = 1 } }\n",
+         connect { ca_config { existing_arn = 1 } }\n",
     )
     .unwrap();
     assert_eq!(
         warnings,
         [
-            "\"connect.ca_config.csr_max_concurrent\" (a.hcl line 4) has no effect: this \
-             version does not support a concurrency limit for certificate signing",
+            "\"connect.ca_config.existing_arn\" (a.hcl line 4) has no effect: this \
+             version does not support other CA settings; use those of `consul` or `vault`, in \
+             snake_case",
             "\"reporting.license.enabled\" is a Consul Enterprise configuration and will have no effect",
             "\"retry_join_wan\" (a.hcl line 1) has no effect: this version does not support \
              WAN gossip; connect datacenters with cluster peering",

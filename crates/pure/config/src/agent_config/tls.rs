@@ -186,7 +186,7 @@ impl TlsConfig {
             internal_rpc,
             auto_encrypt,
         };
-        config.check_internal_rpc(is_enabled(settings, "server"), warnings)?;
+        config.check_internal_rpc(settings, warnings)?;
         let is_configured = |section| {
             let files = ["ca_file", "ca_path", "cert_file", "key_file"];
             settings.bool(&format!("{section}.verify_incoming")).unwrap_or(false)
@@ -204,17 +204,18 @@ impl TlsConfig {
 
     fn check_internal_rpc(
         &self,
-        is_server: bool,
+        settings: &Settings,
         warnings: &mut Vec<Warning>,
     ) -> Result<(), TlsSettingError> {
         let TlsSection { identity, authority, verify_incoming, .. } = &self.internal_rpc;
-        if self.auto_encrypt.tls && authority.is_none() {
+        let is_server = is_enabled(settings, "server");
+        if is_enabled(settings, "auto_encrypt.tls") && authority.is_none() {
             return Err(TlsSettingError::AutoEncryptWithoutCa);
         }
         if self.auto_encrypt.allow_tls && identity.is_none() {
             return Err(TlsSettingError::AllowTlsWithoutCertificate);
         }
-        if is_server && (self.verify_outgoing || self.auto_encrypt.allow_tls) {
+        if is_server && (self.verify_outgoing || self.auto_encrypt.issues_certificates) {
             let missing = match (verify_incoming, self.verify_server_hostname) {
                 (false, _) => "verify_incoming",
                 (true, false) => "verify_server_hostname",

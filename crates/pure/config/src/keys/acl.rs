@@ -29,7 +29,7 @@ pub(super) const KEYS: &[Key] = &[
         "Persists agent tokens set through the API across restarts.",
     ),
     key("acl.enable_token_replication", Bool, "Replicates tokens from the primary datacenter.")
-        .unimplemented("multiple datacenters"),
+        .unimplemented("ACL replication; create the tokens in each peered cluster"),
     key(
         "acl.enforce_mesh_gateway_permission",
         Bool,
@@ -83,7 +83,7 @@ pub(super) const KEYS: &[Key] = &[
         "Token used to replicate data from the primary datacenter.",
     )
     .reloadable()
-    .unimplemented("multiple datacenters"),
+    .unimplemented("ACL replication; create the tokens in each peered cluster"),
     key(
         "acl.tokens.config_file_service_registration",
         Secret,

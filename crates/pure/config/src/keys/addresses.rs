@@ -102,10 +102,10 @@ pub(super) const KEYS: &[Key] = &[
     .flags(&["serf-wan-port"]),
     key("ports.proxy_min_port", Port, "Lowest port assigned to managed proxies.")
         .default("20000")
-        .unimplemented("managed proxies"),
+        .unimplemented("managed proxies; use sidecar services"),
     key("ports.proxy_max_port", Port, "Highest port assigned to managed proxies.")
         .default("20255")
-        .unimplemented("managed proxies"),
+        .unimplemented("managed proxies; use sidecar services"),
     key(
         "ports.sidecar_min_port",
         Port,

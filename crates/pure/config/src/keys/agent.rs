@@ -112,8 +112,7 @@ pub(super) const KEYS: &[Key] = &[
         .no_op(NO_UPDATE_CHECK_REASON),
     key("version", String, "Consul version for which the configuration file was written.")
         .no_op("only Consul's test harness sets this key"),
-    key("tagged_addresses", StringMap, "Additional tagged addresses to register for this node.")
-        .unimplemented("custom node tagged addresses"),
+    key("tagged_addresses", StringMap, "Additional tagged addresses to register for this node."),
     key(
         "locality.region",
         String,
@@ -126,8 +125,7 @@ pub(super) const KEYS: &[Key] = &[
         "Generates a random node ID instead of deriving it from the host.",
     )
     .default("true")
-    .flags(&["disable-host-node-id"])
-    .unimplemented("host-based node IDs"),
+    .flags(&["disable-host-node-id"]),
     key(
         "auto_reload_config",
         Bool,
@@ -165,21 +163,21 @@ pub(super) const KEYS: &[Key] = &[
         .no_op(SHARED_QUERIES_REASON),
     key("cache.entry_fetch_rate", Float, "Maximum fetches per second for each cache entry.")
         .reloadable()
-        .unimplemented("a rate limit for each cache entry"),
+        .unimplemented("a rate limit for each cache entry; use limits.rpc_rate"),
     key("cache.entry_fetch_max_burst", Int, "Maximum burst of fetches for each cache entry.")
         .default("2")
         .reloadable()
-        .unimplemented("a rate limit for each cache entry"),
+        .unimplemented("a rate limit for each cache entry; use limits.rpc_rate"),
     key("protocol", Int, "Agent protocol version.")
         .default("2")
         .flags(&["protocol"])
-        .unimplemented("selecting the agent protocol version"),
+        .unimplemented("selecting the agent protocol version; remove the setting"),
     key(
         "server_name",
         String,
-        "Name to use instead of `node_name` in TLS connections between agents.",
-    )
-    .unimplemented("overriding the TLS server name"),
+        "Name that health checks accept in a certificate besides their host name, if \
+         `enable_agent_tls_for_checks` is set and the check has no `tls_server_name`.",
+    ),
     key(
         "server_rejoin_age_max",
         Duration,
@@ -188,21 +186,21 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("168h"),
     key("experiments", StringList, "Experimental features to enable.")
-        .unimplemented("experimental features"),
+        .unimplemented("experimental features; remove the setting"),
     key("snapshot_agent.*", Any, "Settings of the Enterprise snapshot agent.")
-        .unimplemented("the snapshot agent"),
+        .unimplemented("the snapshot agent; run `consul snapshot save` on a schedule"),
     key("cloud.resource_id", String, "HashiCorp Cloud Platform resource ID.")
-        .unimplemented("HashiCorp Cloud Platform integration"),
+        .unimplemented("linking to HCP; use the built-in UI and metrics"),
     key("cloud.client_id", String, "HashiCorp Cloud Platform client ID.")
-        .unimplemented("HashiCorp Cloud Platform integration"),
+        .unimplemented("linking to HCP; use the built-in UI and metrics"),
     key("cloud.client_secret", crate::key::Kind::Secret, "HashiCorp Cloud Platform client secret.")
-        .unimplemented("HashiCorp Cloud Platform integration"),
+        .unimplemented("linking to HCP; use the built-in UI and metrics"),
     key("cloud.hostname", String, "HashiCorp Cloud Platform API hostname.")
-        .unimplemented("HashiCorp Cloud Platform integration"),
+        .unimplemented("linking to HCP; use the built-in UI and metrics"),
     key("cloud.auth_url", String, "HashiCorp Cloud Platform authentication URL.")
-        .unimplemented("HashiCorp Cloud Platform integration"),
+        .unimplemented("linking to HCP; use the built-in UI and metrics"),
     key("cloud.scada_address", String, "HashiCorp Cloud Platform SCADA broker address.")
-        .unimplemented("HashiCorp Cloud Platform integration"),
+        .unimplemented("linking to HCP; use the built-in UI and metrics"),
     key("license_path", String, "Path to an Enterprise license file.").enterprise("license_path"),
     key("reporting.license.enabled", Bool, "Enables license utilization reporting.")
         .enterprise("reporting.license.enabled"),
@@ -226,6 +224,6 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("false"),
     key("audit.rpc_enabled", Bool, "Includes RPCs between agents in the audit log.")
-        .unimplemented("auditing of RPCs"),
+        .unimplemented("auditing of RPCs; enable the audit log on every agent"),
     key("audit.sink", Any, "Audit log destinations. Define one `sink` block for each log file."),
 ];

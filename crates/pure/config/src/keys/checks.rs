@@ -44,8 +44,7 @@ pub(super) const KEYS: &[Key] = &[
     .flags(&["enable-local-script-checks"]),
     key("discard_check_output", Bool, "Discards health check output instead of storing it.")
         .default("false")
-        .reloadable()
-        .unimplemented("discarding check output"),
+        .reloadable(),
     key(
         "enable_agent_tls_for_checks",
         Bool,

@@ -3,9 +3,6 @@
 use crate::key::Kind::{Any, Bool, Duration, Float, Int, Secret, String, StringList, StringMap};
 use crate::key::{Key, key};
 
-/// Reason why auto-config is rejected.
-const AUTO_CONFIG_REASON: &str = "the agent does not support auto-config; use `auto_encrypt`";
-
 pub(super) const KEYS: &[Key] = &[
     key(
         "peering.enabled",
@@ -26,7 +23,7 @@ pub(super) const KEYS: &[Key] = &[
         "Allows tests to register imported services.",
     )
     .default("false")
-    .unimplemented("registration of imported services"),
+    .unimplemented("registration of imported services; export them from a peer"),
     key("connect.enabled", Bool, "Enables the service mesh.").default("true"),
     key(
         "connect.ca_provider",
@@ -79,16 +76,14 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "connect.ca_config.csr_max_per_second",
         Float,
-        "Maximum number of leaf certificates signed per second.",
+        "Maximum number of leaf certificates signed per second; 0 means unlimited.",
     )
-    .default("50")
-    .unimplemented("a signing rate limit set in the agent configuration"),
+    .default("50"),
     key(
         "connect.ca_config.csr_max_concurrent",
         Int,
-        "Maximum number of leaf certificates signed concurrently.",
-    )
-    .unimplemented("a concurrency limit for certificate signing"),
+        "Maximum number of leaf certificates signed concurrently, if the rate is unlimited.",
+    ),
     key("connect.ca_config.address", String, "URL of Vault."),
     key("connect.ca_config.token", Secret, "Vault token. Set either this or `auth_method`."),
     key("connect.ca_config.auth_method", Any, "Login to Vault: `type`, `mount_path` and `params`."),
@@ -120,21 +115,21 @@ pub(super) const KEYS: &[Key] = &[
     key("connect.ca_config.tls_server_name", String, "Name to verify in Vault's certificate."),
     key("connect.ca_config.tls_skip_verify", Bool, "Accepts any certificate from Vault."),
     key("connect.ca_config.*", Any, "Settings for other CA providers.")
-        .unimplemented("other CA providers, or CA settings in CamelCase"),
+        .unimplemented("other CA settings; use those of `consul` or `vault`, in snake_case"),
     key(
         "connect.enable_mesh_gateway_wan_federation",
         Bool,
         "Enables WAN federation through mesh gateways.",
     )
     .default("false")
-    .unimplemented("WAN federation"),
+    .unimplemented("WAN federation; connect datacenters with cluster peering"),
     key(
         "connect.test_ca_leaf_root_change_spread",
         Duration,
         "Time window over which leaf certificates are renewed after a root CA rotation. Intended \
          for testing only.",
     )
-    .unimplemented("configuring the leaf certificate renewal window"),
+    .unimplemented("a fixed renewal window; use csr_max_per_second"),
     key(
         "default_intention_policy",
         String,
@@ -151,49 +146,19 @@ pub(super) const KEYS: &[Key] = &[
     key("xds.update_max_per_second", Float, "Maximum xDS updates per second across all proxies.")
         .default("250")
         .reloadable()
-        .unimplemented("xDS rate limiting"),
+        .unimplemented("xDS rate limiting; add servers to spread the proxies"),
     key("primary_gateways", StringList, "Mesh gateway addresses of the primary datacenter.")
         .flags(&["primary-gateway"])
-        .unimplemented("WAN federation"),
+        .unimplemented("WAN federation; connect datacenters with cluster peering"),
     key(
         "primary_gateways_interval",
         Duration,
         "Interval between attempts to reach the primary gateways.",
     )
     .default("30s")
-    .unimplemented("WAN federation"),
+    .unimplemented("WAN federation; connect datacenters with cluster peering"),
     key("auto_encrypt.tls", Bool, "Requests a client TLS certificate from the servers."),
     key("auto_encrypt.allow_tls", Bool, "Allows this server to issue TLS certificates to clients."),
     key("auto_encrypt.dns_san", StringList, "Additional DNS SANs for auto-encrypt certificates."),
     key("auto_encrypt.ip_san", StringList, "Additional IP SANs for auto-encrypt certificates."),
-    key("auto_config.enabled", Bool, "Fetches this client's configuration from the servers.")
-        .rejected(AUTO_CONFIG_REASON),
-    key("auto_config.intro_token", Secret, "JWT that authorizes the auto-config request.")
-        .unimplemented("auto-config"),
-    key("auto_config.intro_token_file", String, "Path to a file that contains the intro token.")
-        .unimplemented("auto-config"),
-    key(
-        "auto_config.server_addresses",
-        StringList,
-        "Addresses of the servers to request the configuration from.",
-    )
-    .unimplemented("auto-config"),
-    key("auto_config.dns_sans", StringList, "Additional DNS SANs for the auto-config certificate.")
-        .unimplemented("auto-config"),
-    key("auto_config.ip_sans", StringList, "Additional IP SANs for the auto-config certificate.")
-        .unimplemented("auto-config"),
-    key(
-        "auto_config.authorization.enabled",
-        Bool,
-        "Allows this server to serve auto-config requests.",
-    )
-    .rejected(AUTO_CONFIG_REASON),
-    key(
-        "auto_config.authorization.static.claim_mappings",
-        StringMap,
-        "Maps JWT claims to variables for use in assertions.",
-    )
-    .unimplemented("auto-config"),
-    key("auto_config.authorization.static.*", Any, "Settings for validating intro tokens.")
-        .unimplemented("auto-config"),
 ];

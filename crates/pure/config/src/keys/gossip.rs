@@ -3,7 +3,7 @@
 use crate::key::Kind::{Bool, Duration, Int, Secret, StringList};
 use crate::key::{Key, key};
 
-const WAN_FEATURE: &str = "changing the timers of WAN gossip";
+const WAN_FEATURE: &str = "WAN gossip timers; connect datacenters with cluster peering";
 
 pub(super) const KEYS: &[Key] = &[
     key(

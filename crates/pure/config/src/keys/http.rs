@@ -22,13 +22,16 @@ pub(super) const KEYS: &[Key] = &[
         "Enables agent caching for requests that use the `?cached` query parameter.",
     )
     .default("true"),
-    key("http_config.max_header_bytes", Int, "Maximum size of request headers, in bytes.")
-        .unimplemented("a configurable HTTP header limit"),
+    key(
+        "http_config.max_header_bytes",
+        Int,
+        "Maximum size of request headers, in bytes: from 8 KiB to 16 MiB, and 128 KiB by default.",
+    ),
     key(
         "disable_http_unprintable_char_filter",
         Bool,
         "Allows unprintable characters in URL paths.",
     )
     .default("false")
-    .unimplemented("unprintable characters in URL paths"),
+    .unimplemented("unprintable characters in URL paths; rename the keys that have them"),
 ];

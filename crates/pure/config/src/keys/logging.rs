@@ -33,9 +33,6 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("0")
     .flags(&["log-rotate-max-files"]),
-    key("enable_syslog", Bool, "Also sends logs to syslog.")
-        .default("false")
-        .flags(&["syslog"])
-        .unimplemented("syslog"),
-    key("syslog_facility", String, "Syslog facility.").default("LOCAL0").unimplemented("syslog"),
+    key("enable_syslog", Bool, "Also sends logs to syslog.").default("false").flags(&["syslog"]),
+    key("syslog_facility", String, "Syslog facility.").default("LOCAL0"),
 ];

@@ -4,7 +4,7 @@ use crate::key::Kind::{Bool, Duration, Int, String};
 use crate::key::{Key, key};
 
 /// Name of the unimplemented feature that the Raft log keys depend on.
-const LOG_TUNING_FEATURE: &str = "Raft log tuning";
+const LOG_TUNING_FEATURE: &str = "Consul's log stores; the built-in log needs no settings";
 
 pub(super) const KEYS: &[Key] = &[
     key("raft_protocol", Int, "Raft protocol version. Has no effect; must be 3.")
@@ -24,25 +24,32 @@ pub(super) const KEYS: &[Key] = &[
         "Lets any host that reaches the server ports join as a server and receive all data, \
          although ACLs are enabled. Set it on all servers or on none.",
     ),
-    key("raft_snapshot_threshold", Int, "Minimum number of log entries between snapshots.")
-        .default("16384")
-        .reloadable()
-        .unimplemented(LOG_TUNING_FEATURE),
+    key(
+        "raft_snapshot_threshold",
+        Int,
+        "Minimum number of log entries between snapshots. Unless this or the interval is set, \
+         the size of the log triggers snapshots.",
+    )
+    .default("16384")
+    .reloadable(),
     key(
         "raft_snapshot_interval",
         Duration,
-        "Interval at which the server checks if it needs to take a snapshot.",
+        "Interval at which the server compares its log with `raft_snapshot_threshold`.",
     )
     .default("30s")
-    .reloadable()
-    .unimplemented(LOG_TUNING_FEATURE),
-    key("raft_trailing_logs", Int, "Number of Raft log entries to keep after a snapshot.")
-        .default("10240")
-        .reloadable()
-        .unimplemented(LOG_TUNING_FEATURE),
+    .reloadable(),
+    key(
+        "raft_trailing_logs",
+        Int,
+        "Minimum number of log entries to keep after a snapshot. Unless it is set, a leader keeps \
+         the entries that its followers need.",
+    )
+    .default("10240")
+    .reloadable(),
     key("raft_prevote_disabled", Bool, "Disables the Raft pre-vote phase.")
         .default("false")
-        .unimplemented(LOG_TUNING_FEATURE),
+        .unimplemented("disabling pre-vote; tune elections with performance.raft_multiplier"),
     key("raft_logstore.backend", String, "Storage backend of Consul's Raft log.")
         .unimplemented(LOG_TUNING_FEATURE),
     key("raft_logstore.disable_log_cache", Bool, "Disables the in-memory Raft log cache.")

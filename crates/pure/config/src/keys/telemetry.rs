@@ -4,7 +4,7 @@ use crate::key::Kind::{Bool, Duration, Secret, String, StringList};
 use crate::key::{Key, key};
 
 /// Name of the unimplemented feature that some telemetry keys depend on.
-const MISSING_FEATURE: &str = "Circonus, host metrics or disabling per-tenancy metrics";
+const MISSING_FEATURE: &str = "Circonus; use Prometheus or StatsD";
 
 pub(super) const KEYS: &[Key] = &[
     key(
@@ -33,9 +33,8 @@ pub(super) const KEYS: &[Key] = &[
         Bool,
         "Disables per-partition and per-namespace usage metrics.",
     )
-    .unimplemented(MISSING_FEATURE),
-    key("telemetry.enable_host_metrics", Bool, "Enables host resource metrics.")
-        .unimplemented(MISSING_FEATURE),
+    .unimplemented("disabling per-tenancy metrics; use telemetry.prefix_filter"),
+    key("telemetry.enable_host_metrics", Bool, "Enables host resource metrics."),
     key("telemetry.retry_failed_connection", Bool, "Retries failed connections to metrics sinks.")
         .default("true")
         .no_op("failed connections are always retried"),

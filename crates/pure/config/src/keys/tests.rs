@@ -76,3 +76,12 @@ fn wildcard_section_accepts_any_name() {
         matches!(lookup_child("connect.ca_config", "cluster_id"), LookupResult::Leaf(key) if key.path != "connect.ca_config.*")
     );
 }
+
+#[test]
+fn unsupported_keys_name_an_alternative() {
+    for key in all() {
+        if let Support::Unimplemented(text) = key.support {
+            assert!(text.contains("; "), "{}", key.path);
+        }
+    }
+}

@@ -4,7 +4,7 @@ use crate::key::Kind::{Bool, String};
 use crate::key::{Key, key};
 
 /// The missing feature that `tls.https.verify_outgoing` depends on.
-const CHECK_TLS_FEATURE: &str = "using the agent's TLS settings for health checks";
+const CHECK_TLS_FEATURE: &str = "outgoing HTTPS settings; use enable_agent_tls_for_checks";
 /// Reason why `use_auto_cert` is rejected outside `tls.grpc`.
 const GRPC_ONLY_REASON: &str = "valid only in `tls.grpc`";
 /// Reason why `verify_server_hostname` is rejected in `tls.https` and `tls.grpc`.

@@ -17,7 +17,7 @@ pub(super) const KEYS: &[Key] = &[
         "Directory of a custom web UI to serve instead of the built-in one.",
     )
     .flags(&["ui-dir"])
-    .unimplemented("serving a custom UI"),
+    .unimplemented("serving a custom UI; serve its files from a reverse proxy"),
     key(
         "ui_config.metrics_provider",
         String,
@@ -29,13 +29,13 @@ pub(super) const KEYS: &[Key] = &[
         StringList,
         "JavaScript files that implement the metrics provider.",
     )
-    .unimplemented("custom metrics providers"),
+    .unimplemented("custom metrics providers; use the prometheus provider"),
     key(
         "ui_config.metrics_provider_options_json",
         String,
         "Options for the metrics provider, as JSON.",
     )
-    .unimplemented("custom metrics providers"),
+    .unimplemented("custom metrics providers; use the prometheus provider"),
     key(
         "ui_config.metrics_proxy.base_url",
         String,

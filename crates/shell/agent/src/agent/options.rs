@@ -51,10 +51,44 @@ pub(super) fn server_options(
             BootstrapMode::Join => Bootstrap::Join,
         },
         raft_multiplier: config.performance.raft_multiplier,
+        snapshot_schedule: tokio::sync::watch::Sender::new(snapshot_schedule(config)),
+        auto_config: auto_config_options(config).map(Arc::new),
         read_replica: config.raft.read_replica && config.raft.mode != BootstrapMode::Alone,
         reconnect_timeout: config.gossip.reconnect_timeout,
         max_apply_version: config.raft.max_apply_version,
     }
+}
+
+pub(super) const fn snapshot_schedule(config: &AgentConfig) -> raft::SnapshotSchedule {
+    raft::SnapshotSchedule {
+        trigger: config.raft.snapshot_trigger,
+        trailing_entries: config.raft.trailing_logs,
+    }
+}
+
+fn auto_config_options(config: &AgentConfig) -> Option<server::AutoConfigOptions> {
+    let rules = config.auto_config.rules.clone()?;
+    let text = |key| config.settings.display_value(key).as_str().unwrap_or_default().to_owned();
+    let tls = &config.tls.internal_rpc;
+    let is_tls13 = tls.min_version == config::TlsVersion::V1_3;
+    let settings = server::ClientSettings {
+        datacenter: config.node.datacenter.clone(),
+        primary_datacenter: config.node.primary_datacenter.clone(),
+        acl_enabled: config.acl.enabled,
+        policy_ttl: text("acl.policy_ttl"),
+        role_ttl: text("acl.role_ttl"),
+        token_ttl: text("acl.token_ttl"),
+        down_policy: config.acl.down_policy.clone(),
+        default_policy: text("acl.default_policy"),
+        key_list_policy: config.acl.key_list_policy,
+        encrypt_verify_incoming: config.gossip.verify_incoming,
+        encrypt_verify_outgoing: config.gossip.verify_outgoing,
+        verify_outgoing: config.tls.verify_outgoing,
+        verify_server_hostname: config.tls.verify_server_hostname,
+        tls_cipher_suites: if is_tls13 { String::new() } else { tls.cipher_suites.join(",") },
+        tls_min_version: if is_tls13 { "TLSv1_3" } else { "TLSv1_2" }.to_owned(),
+    };
+    Some(server::AutoConfigOptions { rules, settings })
 }
 
 pub(super) fn client_options(
@@ -106,7 +140,10 @@ pub(super) fn local_settings(config: &AgentConfig, node_id: &str, tls: RpcTls) -
         node: local_node(config, node_id),
         data_dir: config.data_dir.clone(),
         checks: config.checks.clone(),
-        agent_tls: config.checks.uses_agent_tls.then(|| AgentTls::new(move || tls.credentials())),
+        agent_tls: config
+            .checks
+            .uses_agent_tls
+            .then(|| AgentTls::new(config.checks.server_name.clone(), move || tls.credentials())),
         sidecar_ports: config.ports.sidecar.clone(),
         expose_ports: config.ports.expose.clone(),
         central_config: config.central_service_config,

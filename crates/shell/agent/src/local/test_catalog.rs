@@ -34,6 +34,8 @@ pub(super) fn settings() -> Settings {
             enable_remote_scripts: false,
             enable_local_scripts: false,
             uses_agent_tls: false,
+            server_name: None,
+            discards_output: false,
         },
         agent_tls: None,
         sidecar_ports: Some(21_000..=21_255),

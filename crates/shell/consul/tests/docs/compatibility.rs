@@ -132,7 +132,7 @@ fn write_settings(page: &mut String) {
             Support::Supported | Support::Deprecated => continue,
             Support::NoOp(reason) => format!("accepted but has no effect, because {reason}"),
             Support::Unimplemented(feature) => {
-                format!("ignored with a warning; Proconsul does not yet support {feature}")
+                format!("ignored with a warning: Proconsul does not support {feature}")
             }
             Support::Rejected(reason) => format!("rejected at startup: {reason}"),
             Support::Enterprise(_) => {

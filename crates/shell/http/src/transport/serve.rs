@@ -48,8 +48,6 @@ use crate::{
     },
 };
 
-/// Maximum total size of a request's headers, in bytes. A filter expression alone can be 64 KiB.
-const MAX_HEADER_BYTES: usize = 128 * 1024;
 /// Maximum number of request headers (hyper's default is 100).
 ///
 /// For every request, hyper initializes one 32-byte slot per allowed header. This allocation must
@@ -264,6 +262,7 @@ async fn serve_http1(
     shutdown: CancellationToken,
     requests: RequestsPerConnection,
 ) {
+    let max_header_bytes = api.agent().startup_config().limits.http_max_header_bytes;
     let service = service_fn(move |mut request| {
         record_request(client, &mut request);
         let response = if has_valid_host(&request) {
@@ -281,7 +280,7 @@ async fn serve_http1(
         // Disable hyper's header timeout, because it also counts idle time between requests.
         // `LenientUriStream` enforces the timeout instead.
         .header_read_timeout(None)
-        .max_buf_size(MAX_HEADER_BYTES)
+        .max_buf_size(max_header_bytes as usize)
         .max_headers(MAX_HEADER_COUNT);
     let stream = TokioIo::new(LenientUriStream::new(HEADER_TIMEOUT, stream));
     let connection = pin!(builder.serve_connection(stream, service));
@@ -307,6 +306,7 @@ async fn serve_http2(
     api: HttpApi,
     shutdown: CancellationToken,
 ) {
+    let max_header_bytes = api.agent().startup_config().limits.http_max_header_bytes;
     let service = service_fn(move |mut request| {
         record_request(client, &mut request);
         api.respond(request).map(Ok::<_, Infallible>)
@@ -317,7 +317,7 @@ async fn serve_http2(
         .keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .max_concurrent_streams(MAX_STREAMS)
-        .max_header_list_size(MAX_HEADER_BYTES as u32);
+        .max_header_list_size(max_header_bytes);
     let stream = ResetRewriter::new(PrefaceTimeout::new(PREFACE_TIMEOUT, stream, None));
     let connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
     drive_connection(connection, shutdown).await;

@@ -106,6 +106,15 @@ impl LoginManager {
         self.issue_token(request, &method, &caller, &meta).await
     }
 
+    /// Verifies a JWT that belongs to no auth method, and returns its mapped claims.
+    pub(crate) async fn verify_jwt(
+        &self,
+        settings: &auth::JwtSettings,
+        jwt: &Secret<String>,
+    ) -> Result<Attributes, String> {
+        providers::identify_jwt(settings, &self.provider_keys, jwt.expose()).await
+    }
+
     fn load_provider(
         &self,
         tenancy: &Tenancy,

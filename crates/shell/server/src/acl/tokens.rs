@@ -116,6 +116,27 @@ impl TokenWriter {
         self.stored_token(&tenancy, &accessor)
     }
 
+    /// Creates the agent token of an `auto_config` client. As in Consul, its identity may have a
+    /// name that the API rejects, because host names often have dots or capital letters.
+    pub(crate) async fn create_node_token(
+        &self,
+        request: RequestId,
+        partition: &model::Str,
+        node_name: model::Str,
+    ) -> Result<Arc<Token>, RpcError> {
+        let tenancy = Tenancy::of_partition(partition);
+        let mut token = Token::new(&tenancy, "".into(), Secret::default());
+        token.description = format!("Auto Config Token for Node {node_name:?}").into();
+        token.local = true;
+        let datacenter = self.replica.options().datacenter.clone();
+        token.grants.node_identities = vec![model::acl::NodeIdentity { node_name, datacenter }];
+        let token = self.populate_new_token(request, token, 0)?;
+        let accessor = token.accessor_id.clone();
+        let command = AclCommand::TokenPut { token, create: true };
+        self.replica.commit(request, Command::Acl(command)).await?;
+        self.stored_token(&tenancy, &accessor)
+    }
+
     /// Fills in a new token's missing IDs, creation time and expiry.
     pub(super) fn populate_new_token(
         &self,

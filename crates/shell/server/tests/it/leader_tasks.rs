@@ -73,6 +73,8 @@ fn options(directory: &Path, node_id: &str, acl: AclSettings) -> ServerOptions {
         links: server::ClusterLinks::standalone(),
         bootstrap: server::Bootstrap::Alone,
         raft_multiplier: 1,
+        snapshot_schedule: Default::default(),
+        auto_config: None,
         read_replica: false,
         reconnect_timeout: Duration::from_secs(72 * 3600),
         max_apply_version: None,

@@ -34,7 +34,11 @@ fn different_value(path: &str, kind: Kind, current: Option<&Value>) -> Value {
         "http_config.allow_write_http_from" => json!(["10.0.0.0/8"]),
         "http_config.block_endpoints" => json!(["/other"]),
         "xds.allowed_cidrs" => json!(["10.0.0.0/8"]),
-        "auto_encrypt.ip_san" => json!(["10.9.8.7"]),
+        "syslog_facility" => json!("daemon"),
+        "auto_config.authorization.static.jwt_supported_algs" => json!(["ES256"]),
+        "auto_config.authorization.static.claim_assertions" => json!(["value.a == b"]),
+        path if path.ends_with("_leeway") => json!("-1s"),
+        "auto_encrypt.ip_san" | "auto_config.ip_sans" => json!(["10.9.8.7"]),
         "unix_sockets.mode" => json!("0600"),
         "recursors" => json!(["8.8.8.8"]),
         "ui_config.metrics_proxy.base_url" => json!("http://other"),
@@ -74,7 +78,7 @@ fn base_settings() -> Settings {
         Format::Hcl,
         "data_dir = \"/d\" server = true ports { https = 8501 grpc = 8502 }
          log_file = \"/l\" connect { ca_config { private_key = \"k\" } }
-         locality { region = \"r\" }
+         locality { region = \"r\" } enable_syslog = true
          audit { enabled = true sink \"s\" { path = \"/a\" } }
          tls { defaults { ca_path = \"/ca\" cert_file = \"/c\" key_file = \"/k\" } }",
     )
@@ -82,6 +86,15 @@ fn base_settings() -> Settings {
 
 /// Returns settings under which the key at `path` is read.
 fn settings_for(path: &str) -> Settings {
+    if path.starts_with("auto_config.") {
+        let text = match path.strip_prefix("auto_config.authorization.") {
+            None => auto_config::CLIENT.to_owned(),
+            Some(key) if key.contains("jwks") => auto_config::server(r#"jwks_url = "u""#),
+            Some(key) if key.contains("oidc") => auto_config::server(r#"oidc_discovery_url = "u""#),
+            Some(_) => auto_config::server(r#"jwt_validation_pub_keys = ["k"]"#),
+        };
+        return settings(&[], Format::Hcl, &text);
+    }
     let credentials = match path.strip_prefix("connect.ca_config.").unwrap_or(path) {
         "token" | "connect.ca_provider" => r#"token = "t""#,
         name if connect::VAULT_KEYS.contains(&name) => r#"auth_method { type = "aws" }"#,

@@ -377,23 +377,12 @@ fn template_must_yield_required_number_of_addresses() {
 
 #[test]
 fn lists_all_unsupported_security_settings_without_values() {
-    let hcl = "acl_datacenter = \"c2VjcmV0\"\nauto_config { enabled = true }\n";
+    let hcl = "acl_datacenter = \"c2VjcmV0\"\n";
     let error = build_error(CLIENT_FLAGS, hcl);
     let start = "these security settings are not supported by this version; remove them to start \
-                 without that protection: 2 errors occurred:\n\t* acl_datacenter (a.hcl line 1): ";
+                 without that protection: 1 error occurred:\n\t* acl_datacenter (a.hcl line 1): ";
     assert!(error.starts_with(start), "{error}");
-    assert!(error.contains("\n\t* auto_config.enabled (a.hcl line 2): "), "{error}");
     assert!(!error.contains("c2VjcmV0"), "{error}");
-}
-
-#[test]
-fn rejects_each_unsupported_security_setting() {
-    for hcl in ["acl_datacenter = \"dc1\"", "auto_config { enabled = true }"] {
-        assert!(
-            build_error(CLIENT_FLAGS, hcl).starts_with("these security settings are not supported"),
-            "{hcl}"
-        );
-    }
 }
 
 #[test]

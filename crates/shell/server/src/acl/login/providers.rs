@@ -90,7 +90,7 @@ fn check_ca(name: &str, pem: &str) -> Result<(), String> {
     Err(format!("error checking {name}: no valid PEM certificate found"))
 }
 
-async fn identify_jwt(
+pub(super) async fn identify_jwt(
     settings: &JwtSettings,
     key_cache: &ProviderKeyCache,
     bearer: &str,

@@ -1,0 +1,39 @@
+//! Tests of the `auto_config` section.
+
+use super::*;
+
+pub(super) const CLIENT: &str = r#"data_dir = "/d" tls { internal_rpc { ca_file = "/ca" } }
+    auto_config { enabled = true server_addresses = ["a"] }"#;
+
+pub(super) fn server(rules: &str) -> String {
+    format!(
+        r#"data_dir = "/d" server = true tls {{ internal_rpc {{ cert_file = "/c" key_file = "/k" }} }}
+        auto_config {{ authorization {{ enabled = true static {{ {rules} }} }} }}"#
+    )
+}
+
+#[test]
+fn rejects_unsafe_or_incomplete_settings() {
+    let valid = server(r#"jwks_url = "u""#);
+    for (hcl, expected) in [
+        (format!("{CLIENT} server = true"), "only for client agents"),
+        (format!("{CLIENT} auto_encrypt {{ tls = true }}"), "remove auto_encrypt.tls"),
+        (CLIENT.replace("/ca", ""), "unverified server"),
+        (CLIENT.replace("\"a\"", ""), "server_addresses is empty"),
+        (valid.replace("server = true", ""), "only for servers"),
+        (valid.replace("/c", "").replace("/k", ""), "requires TLS"),
+        (server(""), "exactly one of 'jwt_validation_pub_keys', 'jwks_url'"),
+        (server(r#"jwks_url = "u" claim_assertion = ["a"]"#), "claim_assertion is not a setting"),
+        (server(r#"jwks_url = "u" claim_assertions = ["a =="]"#), "\"a ==\" is invalid"),
+        (server(r#"jwks_url = "u" clock_skew_leeway = "x""#), "clock_skew_leeway"),
+    ] {
+        let error = build(&[], &hcl).unwrap_err().to_string();
+        assert!(error.starts_with("auto_config.") && error.contains(expected), "{hcl}: {error}");
+    }
+}
+
+#[test]
+fn authorization_does_not_enable_auto_encrypt() {
+    let settings = build(&[], &server(r#"jwks_url = "u""#)).unwrap().0.tls.auto_encrypt;
+    assert!(settings.issues_certificates && !settings.allow_tls);
+}

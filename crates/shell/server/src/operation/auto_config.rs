@@ -1,0 +1,96 @@
+//! `auto_config`: exchanges a JWT for a client agent's settings, token and certificate.
+
+use model::{Secret, Str, connect::CaRoots, member::MemberStatus, tenancy::DEFAULT};
+use pki::LeafCsr;
+use serde::{Deserialize, Serialize};
+use state::{RequestId, query::CaRootsGet};
+
+use crate::{
+    RpcError,
+    acl::{LoginManager, TokenWriter},
+    ca::{CaManager, SignLeaf, SignedLeaf},
+    client_settings::ClientSettings,
+    error::invalid_request,
+    replica::Replica,
+};
+
+/// A new client agent's request. The intro token is its only credential.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AutoConfigure {
+    pub node: Str,
+    /// Empty for the default partition.
+    pub partition: Str,
+    pub intro_token: Secret<String>,
+    pub csr_pem: String,
+}
+
+/// Everything that a client agent needs to join the cluster.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AutoConfigured {
+    pub settings: ClientSettings,
+    /// The gossip addresses of the servers.
+    pub retry_join: Vec<String>,
+    /// The primary gossip key, in base64.
+    pub gossip_key: Option<Secret<String>>,
+    /// A new token with the node's identity, if ACLs are enabled.
+    pub agent_token: Option<Secret<String>>,
+    pub roots: CaRoots,
+    pub roots_index: u64,
+    pub leaf: SignedLeaf,
+}
+
+pub(super) async fn auto_configure(
+    replica: &Replica,
+    logins: &LoginManager,
+    tokens: &TokenWriter,
+    ca: &CaManager,
+    request: RequestId,
+    params: AutoConfigure,
+) -> Result<Box<AutoConfigured>, RpcError> {
+    let AutoConfigure { node, partition, intro_token, csr_pem } = params;
+    let partition = if partition.is_empty() { DEFAULT.into() } else { partition };
+    let options = replica.options();
+    let Some(auto_config) = options.auto_config.as_ref().filter(|_| options.connect) else {
+        return Err(invalid_request(
+            "Auto Config is disabled; set auto_config.authorization.enabled and connect.enabled \
+             on all servers",
+        ));
+    };
+    let denied = |cause: String| RpcError::PermissionDenied(format!("Permission denied: {cause}"));
+    let claims = logins.verify_jwt(&auto_config.rules.jwt, &intro_token).await;
+    let claims = claims.map_err(|cause| denied(format!("Failed JWT authorization: {cause}")))?;
+    auto_config.rules.check(&claims, &node, &partition).map_err(denied)?;
+    match LeafCsr::from_pem(&csr_pem).map_err(invalid_request)? {
+        LeafCsr::Agent(csr) if csr.id.node == node && csr.id.partition == partition => {}
+        _ => return Err(denied(format!("the CSR does not identify the client agent {node:?}"))),
+    }
+    // Sign first: a request that exceeds the signing rate must not leave a token behind.
+    let leaf = ca.sign_leaf(SignLeaf { csr_pem }).await?;
+    let (roots, roots_index) = read_roots(replica)?;
+    let agent_token = if options.acl.enabled {
+        Some(tokens.create_node_token(request, &partition, node).await?.secret_id.clone())
+    } else {
+        None
+    };
+    let members = options.links.gossip.members().borrow().clone();
+    let servers = members
+        .values()
+        .filter(|member| member.status != MemberStatus::Left && member.server_address().is_some());
+    Ok(Box::new(AutoConfigured {
+        settings: auto_config.settings.clone(),
+        retry_join: servers.map(|member| member.address.to_string()).collect(),
+        gossip_key: options.links.gossip.keys().first().map(|key| Secret::new(key.expose())),
+        agent_token,
+        roots,
+        roots_index,
+        leaf,
+    }))
+}
+
+/// Returns the CA roots, and an index from which a blocking query misses no change to them.
+fn read_roots(replica: &Replica) -> Result<(CaRoots, u64), RpcError> {
+    let roots = replica.store().query(&CaRootsGet);
+    let roots = roots.ok_or_else(|| RpcError::Unavailable("the CA is not initialized".into()))?;
+    let index = roots.roots.iter().map(|root| root.modify_index).max().unwrap_or(0);
+    Ok((roots, index))
+}
