@@ -93,13 +93,16 @@ pub(crate) fn encode(event: &UserEvent) -> Result<(String, Vec<u8>), String> {
 /// Returns `None` for an internal event, such as `consul:new-leader`, and for a malformed one.
 fn decode(message: &serf::UserEvent) -> Option<UserEvent> {
     message.name.strip_prefix(GOSSIP_NAME_PREFIX)?;
-    let bytes = Some(&*message.payload).filter(|bytes| bytes.len() <= MAX_EVENT_BYTES);
+    decode_payload(&message.payload, message.time)
+}
+
+pub(crate) fn decode_payload(payload: &[u8], l_time: u64) -> Option<UserEvent> {
+    let bytes = Some(payload).filter(|bytes| bytes.len() <= MAX_EVENT_BYTES);
     let Some(Ok(payload)) = bytes.map(state::msgpack::read) else {
         tracing::debug!("ignoring a malformed user event");
         return None;
     };
     let Payload { id, name, payload, node_filter, service_filter, tag_filter, version } = payload;
-    let l_time = message.time;
     Some(UserEvent { id, name, payload, node_filter, service_filter, tag_filter, version, l_time })
 }
 

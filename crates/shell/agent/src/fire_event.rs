@@ -17,7 +17,22 @@ impl Agent {
     /// [`RpcError::InvalidRequest`] if the event is invalid, and [`RpcError::PermissionDenied`] if
     /// the caller lacks `event:write` on its name.
     pub fn fire_event(&self, caller: &Caller, event: UserEvent) -> Result<UserEvent, RpcError> {
-        let event = UserEvent { id: Uuid::new_v4().to_string().into(), ..event };
+        self.broadcast_event(caller, UserEvent { id: Uuid::new_v4().to_string().into(), ..event })
+    }
+
+    /// Broadcasts an event that one of Consul's client agents has encoded. The name that is
+    /// authorized is the one in the payload, because receivers act on that one.
+    ///
+    /// # Errors
+    /// See [`Self::fire_event`].
+    pub fn fire_encoded_event(&self, caller: &Caller, payload: &[u8]) -> Result<(), RpcError> {
+        let event = events::decode_payload(payload, 0).ok_or_else(|| {
+            RpcError::InvalidRequest("the user event is malformed or too large".into())
+        })?;
+        self.broadcast_event(caller, event).map(drop)
+    }
+
+    fn broadcast_event(&self, caller: &Caller, event: UserEvent) -> Result<UserEvent, RpcError> {
         // Authorize first, so that unauthorized callers cannot trigger regex compilation.
         self.authorize(caller, AgentAction::FireEvent(&event.name))?;
         matches_filters(self, &event).map_err(RpcError::InvalidRequest)?;
