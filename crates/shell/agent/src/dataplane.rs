@@ -34,6 +34,10 @@ use wire::{
 };
 
 use self::framing::{Messages, decode};
+pub use self::{
+    login::{log_in, log_out},
+    servers::reject_anonymous,
+};
 use crate::net::{
     connections::Connections,
     dns::{DnsContext, DnsServer, QueryOrigin},
@@ -95,11 +99,11 @@ impl Dataplane {
         let response = match path {
             LOGIN => {
                 self.limit(Rpc::Write(LOGIN))?;
-                login::log_in(server, decode(message)?).await?.encode_to_vec()
+                log_in(server, decode(message)?).await?.encode_to_vec()
             }
             LOGOUT => {
                 self.limit(Rpc::Write(LOGOUT))?;
-                login::log_out(admission, server, decode(message)?).await?.encode_to_vec()
+                log_out(server, decode(message)?).await?.encode_to_vec()
             }
             FEATURES => {
                 self.limit(Rpc::Read(FEATURES))?;

@@ -42,6 +42,7 @@ mod watch_source;
 mod web;
 
 pub mod catalog_logic;
+pub mod mesh_logic;
 pub mod parsers;
 
 pub use api::HttpApi;

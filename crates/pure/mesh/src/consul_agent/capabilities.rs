@@ -2,8 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The default is an agent of an unknown version, which is assumed to understand none.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+/// Ordered by version. The default is an unknown version, which is assumed to understand none.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub struct Capabilities {
     pub(super) jwt: bool,
     pub(super) certificate_files: bool,

@@ -63,7 +63,7 @@ impl<'b> Message<'b> {
         self.field_values(field).next().is_some()
     }
 
-    fn field_values(&self, field: u64) -> impl Iterator<Item = &'b [u8]> {
+    pub fn field_values(&self, field: u64) -> impl Iterator<Item = &'b [u8]> {
         self.bytes.iter().filter(move |(number, _)| *number == field).map(|(_, bytes)| *bytes)
     }
 }

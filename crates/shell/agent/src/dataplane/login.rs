@@ -7,12 +7,9 @@ use tonic::{Code, Status};
 use wire::acl::{LoginRequest, LoginResponse, LoginToken, LogoutRequest, LogoutResponse};
 
 use super::tenancy;
-use crate::net::grpc::admission::{Admission, to_status};
+use crate::net::grpc::admission::{identify, to_status};
 
-pub(super) async fn log_in(
-    server: &Server,
-    request: LoginRequest,
-) -> Result<LoginResponse, Status> {
+pub async fn log_in(server: &Server, request: LoginRequest) -> Result<LoginResponse, Status> {
     check_target(server, &request.datacenter)?;
     let tenancy = tenancy::parse(server, &request.partition, &request.namespace)?;
     let name = Str::from(request.auth_method);
@@ -45,23 +42,20 @@ pub(super) async fn log_in(
 
 /// Deletes a token that a login created. An unknown token succeeds, because the Kubernetes
 /// controller also deletes the tokens of pods that have ended.
-pub(super) async fn log_out(
-    admission: &Admission,
-    server: &Server,
-    request: LogoutRequest,
-) -> Result<LogoutResponse, Status> {
+pub async fn log_out(server: &Server, request: LogoutRequest) -> Result<LogoutResponse, Status> {
     check_target(server, &request.datacenter)?;
     if request.token.is_empty() {
         return Err(Status::invalid_argument("token is required"));
     }
     let logout = AclCommand::Logout { secret_fingerprint: fingerprint(&request.token) };
     let caller = Caller::Client(Some(Secret::new(request.token)));
+    let cluster = server.cluster();
     // Resolving the token first keeps unknown ones out of the Raft log.
-    if let Err(status) = admission.identify(&caller).await {
+    if let Err(status) = identify(&cluster, &caller).await {
         let is_unknown = status.code() == Code::Unauthenticated;
         return if is_unknown { Ok(LogoutResponse {}) } else { Err(status) };
     }
-    match admission.cluster.command(&caller, Command::Acl(logout)).await {
+    match cluster.command(&caller, Command::Acl(logout)).await {
         Ok(_)
         | Err(
             RpcError::TokenNotFound { .. }

@@ -121,7 +121,7 @@ async fn require_token(admission: &Admission, caller: &Caller) -> Result<Arc<Ide
     reject_anonymous(admission.identify(caller).await?)
 }
 
-fn reject_anonymous(identity: Arc<Identity>) -> Result<Arc<Identity>, Status> {
+pub fn reject_anonymous(identity: Arc<Identity>) -> Result<Arc<Identity>, Status> {
     if is_anonymous(&identity) {
         return Err(Status::unauthenticated(
             "An ACL token must be provided (via the `x-consul-token` metadata field) to call this \

@@ -2,12 +2,7 @@
 //! Each is stored as a source in the destination's `service-intentions` entry.
 
 use http::Method;
-use model::{
-    ConfigEntry,
-    acl::MissingPermission,
-    config_entry::Source,
-    intention::{Caller, IntentionChange},
-};
+use model::{acl::MissingPermission, intention::IntentionChange};
 use serde_json::json;
 use server::{ChangeIntention, RpcError};
 use state::query::{IntentionGet, IntentionLookup};
@@ -96,7 +91,7 @@ pub(super) async fn create(call: Call) -> Result<Reply, HttpError> {
     let body = call.decode_body("Failed to decode request body: ", intention::read)?;
     let IntentionPair { caller, destination } = IntentionPair::from_body(&call, &body)?;
     let id = uuid::Uuid::new_v4().to_string();
-    let source = build_legacy_source(&body, &caller, &id)?;
+    let source = body.to_legacy_source(&caller, &id)?;
     apply_change(&call, IntentionChange::Create { destination, source }).await?;
     Ok(with_jwt_warning(call.json(&json!({ "ID": id }))?, body.has_jwt))
 }
@@ -106,7 +101,7 @@ async fn update(call: &Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let body = call.decode_body(DECODE_FAILED, intention::read)?;
     let IntentionPair { caller, destination } = IntentionPair::from_body(call, &body)?;
-    let source = build_legacy_source(&body, &caller, &call.path_suffix)?;
+    let source = body.to_legacy_source(&caller, &call.path_suffix)?;
     apply_change(
         call,
         IntentionChange::Update { partition: call.partition()?, destination, source },
@@ -135,7 +130,7 @@ async fn put(call: &Call, mut pair: IntentionPair) -> Result<Reply, HttpError> {
     }
     body.require_matches_url(&pair.caller, &pair.destination)?;
     let IntentionPair { caller, destination } = pair;
-    let source = decode_source(&body, &caller)?;
+    let source = body.to_source(&caller)?;
     let meta = body.meta;
     apply_change(call, IntentionChange::Put { destination, source, meta }).await?;
     Ok(with_jwt_warning(call.json(&true)?, body.has_jwt))
@@ -153,25 +148,4 @@ async fn apply_change(call: &Call, change: IntentionChange) -> Result<(), HttpEr
     // Read options have no effect on a write, but must be valid.
     call.read_options()?;
     Ok(call.operate(ChangeIntention(change)).await?)
-}
-
-/// Builds the config entry source for a legacy intention, with its UUID and metadata.
-fn build_legacy_source(
-    body: &intention::Body,
-    caller: &Caller,
-    id: &str,
-) -> Result<Source, HttpError> {
-    let source = decode_source(body, caller)?;
-    Ok(Source { legacy_id: id.into(), legacy_meta: body.meta.clone(), ..source })
-}
-
-fn decode_source(body: &intention::Body, caller: &Caller) -> Result<Source, HttpError> {
-    let entry = ConfigEntry::decode(&body.to_config_entry(caller)).map_err(|error| {
-        HttpError::bad_request(format!("Failed to decode request body: {error}"))
-    })?;
-    let source = match entry {
-        ConfigEntry::ServiceIntentions(entry) => entry.sources.into_iter().next(),
-        _ => None,
-    };
-    source.ok_or_else(|| HttpError::internal("the intention was decoded without a source"))
 }

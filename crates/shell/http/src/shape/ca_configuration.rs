@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 pub(crate) const BUILT_IN: &str = "consul";
 pub(crate) const VAULT: &str = "vault";
 
-pub(crate) fn ca_configuration(stored: CaConfiguration) -> Value {
+pub fn ca_configuration(stored: CaConfiguration) -> Value {
     json!({
         "Provider": if stored.uses_vault { VAULT } else { BUILT_IN },
         "Config": stored.config,

@@ -14,7 +14,7 @@ use serde_json::json;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Intention {
+pub struct Intention {
     #[serde(rename = "ID", skip_serializing_if = "str::is_empty")]
     id: Str,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -53,6 +53,12 @@ pub(crate) struct Intention {
     hash: Option<String>,
     create_index: u64,
     modify_index: u64,
+}
+
+impl Intention {
+    pub fn hash_bytes(&self) -> Option<Vec<u8>> {
+        STANDARD.decode(self.hash.as_ref()?).ok()
+    }
 }
 
 impl From<&intention::Intention<'_>> for Intention {

@@ -54,23 +54,30 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    /// Resolves the caller's token on a server.
-    ///
-    /// A client logs in only once, so a token counts as unknown only after this server has applied
-    /// every acknowledged write. If it cannot, the status is `UNAVAILABLE`.
     pub(crate) async fn identify(&self, caller: &Caller) -> Result<Arc<Identity>, Status> {
-        match self.cluster.identify(caller) {
-            Err(RpcError::TokenNotFound { .. }) => {}
-            resolved => return resolved.map_err(to_status),
-        }
-        self.cluster.wait_ready().await.map_err(|error| {
-            Status::unavailable(format!("cannot check the ACL token: {error}; try another server"))
-        })?;
-        self.cluster.identify(caller).map_err(to_status)
+        identify(&self.cluster, caller).await
     }
 }
 
-pub(crate) fn to_status(error: RpcError) -> Status {
+/// Resolves the caller's token on a server.
+///
+/// A client logs in only once, so a token counts as unknown only after this server has applied
+/// every acknowledged write. If it cannot, the status is `UNAVAILABLE`.
+pub(crate) async fn identify(
+    cluster: &ClusterClient,
+    caller: &Caller,
+) -> Result<Arc<Identity>, Status> {
+    match cluster.identify(caller) {
+        Err(RpcError::TokenNotFound { .. }) => {}
+        resolved => return resolved.map_err(to_status),
+    }
+    cluster.wait_ready().await.map_err(|error| {
+        Status::unavailable(format!("cannot check the ACL token: {error}; try another server"))
+    })?;
+    cluster.identify(caller).map_err(to_status)
+}
+
+pub fn to_status(error: RpcError) -> Status {
     let message = error.to_string();
     let code = match error {
         RpcError::TokenNotFound { .. } => Code::Unauthenticated,

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use model::{
-    PeerName, ServiceName, Str,
+    ConfigEntry, PeerName, ServiceName, Str,
+    config_entry::Source,
     intention::{Caller, Service},
 };
 use serde_json::{Map, Value};
@@ -13,12 +14,12 @@ use crate::{error::HttpError, request::tenancy::NameSource};
 
 /// An intention as submitted by a client.
 #[derive(Debug)]
-pub(crate) struct Body {
+pub struct Body {
     pub(crate) source: ServiceName,
     /// The source's peer; empty for the local cluster.
     pub(crate) peer: PeerName,
     pub(crate) destination: ServiceName,
-    pub(crate) meta: BTreeMap<Str, Str>,
+    pub meta: BTreeMap<Str, Str>,
     /// `true` if the body has a JWT requirement. JWT requirements can only be changed through a
     /// config entry.
     pub(crate) has_jwt: bool,
@@ -29,7 +30,7 @@ pub(crate) struct Body {
     destination_tenancy: (Str, Str),
 }
 
-pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
+pub fn read(fields: &mut Fields<'_, '_>) -> Body {
     // Ignore response-only fields, so that a client can send back an intention that it has read.
     fields.ignore(&["ID", "Precedence", "CreatedAt", "UpdatedAt", "Hash"]);
     fields.ignore(&["CreateIndex", "ModifyIndex", "DefaultAddr", "DefaultPort"]);
@@ -113,8 +114,25 @@ impl Body {
         Ok(())
     }
 
+    /// Builds the config entry source for a legacy intention, with its UUID and metadata.
+    pub fn to_legacy_source(&self, caller: &Caller, id: &str) -> Result<Source, HttpError> {
+        let source = self.to_source(caller)?;
+        Ok(Source { legacy_id: id.into(), legacy_meta: self.meta.clone(), ..source })
+    }
+
+    pub fn to_source(&self, caller: &Caller) -> Result<Source, HttpError> {
+        let entry = ConfigEntry::decode(&self.to_config_entry(caller)).map_err(|error| {
+            HttpError::bad_request(format!("Failed to decode request body: {error}"))
+        })?;
+        let source = match entry {
+            ConfigEntry::ServiceIntentions(entry) => entry.sources.into_iter().next(),
+            _ => None,
+        };
+        source.ok_or_else(|| HttpError::internal("the intention was decoded without a source"))
+    }
+
     /// Builds a `service-intentions` config entry with this intention as its only source.
-    pub(crate) fn to_config_entry(&self, caller: &Caller) -> Value {
+    fn to_config_entry(&self, caller: &Caller) -> Value {
         let Caller { peer, service: Service { name, tenancy } } = caller;
         let mut source = self.entry_fields.clone();
         let mut set = |key: &str, value: &str| source.insert(key.to_owned(), Value::from(value));

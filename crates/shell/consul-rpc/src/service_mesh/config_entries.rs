@@ -1,0 +1,102 @@
+//! Reads and writes config entries. Each message starts with the kind, which selects the Go type.
+
+use consul_format::{GoValue, decode, encode, go};
+use http_api::catalog_logic::SERVICE_DEFAULTS;
+use mesh::consul_agent::BoundGateways;
+use model::{
+    ConfigEntry, Str, Tenancy,
+    config_entry::{DecodeError, EntryKind, KINDS, ServiceDefaults, UnwritableKind},
+};
+use state::{Command, query};
+
+use super::request::{capabilities, require_default};
+use crate::{
+    call::Call,
+    error::Error,
+    reply::{Meta, Reply},
+};
+
+const BOUND_GATEWAY: &str = "bound-api-gateway";
+
+pub(super) async fn get(call: &Call) -> Result<Reply, Error> {
+    let kind = known_kind(call.body().text("Kind"))?;
+    let name = Str::from(call.body().text("Name"));
+    let (meta, entry) = if kind == BOUND_GATEWAY {
+        let (meta, mut entries) = bound_gateways(call, Some(name)).await?;
+        (meta, entries.pop())
+    } else {
+        let query = query::ConfigEntryGet { tenancy: Tenancy::default(), kind: kind.into(), name };
+        let read = call.read(&query).await?;
+        (Meta::from(&read), read.result.value().as_deref().map(encode_entry).transpose()?)
+    };
+    let kind = GoValue::new(if entry.is_some() { kind } else { "" });
+    Ok(Reply::value(GoValue::packed([kind].into_iter().chain(entry).chain([meta.fields()]))))
+}
+
+pub(super) async fn list(call: &Call) -> Result<Reply, Error> {
+    let kind = known_kind(call.body().text("Kind"))?;
+    if kind != ServiceDefaults::KIND && !call.body().text("Filter").is_empty() {
+        return Err(format!("filtering not supported for config entry kind={kind}").into());
+    }
+    let (meta, entries) = if kind == BOUND_GATEWAY {
+        bound_gateways(call, None).await?
+    } else {
+        let query = query::ConfigEntryList { tenancy: Tenancy::default(), kind: kind.into() };
+        let read = call.read(&query).await?;
+        let entries = call.filter(read.result.value().clone(), SERVICE_DEFAULTS).await?;
+        let entries = entries.iter().map(|entry| encode_entry(entry));
+        (Meta::from(&read), entries.collect::<Result<Vec<_>, _>>()?)
+    };
+    let count = GoValue::new(entries.len());
+    let fields = meta.fields().with("Kind", kind).with("Entries", entries);
+    Ok(Reply::value(GoValue::packed([count, kind.into(), fields])))
+}
+
+async fn bound_gateways(call: &Call, name: Option<Str>) -> Result<(Meta, Vec<GoValue>), Error> {
+    let read = call.read(&BoundGateways { name, agent: capabilities(call) }).await?;
+    let entries = read.result.value().iter().map(|it| GoValue::of(it).with("Kind", BOUND_GATEWAY));
+    Ok((Meta::from(&read), entries.collect()))
+}
+
+/// Fails for an entry that grants access outside the default tenancy. The agent would drop those
+/// fields, and writing the entry back would then grant the access to other services.
+fn encode_entry(entry: &ConfigEntry) -> Result<GoValue, String> {
+    match entry {
+        ConfigEntry::ServiceIntentions(entry) => entry.sources.iter().try_for_each(|source| {
+            require_default("partition", &source.partition)?;
+            require_default("namespace", &source.namespace)
+        })?,
+        ConfigEntry::ExportedServices(entry) => {
+            entry.services.iter().try_for_each(|it| require_default("namespace", &it.namespace))?;
+        }
+        _ => {}
+    }
+    Ok(encode::config_entry(entry))
+}
+
+pub(super) async fn apply(call: &Call) -> Result<Reply, Error> {
+    let (kind, request, entry) = decode::config_request(&call.body())?;
+    let cas = (request.text("Op") == "upsert-cas").then(|| entry.unsigned("ModifyIndex"));
+    let json = decode::config_entry_json(kind, &entry)?;
+    let entry = ConfigEntry::decode(&json).map_err(|error| error.to_string())?;
+    require_default("partition", entry.tenancy().partition())?;
+    require_default("namespace", entry.tenancy().namespace())?;
+    let command = Command::ConfigPut { tenancy: Tenancy::default(), entry, cas };
+    Ok(Reply::value(call.command(command).await?.is_success()))
+}
+
+pub(super) async fn delete(call: &Call) -> Result<Reply, Error> {
+    let (kind, request, entry) = decode::config_request(&call.body())?;
+    let cas = (request.text("Op") == "delete-cas").then(|| entry.unsigned("ModifyIndex"));
+    // The Go type of the `mesh` entry has no name field.
+    let name = if kind == "mesh" { kind } else { entry.text("Name") }.into();
+    let kind = known_kind(kind)?.into();
+    let command = Command::ConfigDelete { tenancy: Tenancy::default(), kind, name, cas };
+    let is_deleted = call.command(command).await?.is_success();
+    Ok(Reply::value(go! { "Deleted": is_deleted }))
+}
+
+fn known_kind(kind: &str) -> Result<&str, String> {
+    let is_known = KINDS.contains(&kind) || UnwritableKind::from_kind(kind).is_some();
+    if is_known { Ok(kind) } else { Err(DecodeError::UnknownKind(kind.to_owned()).to_string()) }
+}
