@@ -85,6 +85,12 @@ impl AgentTokens {
         tokens.warn_of_overrides();
     }
 
+    /// Replaces the configured tokens, and keeps those that were set through the API.
+    pub(crate) fn set_configured(&self, configured: &TokenConfig) {
+        self.shared.tokens.write().configured.clone_from(&configured.secrets);
+        self.shared.changed.notify_one();
+    }
+
     /// Sets a token through the API. An empty secret clears it.
     ///
     /// # Errors

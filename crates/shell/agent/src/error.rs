@@ -105,6 +105,8 @@ pub enum StartError {
     /// TLS cannot be configured for the listeners.
     #[error("failed to set up TLS: {0}")]
     Tls(String),
+    #[error("auto_config: {0}")]
+    AutoConfig(String),
     /// A service, check or config entry in a configuration file is invalid.
     #[error(transparent)]
     Config(#[from] config::ConfigError),

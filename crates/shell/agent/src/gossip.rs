@@ -10,7 +10,7 @@
 //!
 //! A lone agent without `retry_join` runs no timer and writes no file.
 
-mod addresses;
+pub(crate) mod addresses;
 mod consul_servers;
 mod former_members;
 mod retry_join;

@@ -23,6 +23,7 @@
 mod ads;
 mod agent;
 mod agent_tokens;
+mod auto_config;
 mod auto_encrypt;
 mod call_trace;
 mod cluster_catalog;

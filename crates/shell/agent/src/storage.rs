@@ -1,5 +1,6 @@
 //! The data directory and the small files that the agent persists in it.
 
+pub(crate) mod auto_config;
 pub(crate) mod cluster_secret;
 pub(crate) mod data_dir;
 pub(crate) mod datacenter;

@@ -4,6 +4,7 @@ mod aliases;
 mod datagrams;
 mod doctor;
 mod gauges;
+mod host;
 mod line;
 mod peerings;
 mod process;
@@ -81,6 +82,10 @@ impl Agent {
     /// Collects the gauges, without prefix or host name.
     async fn raw_gauges(&self) -> Vec<Gauge> {
         let mut gauges = gauges::agent_gauges(self);
+        let config = self.startup_config();
+        if config.telemetry.host_metrics {
+            gauges.extend(host::host_gauges(config.data_dir.as_deref()));
+        }
         gauges.extend(doctor::collect_doctor_gauges(self).await);
         // Only the leader knows the status of the peering streams.
         let servers = self.server().map(|_| self.cluster().known_status().servers);

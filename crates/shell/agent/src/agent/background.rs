@@ -80,18 +80,20 @@ pub(super) fn spawn_auto_encrypt(agent: &Agent) {
         let node = &agent.shared.node;
         let cluster = node.cluster.clone();
         let rpc_tls = node.rpc_tls.clone();
-        if let Some(server) = agent.server().filter(|_| config.tls.auto_encrypt.allow_tls) {
+        if let Some(server) = agent.server().filter(|_| config.tls.auto_encrypt.issues_certificates)
+        {
             let follow = Box::pin(signer::follow_roots(server, rpc_tls));
             agent.stopping().run_until_cancelled(follow).await;
         } else if config.tls.auto_encrypt.tls {
-            let hello = node.links.rpc.hello();
             let requester = Requester {
                 settings: config.tls.auto_encrypt.clone(),
-                id: pki::AgentId {
-                    partition: config.node.partition.as_str().into(),
-                    datacenter: hello.datacenter.clone(),
-                    node: hello.node_name.clone(),
-                },
+                id: crate::auto_config::agent_id(config),
+                auto_config: config
+                    .auto_config
+                    .client
+                    .clone()
+                    .map(|it| (it, agent.shared.args.clone())),
+                response: Default::default(),
                 rpc: node.links.rpc.clone(),
                 members: node.links.gossip.members(),
                 tokens: agent.agent_tokens().clone(),

@@ -58,6 +58,12 @@ impl Agent {
             self.shared.certificates.warn_of_expiry();
             self.shared.agent_tokens.reload(&next.agent_tokens);
             self.shared.node.reload(&next);
+            if let Some(server) = self.server() {
+                let schedule = super::options::snapshot_schedule(&next);
+                let is_new = |current: &mut _| std::mem::replace(current, schedule) != schedule;
+                server.options().snapshot_schedule.send_if_modified(is_new);
+            }
+            self.local().set_discards_output(next.checks.discards_output);
             self.shared.rate_limiter.reload(next.limits.requests);
             self.cluster().reload_limits(super::options::rpc_limits(&next));
             self.shared.config.send_replace(Arc::new(next));

@@ -67,6 +67,7 @@ impl Agent {
         config: AgentConfig,
     ) -> BoxFuture<'static, Result<(Self, ApiListeners), StartError>> {
         Box::pin(async move {
+            let config = Box::pin(crate::auto_config::complete(&args, config)).await?;
             // Create the watcher before reading the TLS files, so that no change to them is missed.
             let watcher = config.auto_reload.then(|| FileWatcher::new(&args, &config.tls));
             let definitions = FileDefinitions::read(&config)?;

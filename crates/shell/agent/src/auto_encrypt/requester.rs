@@ -1,12 +1,10 @@
 //! The client agent's half of `auto_encrypt`: it obtains a certificate and renews it.
 
-use std::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+mod persisted;
 
-use config::AutoEncrypt;
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use config::{AgentArgs, AutoConfigClient, AutoEncrypt};
 use model::{
     Secret,
     member::{MemberStatus, Members},
@@ -15,20 +13,24 @@ use parking_lot::Mutex;
 use pki::{AgentId, OperatorChain, PeeringCertificate};
 use proxy_config::Leaf;
 use rand::seq::IteratorRandom;
-use rpc::{AUTO_ENCRYPT_METHOD, Lane};
-use server::{ClusterClient, SignedLeaf};
-use state::msgpack;
+use rpc::AUTO_ENCRYPT_METHOD;
+use server::ClusterClient;
 use throttle::Backoff;
 use tokio::{
     sync::watch,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep},
 };
 
-use super::{ROOTS_RETRY_DELAY, SignRequest, SignResponse, read_roots};
-use crate::{AgentTokens, system::wall_clock::now, tls::rpc::RpcTls};
+use super::{ROOTS_RETRY_DELAY, SignRequest, read_roots};
+use crate::{
+    AgentTokens,
+    auto_config::{call_once, generate_csr},
+    storage::auto_config::ResponseFile,
+    system::wall_clock::now,
+    tls::rpc::RpcTls,
+};
 
 const BACKOFF: Backoff = Backoff::from_millis(250, 10_000);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Limit for one wait, because renewal times are wall-clock times and that clock may jump.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 /// Time without a response from the servers after which the certificate is replaced. The servers
@@ -41,6 +43,10 @@ const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) struct Requester {
     pub(crate) settings: AutoEncrypt,
+    /// The settings of `auto_config`, and the arguments from which the configuration is loaded.
+    pub(crate) auto_config: Option<(AutoConfigClient, AgentArgs)>,
+    /// The response of `auto_config` whose certificate is in use.
+    pub(crate) response: Mutex<Option<ResponseFile>>,
     pub(crate) id: AgentId,
     pub(crate) rpc: rpc::Client,
     pub(crate) members: watch::Receiver<Members>,
@@ -56,6 +62,7 @@ pub(crate) struct Requester {
 impl Requester {
     /// Runs until gossip stops.
     pub(crate) async fn run(mut self) {
+        *self.response.lock() = self.install_persisted();
         let mut delay = BACKOFF.initial;
         let mut rejection_delay = Duration::ZERO;
         while let Some(server) = self.choose_server().await {
@@ -103,31 +110,27 @@ impl Requester {
     }
 
     async fn obtain(&self, server: SocketAddr) -> Result<Leaf, String> {
-        let names = [&["localhost".to_owned()], self.settings.dns_san.as_slice()].concat();
-        let loopback: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
-        let addresses = [&loopback, self.settings.ip_san.as_slice()].concat();
-        let csr = self.id.generate_csr(&names, &addresses).map_err(|error| error.to_string())?;
-        let signed = self.request_signature(server, csr.csr_pem).await?;
-        self.install(&signed, &csr.private_key)?;
-        Ok(Leaf::new(signed, csr.private_key, 0, rand::random()))
+        let (csr_pem, key) = generate_csr(&self.id, &self.settings)?;
+        let signed = match &self.auto_config {
+            Some((client, args)) => {
+                Box::pin(self.renew(client, args, server, csr_pem, &key)).await?
+            }
+            None => {
+                let token = self.tokens.agent_caller().token().cloned();
+                let request = SignRequest { token, csr_pem };
+                call_once(self.anonymous_client()?, server, AUTO_ENCRYPT_METHOD, request).await?
+            }
+        };
+        self.install(&signed.chain_pem, &key)?;
+        Ok(Leaf::new(signed, key, 0, rand::random()))
     }
 
-    async fn request_signature(&self, server: SocketAddr, csr_pem: String) -> SignResponse {
-        let token = self.tokens.agent_caller().token().cloned();
-        let request = msgpack::write(Vec::new(), &SignRequest { token, csr_pem });
-        let request = request.map_err(|error| error.to_string())?;
-        let tls = self.rpc_tls.without_identity().map_err(|error| error.to_string())?;
-        let client = self.rpc.with_tls(tls);
-        let call = client.call(server, Lane::Request, AUTO_ENCRYPT_METHOD, request.into());
-        let response = timeout(REQUEST_TIMEOUT, call).await;
-        client.shutdown().await;
-        let response = response.map_err(|_| format!("the server at {server} did not respond"))?;
-        msgpack::read::<SignResponse>(&response.map_err(|error| error.to_string())?)
-            .map_err(|error| format!("malformed response from {server}: {error}"))?
+    fn anonymous_client(&self) -> Result<rpc::Client, String> {
+        Ok(self.rpc.with_tls(self.rpc_tls.without_identity().map_err(|error| error.to_string())?))
     }
 
-    fn install(&self, signed: &SignedLeaf, key: &Secret<String>) -> Result<(), String> {
-        let identity = OperatorChain::from_pem(signed.chain_pem.as_bytes())
+    fn install(&self, chain_pem: &str, key: &Secret<String>) -> Result<(), String> {
+        let identity = OperatorChain::from_pem(chain_pem.as_bytes())
             .and_then(|chain| chain.with_key(key.expose().as_bytes()))
             .map_err(|error| error.to_string())?;
         self.listener_certificate.replace_with_agent_identity(&identity);

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use model::Caller;
 use pki::LeafCsr;
-use rpc::{AUTO_ENCRYPT_METHOD, Body, Handler, Peer, Rejection};
-use server::{ClusterClient, Server, SignLeaf};
+use rpc::{AUTO_CONFIG_METHOD, AUTO_ENCRYPT_METHOD, Body, Handler, Peer, Rejection};
+use server::{AutoConfigure, ClusterClient, Server, SignLeaf};
 use state::{msgpack, query::CaRootsGet};
 
 use super::{MAX_REQUEST_BYTES, SignRequest, SignResponse};
 use crate::tls::rpc::RpcTls;
 
-/// An RPC handler that serves [`AUTO_ENCRYPT_METHOD`] and passes other methods on.
+/// An RPC handler that serves the methods that need no certificate, and passes others on.
 pub(crate) struct Signer {
     next: Arc<dyn Handler>,
     cluster: ClusterClient,
@@ -29,6 +29,7 @@ impl Handler for Signer {
     ) -> BoxFuture<'static, Result<Body, Rejection>> {
         match method {
             AUTO_ENCRYPT_METHOD => Box::pin(async move { self.sign(request).await }),
+            AUTO_CONFIG_METHOD => Box::pin(async move { self.configure(request).await }),
             _ => Arc::clone(&self.next).handle(peer, method, request),
         }
     }
@@ -45,6 +46,14 @@ impl Signer {
             cluster: server.cluster(),
             is_enabled: settings.allow_tls,
         }
+    }
+
+    async fn configure(&self, request: Body) -> Result<Body, Rejection> {
+        let request: AutoConfigure = msgpack::read(&request.bytes_up_to(MAX_REQUEST_BYTES).await?)
+            .map_err(|_| Rejection::invalid("malformed auto_config request"))?;
+        let response = self.cluster.operate(&Caller::ANONYMOUS, request).await;
+        let response = response.map_err(|error| error.to_string());
+        Ok(msgpack::write(Vec::new(), &response).map_err(Rejection::internal)?.into())
     }
 
     async fn sign(&self, request: Body) -> Result<Body, Rejection> {

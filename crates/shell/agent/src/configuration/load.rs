@@ -4,12 +4,16 @@
 use std::{fs, io, path::Path};
 
 use config::{
-    AgentArgs, AgentConfig, ConfigError, Environment, FileError, Format, SourceError, SourceRef,
-    SourceText, Warning, assemble,
+    AgentArgs, AgentConfig, ConfigError, Environment, FileError, Format, NodeId, SourceError,
+    SourceRef, SourceText, Warning, assemble,
 };
 use uuid::Uuid;
 
-use crate::{TlsFileError, system::interfaces};
+use crate::{
+    TlsFileError,
+    storage::auto_config::ResponseFile,
+    system::{host_id, interfaces},
+};
 
 /// Error loading or reloading the configuration.
 #[derive(Debug, thiserror::Error)]
@@ -23,6 +27,9 @@ pub enum LoadError {
     /// A configuration source cannot be parsed.
     #[error(transparent)]
     Source(#[from] SourceError),
+    /// The persisted response of `auto_config` cannot be read.
+    #[error("{0}")]
+    AutoConfig(String),
     /// The DNS domain is invalid.
     #[error("failed to set up DNS: {0}")]
     Dns(String),
@@ -65,12 +72,32 @@ pub fn load(args: &AgentArgs) -> Result<(AgentConfig, Vec<Warning>), LoadError> 
             SourceRef::Hcl(_) => {}
         }
     }
+    let (mut config, mut new_warnings) = build(args, &files)?;
+    if let Some(path) = config.auto_config.client.as_ref().map(|it| it.response_file.clone())
+        && let Some(response) =
+            ResponseFile::read(&path).map_err(|it| LoadError::AutoConfig(it.to_string()))?
+    {
+        // The servers' settings come first, so that the operator's files override them.
+        let path = path.display().to_string();
+        files.insert(0, FileText { path, text: response.settings(), format: Format::Json });
+        (config, new_warnings) = build(args, &files)?;
+    }
+    if config.node.derives_id_from_host
+        && let NodeId::Generated(id) = &mut config.node.id
+        && let Some(derived) = host_id::node_id(Path::new("/"))
+    {
+        *id = derived;
+    }
+    warnings.extend(new_warnings);
+    Ok((config, warnings))
+}
+
+fn build(args: &AgentArgs, files: &[FileText]) -> Result<(AgentConfig, Vec<Warning>), LoadError> {
     let texts: Vec<SourceText<'_>> = files
         .iter()
         .map(|file| SourceText { name: &file.path, text: &file.text, format: file.format })
         .collect();
-    let (settings, new_warnings) = assemble(args, &texts)?;
-    warnings.extend(new_warnings);
+    let (settings, mut warnings) = assemble(args, &texts)?;
     let (config, new_warnings) = AgentConfig::build(settings, &detect_environment())?;
     warnings.extend(new_warnings);
     Ok((config, warnings))

@@ -51,17 +51,7 @@ impl OwnAddresses {
 
     /// Resolves `host`, `host:port` or an IP address. The default port is this agent's own.
     pub(super) async fn resolve(&self, target: &str) -> Result<Vec<SocketAddr>, String> {
-        let port = self.advertise.port();
-        if let Ok(ip) = target.trim_start_matches('[').trim_end_matches(']').parse() {
-            return Ok(vec![SocketAddr::new(ip, port)]);
-        }
-        let has_port = target.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-        let text = if has_port { target.to_owned() } else { format!("{target}:{port}") };
-        match timeout(LOOKUP_TIMEOUT, lookup_host(text)).await {
-            Ok(Ok(found)) => Ok(found.collect()),
-            Ok(Err(error)) => Err(format!("Failed to resolve {target}: {error}")),
-            Err(_) => Err(format!("Failed to resolve {target}: i/o timeout")),
-        }
+        resolve(target, self.advertise.port()).await
     }
 
     /// Resolves all targets, and adds the failures to `errors`.
@@ -89,8 +79,22 @@ impl OwnAddresses {
     }
 }
 
+/// Resolves `host`, `host:port` or an IP address. `port` is the default port.
+pub(crate) async fn resolve(target: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
+    if let Ok(ip) = target.trim_start_matches('[').trim_end_matches(']').parse() {
+        return Ok(vec![SocketAddr::new(ip, port)]);
+    }
+    let has_port = target.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    let text = if has_port { target.to_owned() } else { format!("{target}:{port}") };
+    match timeout(LOOKUP_TIMEOUT, lookup_host(text)).await {
+        Ok(Ok(found)) => Ok(found.collect()),
+        Ok(Err(error)) => Err(format!("Failed to resolve {target}: {error}")),
+        Err(_) => Err(format!("Failed to resolve {target}: i/o timeout")),
+    }
+}
+
 /// Queries the cloud providers among `targets`. Returns all addresses and names, and the failures.
-pub(super) async fn discover(targets: &[JoinTarget]) -> (Vec<String>, Vec<String>) {
+pub(crate) async fn discover(targets: &[JoinTarget]) -> (Vec<String>, Vec<String>) {
     let mut found = Vec::new();
     let mut errors = Vec::new();
     for target in targets {

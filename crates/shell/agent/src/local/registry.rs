@@ -98,6 +98,8 @@ pub(super) struct ChangeTime {
 #[derive(Debug)]
 pub(super) struct Registry {
     pub(super) node_name: NodeName,
+    /// `discard_check_output`. The log still shows the output when a status changes.
+    pub(super) discards_output: bool,
     pub(super) services: BTreeMap<ScopedId, ServiceEntry>,
     pub(super) checks: BTreeMap<ScopedId, CheckEntry>,
     pub(super) service_ids: IdIndex,
@@ -144,6 +146,7 @@ impl Registry {
     pub(super) fn new(node_name: NodeName) -> Self {
         Self {
             node_name,
+            discards_output: false,
             services: BTreeMap::new(),
             checks: BTreeMap::new(),
             service_ids: IdIndex::default(),
@@ -455,7 +458,8 @@ impl Registry {
         } else {
             entry.critical_since = None;
         }
-        if same_status && *entry.row.output == *outcome.output {
+        let output = if self.discards_output { String::new() } else { outcome.output };
+        if same_status && *entry.row.output == *output {
             return None;
         }
         // Sync the first output of a failing check immediately.
@@ -463,7 +467,7 @@ impl Registry {
             entry.row.output.is_empty() && outcome.status != CheckStatus::Passing;
         let row = Arc::make_mut(&mut entry.row);
         row.status = outcome.status.into();
-        row.output = outcome.output.into();
+        row.output = output.into();
         if same_status && !is_first_failure_output && !change_time.defer_output.is_zero() {
             if entry.output_deferred_until.is_none() {
                 entry.output_deferred_until = change_time.now.checked_add(change_time.defer_output);

@@ -42,6 +42,11 @@ impl Sink for RegistrySink {
 }
 
 impl Local {
+    /// Applies a reloaded `discard_check_output` to later results.
+    pub(crate) fn set_discards_output(&self, discards: bool) {
+        self.shared.with_registry(|state| state.discards_output = discards);
+    }
+
     /// Records a check's result, truncating its output. Ignores unknown checks, which may have been
     /// removed while running.
     pub fn update_check(&self, namespace: &str, id: &str, outcome: Outcome) {

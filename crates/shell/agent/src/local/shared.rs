@@ -67,7 +67,8 @@ pub(super) struct Disk {
 
 impl Shared {
     pub(super) fn new(settings: Settings) -> Self {
-        let state = Registry::new(settings.node.node.clone());
+        let mut state = Registry::new(settings.node.node.clone());
+        state.discards_output = settings.checks.discards_output;
         Self {
             node: Arc::new(settings.node.clone()),
             sync: SyncControl::new(state.version()),

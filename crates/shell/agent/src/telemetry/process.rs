@@ -52,7 +52,7 @@ fn start_time() -> Option<f64> {
     Some(read_numeric_field("/proc/stat", "btime ")? as f64 + ticks / TICKS_PER_SECOND)
 }
 
-fn read_numeric_field(path: &str, field: &str) -> Option<u64> {
+pub(super) fn read_numeric_field(path: &str, field: &str) -> Option<u64> {
     let text = fs::read_to_string(path).ok()?;
     text.lines().find_map(|line| line.strip_prefix(field))?.split_whitespace().next()?.parse().ok()
 }

@@ -114,7 +114,10 @@ fn check_rpc_version(
     if tls.verify_outgoing && matches!(agent.raft.mode, BootstrapMode::Expect(_)) {
         return Err(file_error(&files.certificate, Cause::ObsoleteVersion));
     }
-    if tls.verify_outgoing || tls.internal_rpc.verify_incoming || tls.auto_encrypt.allow_tls {
+    if tls.verify_outgoing
+        || tls.internal_rpc.verify_incoming
+        || tls.auto_encrypt.issues_certificates
+    {
         report.warn(&files.certificate, &Cause::ObsoleteVersion.to_string());
     }
     Ok(())

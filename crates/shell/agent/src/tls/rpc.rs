@@ -55,7 +55,7 @@ impl RpcTls {
         let domain = config.dns.domain.trim_end_matches('.');
         let settings = RpcSettings {
             server_name: format!("server.{}.{domain}", config.node.datacenter),
-            allow_auto_encrypt: config.tls.auto_encrypt.allow_tls,
+            allow_auto_encrypt: config.tls.auto_encrypt.issues_certificates,
             ..RpcSettings::default()
         };
         let needs_auto_identity = config.tls.auto_encrypt.tls;

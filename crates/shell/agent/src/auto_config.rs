@@ -1,0 +1,156 @@
+//! The client agent's half of `auto_config`.
+//!
+//! On its first start, the agent exchanges its intro token for settings, an agent token and a
+//! certificate, and persists them in a [`ResponseFile`]. Later starts need only that file. The
+//! requester of `auto_encrypt` renews the certificate with the agent token, and presents the intro
+//! token again only if the servers no longer accept the certificate or that token.
+
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use config::{AgentArgs, AgentConfig, AutoConfigClient, AutoEncrypt};
+use model::Secret;
+use pki::AgentId;
+use rand::seq::SliceRandom;
+use rpc::{AUTO_CONFIG_METHOD, Lane};
+use serde::{Serialize, de::DeserializeOwned};
+use server::{AutoConfigure, AutoConfigured};
+use state::msgpack;
+use throttle::Backoff;
+use tokio::time::{sleep, timeout};
+
+use crate::{
+    StartError,
+    configuration::load::load,
+    gossip::addresses::{discover, resolve},
+    storage::{auto_config::ResponseFile, data_dir::DataDir},
+    tls::{files::TlsFiles, rpc::RpcTls},
+};
+
+const BACKOFF: Backoff = Backoff::from_millis(250, 30_000);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const TOKEN_VARIABLE: &str = "CONSUL_INTRO_TOKEN";
+const NO_TOKEN: &str = "there is no intro token; set auto_config.intro_token, \
+                        auto_config.intro_token_file or CONSUL_INTRO_TOKEN";
+
+/// Returns `config` completed by the servers. On the first start, waits until one has responded.
+pub(crate) async fn complete(
+    args: &AgentArgs,
+    config: AgentConfig,
+) -> Result<AgentConfig, StartError> {
+    let Some(client) = &config.auto_config.client else { return Ok(config) };
+    if ResponseFile::read(&client.response_file)?.is_some() {
+        return Ok(config);
+    }
+    // A missing file is retried, because another process may be about to write it.
+    if client.intro_token_file.is_none() {
+        read_intro_token(client).map_err(StartError::AutoConfig)?;
+    }
+    let tls = RpcTls::open(&config, &TlsFiles::read(&config)?).and_then(|it| it.without_identity());
+    let tls = tls.map_err(|error| StartError::Tls(error.to_string()))?;
+    let _lock = config.data_dir.as_deref().map(DataDir::acquire).transpose()?;
+    let id = agent_id(&config);
+    let hello = rpc::Hello {
+        datacenter: id.datacenter.clone(),
+        node_id: config.node.id.as_str().into(),
+        node_name: id.node.clone(),
+        is_server: false,
+    };
+    let rpc = rpc::Client::new(hello, Arc::new(rpc::TcpDial), tls.clone());
+    let (csr_pem, key) =
+        generate_csr(&id, &config.tls.auto_encrypt).map_err(StartError::AutoConfig)?;
+    let mut delay = BACKOFF.initial;
+    let response = 'attempts: loop {
+        for server in find_servers(client, config.ports.server).await {
+            match introduce(rpc.with_tls(tls.clone()), server, client, &id, &csr_pem).await {
+                Ok(response) => break 'attempts response,
+                Err(error) => tracing::warn!(%server, "auto_config: will retry: {error}"),
+            }
+        }
+        sleep(delay.mul_f64(0.5 + rand::random::<f64>())).await;
+        delay = BACKOFF.after(delay);
+    };
+    ResponseFile::new(&id, &response, &key).write(&client.response_file)?;
+    tracing::info!("auto_config: obtained the configuration");
+    load(args).map(|(config, _)| config).map_err(|error| StartError::AutoConfig(error.to_string()))
+}
+
+async fn find_servers(client: &AutoConfigClient, default_port: u16) -> Vec<SocketAddr> {
+    let mut servers = Vec::new();
+    for name in discover(&client.servers).await.0 {
+        match resolve(&name, default_port).await {
+            Ok(found) => servers.extend(found),
+            Err(error) => tracing::warn!("auto_config: will retry: {error}"),
+        }
+    }
+    servers.shuffle(&mut rand::rng());
+    servers
+}
+
+fn read_intro_token(client: &AutoConfigClient) -> Result<Secret<String>, String> {
+    let variable = std::env::var(TOKEN_VARIABLE).ok().filter(|token| !token.is_empty());
+    if let Some(token) = variable.map(Secret::new).or_else(|| client.intro_token.clone()) {
+        return Ok(token);
+    }
+    let path = client.intro_token_file.as_ref().ok_or(NO_TOKEN)?;
+    std::fs::read_to_string(path)
+        .map(Secret::new)
+        .map_err(|error| format!("cannot read auto_config.intro_token_file: {error}"))
+}
+
+/// Presents the intro token to `server`.
+pub(crate) async fn introduce(
+    rpc: rpc::Client,
+    server: SocketAddr,
+    client: &AutoConfigClient,
+    id: &AgentId,
+    csr_pem: &str,
+) -> Result<AutoConfigured, String> {
+    let request = AutoConfigure {
+        node: id.node.clone(),
+        partition: id.partition.clone(),
+        intro_token: read_intro_token(client)?,
+        csr_pem: csr_pem.to_owned(),
+    };
+    call_once(rpc, server, AUTO_CONFIG_METHOD, request).await
+}
+
+/// Makes one call, and closes the connection.
+pub(crate) async fn call_once<T: DeserializeOwned>(
+    rpc: rpc::Client,
+    server: SocketAddr,
+    method: &'static str,
+    request: impl Serialize,
+) -> Result<T, String> {
+    let request = msgpack::write(Vec::new(), &request).map_err(|error| error.to_string())?;
+    let call = rpc.call(server, Lane::Request, method, request.into());
+    let response = timeout(REQUEST_TIMEOUT, call).await;
+    rpc.shutdown().await;
+    let response = response.map_err(|_| format!("the server at {server} did not respond"))?;
+    // The decoder's message could quote a secret.
+    msgpack::read::<Result<T, String>>(&response.map_err(|error| error.to_string())?)
+        .map_err(|_| format!("malformed response from {server}"))?
+}
+
+pub(crate) fn agent_id(config: &AgentConfig) -> AgentId {
+    AgentId {
+        partition: config.node.partition.as_str().into(),
+        datacenter: config.node.datacenter.as_str().into(),
+        node: config.node.name.as_str().into(),
+    }
+}
+
+/// Returns a CSR for the agent's certificate, and its private key.
+pub(crate) fn generate_csr(
+    id: &AgentId,
+    settings: &AutoEncrypt,
+) -> Result<(String, Secret<String>), String> {
+    let names = [&["localhost".to_owned()], settings.dns_san.as_slice()].concat();
+    let loopback: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+    let addresses = [&loopback, settings.ip_san.as_slice()].concat();
+    let csr = id.generate_csr(&names, &addresses).map_err(|error| error.to_string())?;
+    Ok((csr.csr_pem, csr.private_key))
+}
