@@ -7,6 +7,7 @@
 
 mod background;
 mod cluster_node;
+mod consul_agents;
 mod coordinate;
 pub(crate) mod doctor;
 pub(crate) mod event_delivery;

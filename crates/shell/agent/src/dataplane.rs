@@ -8,7 +8,7 @@
 //! clients, and the gRPC port is often reachable from other networks.
 
 mod bootstrap;
-mod framing;
+pub(crate) mod framing;
 mod login;
 mod servers;
 mod tenancy;

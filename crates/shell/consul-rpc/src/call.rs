@@ -13,6 +13,9 @@ use syntax::filter::Field;
 
 use crate::error::Error;
 
+/// Maximum wait of a query whose index is ahead of the store. It lets a lagging follower catch up.
+const UNKNOWN_INDEX_WAIT: Duration = Duration::from_secs(1);
+
 /// A request, with the fields that nearly all requests share.
 pub(crate) struct Call {
     pub(crate) agent: Agent,
@@ -112,7 +115,11 @@ impl QueryOptions {
     pub(crate) fn resolve(self, agent: &Agent) -> ReadOptions {
         let config = agent.startup_config();
         let wait = if self.wait.is_zero() { config.default_query_time } else { self.wait };
-        let wait = wait.min(config.max_query_time);
+        let mut wait = wait.min(config.max_query_time);
+        // After the import of an older snapshot, agents ask with indexes that no write will reach soon.
+        if agent.server().is_some_and(|server| self.min_index > server.store().index()) {
+            wait = wait.min(UNKNOWN_INDEX_WAIT);
+        }
         ReadOptions {
             min_index: self.min_index,
             wait: wait + wait.mul_f64(rand::random::<f64>() / 16.0),

@@ -8,10 +8,13 @@
 //! Invariants:
 //!
 //! - The crate has no rules of its own: validation, defaults and authorization happen below it.
-//! - A certificate admits a connection and grants no permission. Every caller is `Caller::Client`.
+//! - A certificate admits a connection and grants no permission. Only the token does.
 //! - A server that is not active answers every call with `No cluster leader`, or holds it.
 
 #![recursion_limit = "256"]
+
+mod dispatch;
+mod transport;
 
 // The interface of handlers.
 mod call;
@@ -20,7 +23,13 @@ mod method;
 mod reply;
 
 // Handlers.
+mod acl;
 mod auto_config;
+mod auto_encrypt;
 mod discovery;
+mod keyring;
+mod operator;
 mod service_mesh;
 mod status;
+
+pub use transport::serve;

@@ -94,6 +94,7 @@ async fn serve(
     if !as_json {
         banner::print_started(&agent);
     }
+    consul_rpc::serve(&agent);
     for listener in listeners.http {
         agent.spawn(http_api::serve(listener, agent.clone()));
     }

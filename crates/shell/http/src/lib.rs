@@ -43,6 +43,7 @@ mod web;
 
 pub mod catalog_logic;
 pub mod mesh_logic;
+pub mod operator_logic;
 pub mod parsers;
 
 pub use api::HttpApi;

@@ -1,7 +1,7 @@
 //! The route table. Handlers translate requests into queries, commands and operations, and their
 //! results into JSON.
 
-mod acl;
+pub(crate) mod acl;
 mod agent;
 mod agent_checks;
 mod agent_health;

@@ -73,6 +73,7 @@ pub const GROUPS: &[Group] = &[
             counter("rpc.query", "Number of read requests that the server has received"),
             counter("rpc.request", "Number of RPC requests from other agents, excluding Raft"),
             counter("rpc.request_error", "Number of RPC requests that the server could not accept"),
+            counter("rpc.unknown_method", "Number of calls from Consul's agents to a method that is not served"),
             timer("rpc.consistentRead", "Time to confirm the leader for a consistent read"),
             counter("client.rpc.failed", "Number of RPC requests that a server did not answer"),
             counter("client.rpc", "Number of requests for which a client agent needed a server"),

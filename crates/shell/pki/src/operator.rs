@@ -130,6 +130,12 @@ impl ClientCaBundle {
         Self { roots: RootCertStore::empty(), certificates: Vec::new() }
     }
 
+    pub fn to_pems(&self) -> Vec<String> {
+        let config = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
+        let blocks = self.certificates.iter().map(|der| pem::Pem::new("CERTIFICATE", der.to_vec()));
+        blocks.map(|block| pem::encode_config(&block, config)).collect()
+    }
+
     /// Adds the certificates in `pem` and returns the number of unusable blocks skipped.
     ///
     /// # Errors

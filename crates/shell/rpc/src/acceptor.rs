@@ -16,7 +16,7 @@ use h2::{RecvStream, server::SendResponse};
 use http::{Request, Response};
 use parking_lot::Mutex;
 use pki::RpcRole;
-use tokio::{io::AsyncReadExt, task::JoinSet, time::timeout};
+use tokio::{io::AsyncReadExt, sync::watch, task::JoinSet, time::timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
@@ -24,7 +24,7 @@ use crate::{
     body::{Allowance, Body, MAX_REQUEST_BYTES, Origin},
     budget::Budget,
     connection,
-    consul_agent::{self, ConsulProtocol},
+    consul_agent::{self, ConsulConnection, ConsulHandler, ConsulProtocol},
     dial::Io,
     error::{Rejection, one_line},
     handler::{AUTO_CONFIG_METHOD, AUTO_ENCRYPT_METHOD, Handler, Peer},
@@ -69,6 +69,7 @@ struct Shared {
     hello: Hello,
     tls: Tls,
     handler: Arc<dyn Handler>,
+    consul_handler: watch::Sender<Option<Arc<dyn ConsulHandler>>>,
     limits: Mutex<Limits>,
     connections: Mutex<BTreeMap<IpAddr, usize>>,
     // Separate, so that other callers cannot displace Raft's messages.
@@ -77,7 +78,6 @@ struct Shared {
     // One limiter for each cause, so that a frequent cause does not hide the others.
     limit_warnings: LogLimiter,
     handshake_warnings: LogLimiter,
-    consul_warnings: LogLimiter,
 }
 
 /// One connection in the count of its IP address.
@@ -91,6 +91,14 @@ impl Drop for Permit<'_> {
             _ => drop(connections.remove(&self.1)),
         }
     }
+}
+
+/// The outcome of a handshake.
+enum Handshake {
+    /// The connection has ended and needs no further report.
+    Closed,
+    Native(Box<Admitted>),
+    Consul(Arc<dyn ConsulHandler>, ConsulConnection),
 }
 
 struct Admitted {
@@ -112,14 +120,20 @@ impl Acceptor {
             hello,
             tls,
             handler,
+            consul_handler: watch::Sender::new(None),
             limits: Mutex::default(),
             connections: Mutex::default(),
             server_budget: Budget::new(MAX_SERVER_BYTES),
             unauthorized_budget: budget,
             limit_warnings: LogLimiter::default(),
             handshake_warnings: LogLimiter::default(),
-            consul_warnings: LogLimiter::default(),
         }))
+    }
+
+    /// Sets the server of Consul's protocols. Without one, their connections wait for it until the
+    /// handshake timeout.
+    pub fn set_consul_handler(&self, handler: Option<Arc<dyn ConsulHandler>>) {
+        self.0.consul_handler.send_replace(handler);
     }
 
     /// Replaces the limits for future connections.
@@ -170,13 +184,22 @@ impl Shared {
         // Boxed, so that an established connection does not retain the memory of the handshake.
         let admit = Box::pin(self.admit(io, remote));
         let reason = match timeout(limit.unwrap_or(Duration::MAX), admit).await {
-            Ok(Ok(None)) => return,
-            Ok(Ok(Some(admitted))) if admitted.role == RpcRole::Anonymous => {
+            Ok(Ok(Handshake::Closed)) => return,
+            Ok(Ok(Handshake::Consul(handler, connection))) => {
+                if connection.protocol != ConsulProtocol::Enrollment {
+                    return handler.serve(connection).await;
+                }
+                let _ = timeout(ANONYMOUS_LIFETIME, handler.serve(connection)).await;
+                return;
+            }
+            Ok(Ok(Handshake::Native(admitted))) if admitted.role == RpcRole::Anonymous => {
                 let dispatch = Box::pin(self.dispatch(admitted, calls));
                 let _ = timeout(ANONYMOUS_LIFETIME, dispatch).await;
                 return;
             }
-            Ok(Ok(Some(admitted))) => return Box::pin(self.dispatch(admitted, calls)).await,
+            Ok(Ok(Handshake::Native(admitted))) => {
+                return Box::pin(self.dispatch(admitted, calls)).await;
+            }
             Ok(Err(error)) => tls::describe_setup_error(&error),
             Err(_) => format!(
                 "no handshake within {:?} (limits.rpc_handshake_timeout)",
@@ -197,18 +220,13 @@ impl Shared {
         Some(Permit(self, address))
     }
 
-    /// Runs the handshake. Returns `None` if the connection has ended and needs no further report.
-    async fn admit(
-        &self,
-        mut io: Box<dyn Io>,
-        remote: SocketAddr,
-    ) -> io::Result<Option<Box<Admitted>>> {
+    async fn admit(&self, mut io: Box<dyn Io>, remote: SocketAddr) -> io::Result<Handshake> {
         // TCP health checks connect and close without sending a byte.
-        let Ok(mut first) = io.read_u8().await else { return Ok(None) };
+        let Ok(mut first) = io.read_u8().await else { return Ok(Handshake::Closed) };
         let config = self.tls.current().map_err(io::Error::other)?;
         let mut role = config.as_ref().map_or(RpcRole::Unverified, |config| config.role(&[]));
         let mut may_be_anonymous = false;
-        if first == TLS_BYTE || first == consul_agent::AUTO_ENCRYPT_BYTE {
+        if first == TLS_BYTE || first == consul_agent::ENROLLMENT_BYTE {
             let Some((config, server)) = config.and_then(|c| Some((Arc::clone(&c), c.server()?)))
             else {
                 return Err(io::Error::other(
@@ -225,11 +243,11 @@ impl Shared {
             }
         }
         if let Some(protocol) = ConsulProtocol::from_byte(first) {
-            let notice = consul_agent::NOTICE;
-            self.consul_warnings
-                .warn(format_args!("rejected an RPC connection from {remote}: {notice}"));
-            protocol.send_notice(io).await;
-            return Ok(None);
+            return self.admit_consul(protocol, io, remote, role).await;
+        }
+        // Consul's leader keeps calling a standby, which is no reason for a warning.
+        if consul_agent::RAFT_BYTES.contains(&first) {
+            return Ok(Handshake::Closed);
         }
         if first != RPC_BYTE {
             return Err(io::Error::other(format!(
@@ -262,7 +280,26 @@ impl Shared {
             builder.max_concurrent_streams(MAX_ANONYMOUS_STREAMS);
         }
         let connection = builder.handshake(io).await.map_err(io::Error::other)?;
-        Ok(Some(Box::new(Admitted { connection, last_read, peer, role })))
+        Ok(Handshake::Native(Box::new(Admitted { connection, last_read, peer, role })))
+    }
+
+    async fn admit_consul(
+        &self,
+        protocol: ConsulProtocol,
+        io: Box<dyn Io>,
+        remote: SocketAddr,
+        role: RpcRole,
+    ) -> io::Result<Handshake> {
+        if role == RpcRole::Anonymous && protocol != ConsulProtocol::Enrollment {
+            return Err(io::Error::other(CERTIFICATE_REQUIRED));
+        }
+        // The port opens before the rest of the agent has started.
+        let mut handlers = self.consul_handler.subscribe();
+        let handler = handlers.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+        let is_verified = matches!(role, RpcRole::Client | RpcRole::Server);
+        let budget = self.unauthorized_budget.clone();
+        let connection = ConsulConnection { protocol, io, remote, is_verified, budget };
+        Ok(handler.map_or(Handshake::Closed, |handler| Handshake::Consul(handler, connection)))
     }
 
     /// Replies to an acceptable greeting, and completes the challenge if it starts one.

@@ -5,7 +5,7 @@
 //!
 //! A connection starts with the byte `0x40`, or with `0x03`, a TLS handshake and then `0x40`. Both
 //! ends exchange a [`Hello`] and continue with HTTP/2, on which each call is one stream
-//! (docs/internals/rpc.md).
+//! (docs/internals/rpc.md). Connections of Consul's client agents go to a [`ConsulHandler`].
 //!
 //! Invariants:
 //!
@@ -38,6 +38,7 @@ mod trust;
 pub use acceptor::{Acceptor, Limits};
 pub use body::{Body, MAX_REQUEST_BYTES, MAX_RESPONSE_BYTES, Meter};
 pub use client::{Client, Lane};
+pub use consul_agent::{ConsulConnection, ConsulHandler, ConsulProtocol};
 pub use dial::{Dial, Io, TcpDial};
 pub use error::{BodyError, CallError, Rejection, RejectionKind};
 pub use handler::{AUTO_CONFIG_METHOD, AUTO_ENCRYPT_METHOD, Handler, LocalServer, Peer};

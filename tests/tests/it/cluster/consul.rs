@@ -195,8 +195,7 @@ fn find_suspicion(agent: &Agent) -> Option<String> {
 
 #[test]
 #[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
-fn consul_clients_stay_in_the_pool_and_learn_that_rpc_is_not_served() {
-    const NOTICE: &str = "Proconsul servers do not support HashiCorp Consul agents";
+fn consul_clients_stay_in_the_pool_and_are_served() {
     let oracle = binary::oracle();
     let seconds = std::env::var("CONSUL_ORACLE_SECONDS").map_or(20, |text| text.parse().unwrap());
     let scratch = Scratch::new("cluster-consul-clients").unwrap();
@@ -213,7 +212,6 @@ fn consul_clients_stay_in_the_pool_and_learn_that_rpc_is_not_served() {
     }
     wait_for_pool(&dc);
 
-    wait_for_log(&dc, dc.agent(&leader), "HashiCorp Consul client agents are members");
     for client in clients.map(|node| dc.agent(node)) {
         // Consul uses MessagePack RPC, a snapshot stream and gRPC for these requests.
         for (method, path) in [
@@ -222,13 +220,11 @@ fn consul_clients_stay_in_the_pool_and_learn_that_rpc_is_not_served() {
             ("GET", "/v1/snapshot"),
             ("GET", "/v1/peerings"),
         ] {
-            dc.wait(&format!("{method} {path} fails with the notice"), || {
+            dc.wait(&format!("{method} {path} succeeds"), || {
                 let reply = client.request(method, path, "")?;
-                assert_ne!(reply.status, 200, "{method} {path}: {}", reply.body);
-                reply.body.contains(NOTICE).then_some(()).ok_or(reply.body)
+                (reply.status == 200).then_some(()).ok_or(reply.body)
             });
         }
-        wait_for_log(&dc, client, NOTICE);
     }
 
     let mut searched = 0;

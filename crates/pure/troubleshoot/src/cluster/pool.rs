@@ -12,7 +12,7 @@ pub struct PoolFacts {
     pub failed: Vec<FailedMember>,
     /// Living HashiCorp Consul servers that the caller may read.
     pub consul_servers: Vec<String>,
-    /// Living HashiCorp Consul client agents that the caller may read.
+    /// Living Consul client agents of an unsupported version that the caller may read.
     pub consul_clients: Vec<String>,
     /// Living client agents that the caller may read, with their `default_intention` tags.
     pub default_intentions: Vec<(String, String)>,
@@ -83,11 +83,11 @@ pub(super) fn findings(pool: &PoolFacts, servers: &[&Probe]) -> Vec<Finding> {
     }
     if !pool.consul_clients.is_empty() {
         let summary =
-            format!("Consul client agents are alive: {}", list_names(&pool.consul_clients));
-        findings
-            .push(Finding::warning("version.consul-client", summary).detail(
-                "Proconsul's servers reject their requests. Run Proconsul on those nodes.",
-            ));
+            format!("unsupported Consul client agents: {}", list_names(&pool.consul_clients));
+        findings.push(
+            Finding::warning("version.consul-client", summary)
+                .detail("Run Proconsul, or Consul 1.14 to 1.22, on those nodes."),
+        );
     }
     if pool.is_filtered {
         let subject = "the state of the other agents";

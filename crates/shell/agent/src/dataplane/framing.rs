@@ -69,7 +69,8 @@ fn add_prefix(message: &[u8]) -> Bytes {
     bytes.into()
 }
 
-fn strip_prefix(bytes: &[u8]) -> Result<&[u8], Status> {
+/// Returns the only message of a gRPC request body.
+pub fn strip_prefix(bytes: &[u8]) -> Result<&[u8], Status> {
     match bytes.split_first_chunk::<5>() {
         Some(([0, length @ ..], message))
             if u32::try_from(message.len()) == Ok(u32::from_be_bytes(*length)) =>

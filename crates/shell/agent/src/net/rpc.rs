@@ -1,6 +1,6 @@
 //! The listener on the server RPC port.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use rpc::Acceptor;
 use tokio::net::TcpListener;
@@ -38,9 +38,15 @@ impl RpcListener {
         });
     }
 
+    pub(crate) fn serve_consul_agents(&self, handler: Arc<dyn rpc::ConsulHandler>) {
+        self.acceptor.set_consul_handler(Some(handler));
+    }
+
     /// Closes the port and all connections, and waits until their calls are dropped.
     pub(crate) async fn shutdown(&self) {
         self.stop.cancel();
+        // The handler holds the agent, which holds this listener.
+        self.acceptor.set_consul_handler(None);
         self.tasks.close();
         self.tasks.wait().await;
     }

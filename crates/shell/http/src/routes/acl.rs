@@ -1,12 +1,12 @@
 //! `/v1/acl/…`: ACL objects. All endpoints return 401 while ACLs are disabled.
 
-mod authorize;
+pub(crate) mod authorize;
 mod login;
 mod methods;
 mod policies;
 mod roles;
 mod templates;
-mod tokens;
+pub(crate) mod tokens;
 
 use std::sync::Arc;
 

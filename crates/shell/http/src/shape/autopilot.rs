@@ -12,7 +12,7 @@ const NANOS_PER_SECOND: i64 = 1_000_000_000;
 /// The response of `/v1/operator/autopilot/health`.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Health {
+pub struct Health {
     pub(crate) healthy: bool,
     failure_tolerance: usize,
     servers: Vec<HealthRow>,
@@ -41,7 +41,7 @@ struct HealthRow {
 /// The response of `…/state`.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct State {
+pub struct State {
     healthy: bool,
     failure_tolerance: usize,
     optimistic_failure_tolerance: usize,

@@ -11,7 +11,7 @@ use syntax::multierror::format_errors;
 use crate::error::HttpError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pool {
+pub enum Pool {
     Wan,
     Lan,
 }
@@ -28,7 +28,7 @@ impl Pool {
 /// The keys of a gossip pool, each with the number of members that have it.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct PoolKeys {
+pub struct PoolKeys {
     #[serde(rename = "WAN")]
     is_wan: bool,
     datacenter: Str,
@@ -42,7 +42,7 @@ pub(crate) struct PoolKeys {
 }
 
 impl PoolKeys {
-    pub(crate) fn new(pool: Pool, datacenter: &Str, report: &KeyReport) -> Self {
+    pub fn new(pool: Pool, datacenter: &Str, report: &KeyReport) -> Self {
         let mut messages = report.messages.clone();
         for name in report.keys.iter().flat_map(|usage| &usage.missing) {
             let text = "lacks a key that other members have; install that key again";

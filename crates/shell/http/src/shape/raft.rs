@@ -7,7 +7,7 @@ use server::{ClusterStatus, ServerStatus};
 /// The servers in the Raft configuration.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct RaftConfiguration {
+pub struct RaftConfiguration {
     servers: Vec<RaftServer>,
     index: u64,
 }

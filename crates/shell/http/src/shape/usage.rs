@@ -24,7 +24,7 @@ pub(crate) struct Usage {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Counts {
+pub struct Counts {
     services: usize,
     service_instances: usize,
     connect_service_instances: BTreeMap<&'static str, usize>,
@@ -48,7 +48,7 @@ impl Usage {
 }
 
 impl Counts {
-    fn new(nodes: usize, instances: &[CheckServiceNode]) -> Self {
+    pub fn new(nodes: usize, instances: &[CheckServiceNode]) -> Self {
         let services = instances.iter().map(|instance| &instance.service);
         let count_kind =
             |kind: &str| services.clone().filter(|service| service.kind.as_str() == kind).count();

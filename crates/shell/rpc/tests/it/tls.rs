@@ -6,12 +6,17 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use model::connect::CaSettings;
 use pki::{
     AgentCaParams, AgentCertParams, AgentId, CertAndKey, ClientCaBundle, LeafCsr, NewRoot,
     OperatorChain, OperatorIdentity, RpcSettings, RpcTlsConfig, ServiceKeyAndCsr,
 };
-use rpc::{AUTO_ENCRYPT_METHOD, CallError, Client, RejectionKind, Tls};
+use rpc::{
+    AUTO_ENCRYPT_METHOD, CallError, Client, ConsulConnection, ConsulHandler, RejectionKind, Tls,
+};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio_rustls::TlsConnector;
 
 use crate::fixture::{Server, assert_not_sent, call, hello};
 
@@ -64,6 +69,34 @@ async fn role(
     is_server: bool,
 ) -> Result<Bytes, CallError> {
     call(&Client::new(hello(is_server), server.clone(), tls(settings)), "role", "").await
+}
+
+/// A handler that tells each Consul agent how its connection was admitted.
+struct Describe;
+
+impl ConsulHandler for Describe {
+    fn serve(&self, mut connection: ConsulConnection) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let text = format!("{:?} {}", connection.protocol, connection.is_verified);
+            connection.io.write_all(text.as_bytes()).await.unwrap();
+            connection.io.shutdown().await.unwrap();
+        })
+    }
+}
+
+/// Sends the first byte in plaintext and the rest after any TLS handshake. Returns the response.
+async fn as_consul(server: &Server, settings: &RpcSettings, bytes: &[u8]) -> String {
+    server.acceptor.set_consul_handler(Some(Arc::new(Describe)));
+    let mut io: Box<dyn rpc::Io> = Box::new(server.open());
+    io.write_all(&bytes[..1]).await.unwrap();
+    if let Some((config, name)) = RpcTlsConfig::new(settings).unwrap().client() {
+        io = Box::new(TlsConnector::from(config).connect(name, io).await.unwrap());
+        io.write_all(&bytes[1..]).await.unwrap();
+    }
+    let mut text = String::new();
+    // A rejection closes the connection without ending TLS.
+    let _ = io.read_to_string(&mut text).await;
+    text
 }
 
 #[tokio::test(start_paused = true)]
@@ -123,6 +156,7 @@ async fn connect_ca_certifies_only_client_agents() {
     let of_agent = signed(id.generate_csr(&[], &[]).unwrap());
     assert_eq!(role(&server, &of_agent, false).await.unwrap(), "false false");
     assert_not_sent(role(&server, &of_agent, true).await, "has no server certificate");
+    assert_eq!(as_consul(&server, &of_agent, &[3, 4]).await, "Yamux true");
 
     let uri = format!("spiffe://{CLUSTER}.consul/ns/default/dc/dc1/svc/web");
     for settings in [signed(pki::generate_service_csr(&uri).unwrap()), with_identity(&ca, None)] {
@@ -131,6 +165,11 @@ async fn connect_ca_certifies_only_client_agents() {
         let result = call(&client, "echo", "x").await;
         let Err(CallError::Rejected(rejection)) = result else { panic!("{result:?}") };
         assert_eq!(rejection.kind, RejectionKind::Forbidden);
+        assert_eq!(as_consul(&server, &settings, &[7]).await, "Enrollment false");
+        for protocol in [0, 4, 5, 8] {
+            assert_eq!(as_consul(&server, &settings, &[3, protocol]).await, "");
+            assert_eq!(as_consul(&server, &RpcSettings::default(), &[protocol]).await, "");
+        }
     }
     assert_not_sent(role(&server, &RpcSettings::default(), false).await, "requires TLS");
 }

@@ -1,4 +1,4 @@
-//! Malformed, oversized and slow input, connection limits, and Consul agents.
+//! Malformed, oversized and slow input, and connection limits.
 
 use std::time::Duration;
 
@@ -13,8 +13,6 @@ use tokio::{
 };
 
 use crate::fixture::{ADDRESS, Server, assert_not_sent, call, hello};
-
-const NOTICE: &str = "do not support HashiCorp Consul agents yet";
 
 /// Sends `input`, and returns everything that the server sends until it closes the connection.
 async fn exchange(server: &Server, input: &[u8], limit: Duration) -> Vec<u8> {
@@ -128,26 +126,9 @@ async fn unfinished_requests_share_a_memory_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn consul_agent_gets_an_error_for_each_call() {
+async fn consul_raft_connection_is_closed_at_once() {
     let (server, _) = Server::plaintext();
-    let limit = Duration::from_secs(4);
-    let direct = exchange(&server, b"\x00\x80\x80", limit).await;
-    assert!(direct.starts_with(b"\x81\xa5Error") && direct.ends_with(b"\x80"));
-    assert!(String::from_utf8_lossy(&direct).contains(NOTICE));
-    let frame = |kind, flags, stream, length: usize| {
-        vec![0, kind, 0, flags, 0, 0, 0, stream, 0, 0, 0, u8::try_from(length).unwrap()]
-    };
-    let (open, data, ping) = (frame(1, 1, 3, 0), frame(0, 0, 3, 2), frame(2, 1, 0, 9));
-    let input = [vec![0x04], open, data, vec![0x80, 0x80], ping].concat();
-    let expected = [frame(0, 2, 3, direct.len()), direct, frame(2, 2, 0, 9)].concat();
-    assert_eq!(exchange(&server, &input, limit).await, expected);
-
-    let mut io = server.open();
-    io.write_all(&[0x08]).await.unwrap();
-    let (mut sender, connection) = h2::client::handshake(io).await.unwrap();
-    tokio::spawn(connection);
-    let response = sender.send_request(http::Request::new(()), true).unwrap().0.await.unwrap();
-    assert!(response.headers()["grpc-message"].to_str().unwrap().contains(NOTICE));
+    assert_eq!(exchange(&server, &[0x01], Duration::from_secs(1)).await, b"");
 }
 
 proptest! {

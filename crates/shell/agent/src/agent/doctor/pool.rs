@@ -58,7 +58,11 @@ pub(super) async fn facts(
                 facts.failed.push(FailedMember { name: name(), partition });
             }
             MemberStatus::Alive if member.is_consul_server() => facts.consul_servers.push(name()),
-            MemberStatus::Alive if !member.is_proconsul() => facts.consul_clients.push(name()),
+            MemberStatus::Alive
+                if !member.is_proconsul() && !is_supported(member.tag(tag::BUILD)) =>
+            {
+                facts.consul_clients.push(name())
+            }
             _ => {}
         }
     }
@@ -106,4 +110,10 @@ fn survey(report: &KeyReport) -> KeySurvey {
         silent: names(&report.silent),
         failing: failing.map(ToString::to_string).collect(),
     }
+}
+
+/// Returns `true` if the servers serve Consul's client agents of this build, such as `1.22.0:abc`.
+fn is_supported(build: Option<&str>) -> bool {
+    let minor = build.and_then(|it| it.strip_prefix("1.")?.split('.').next()?.parse::<u8>().ok());
+    matches!(minor, Some(14..=22))
 }

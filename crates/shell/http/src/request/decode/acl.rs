@@ -20,8 +20,8 @@ const RESPONSE_ONLY_FIELDS: [&str; 3] = ["Hash", "CreateIndex", "ModifyIndex"];
 
 /// An object with the partition and namespace given in its body.
 #[derive(Debug)]
-pub(crate) struct WithTenancy<T> {
-    pub(crate) object: T,
+pub struct WithTenancy<T> {
+    pub object: T,
     pub(crate) partition: Str,
     pub(crate) namespace: Str,
 }
@@ -34,7 +34,7 @@ impl<T> WithTenancy<T> {
     }
 }
 
-pub(crate) fn read_policy(fields: &mut Fields<'_, '_>) -> WithTenancy<Policy> {
+pub fn read_policy(fields: &mut Fields<'_, '_>) -> WithTenancy<Policy> {
     WithTenancy::read(fields, |fields| Policy {
         id: fields.text("ID"),
         name: fields.text("Name"),
@@ -45,7 +45,7 @@ pub(crate) fn read_policy(fields: &mut Fields<'_, '_>) -> WithTenancy<Policy> {
     })
 }
 
-pub(crate) fn read_role(fields: &mut Fields<'_, '_>) -> WithTenancy<Role> {
+pub fn read_role(fields: &mut Fields<'_, '_>) -> WithTenancy<Role> {
     WithTenancy::read(fields, |fields| Role {
         id: fields.text("ID"),
         name: fields.text("Name"),
@@ -57,7 +57,7 @@ pub(crate) fn read_role(fields: &mut Fields<'_, '_>) -> WithTenancy<Role> {
 
 /// A token with its TTL and its unparsed expiration time.
 #[derive(Debug)]
-pub(crate) struct TokenBody {
+pub struct TokenBody {
     pub(crate) token: Token,
     pub(crate) ttl: GoDuration,
     expiration: Str,
@@ -68,7 +68,7 @@ impl TokenBody {
     ///
     /// # Errors
     /// Fails if the expiration time is not in RFC 3339 format.
-    pub(crate) fn into_token_and_ttl(self) -> Result<(Token, GoDuration), String> {
+    pub fn into_token_and_ttl(self) -> Result<(Token, GoDuration), String> {
         // Go's zero time means no expiration.
         let expiration = match &*self.expiration {
             "" | "0001-01-01T00:00:00Z" => None,
@@ -78,7 +78,7 @@ impl TokenBody {
     }
 }
 
-pub(crate) fn read_token(fields: &mut Fields<'_, '_>) -> WithTenancy<TokenBody> {
+pub fn read_token(fields: &mut Fields<'_, '_>) -> WithTenancy<TokenBody> {
     // An unset shell variable must not produce a token that never expires.
     fields.reject_empty("ExpirationTTL");
     fields.reject_empty("ExpirationTime");
@@ -102,7 +102,7 @@ pub(crate) fn read_token(fields: &mut Fields<'_, '_>) -> WithTenancy<TokenBody> 
     })
 }
 
-pub(crate) fn read_auth_method(fields: &mut Fields<'_, '_>) -> WithTenancy<AuthMethod> {
+pub fn read_auth_method(fields: &mut Fields<'_, '_>) -> WithTenancy<AuthMethod> {
     fields.reject_empty("MaxTokenTTL");
     WithTenancy::read(fields, |fields| AuthMethod {
         name: fields.text("Name"),
@@ -117,7 +117,7 @@ pub(crate) fn read_auth_method(fields: &mut Fields<'_, '_>) -> WithTenancy<AuthM
     })
 }
 
-pub(crate) fn read_binding_rule(fields: &mut Fields<'_, '_>) -> WithTenancy<BindingRule> {
+pub fn read_binding_rule(fields: &mut Fields<'_, '_>) -> WithTenancy<BindingRule> {
     WithTenancy::read(fields, |fields| BindingRule {
         id: fields.text("ID"),
         description: fields.text("Description"),

@@ -2,12 +2,12 @@
 //! the allowed actions.
 
 use model::{
-    Str, Tenancy,
+    Caller, Str, Tenancy,
     acl::{Access, Permission, Required, Resource},
 };
 use serde::Serialize;
 use serde_json::Value;
-use server::RpcError;
+use server::{ClusterClient, RpcError};
 use syntax::decoder::{self, Fields};
 
 use super::require_acls_enabled;
@@ -36,7 +36,7 @@ const RESOURCES: [Resource; 13] = [
 /// A requested permission check and its result.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct PermissionCheck {
+pub struct PermissionCheck {
     resource: Str,
     #[serde(skip_serializing_if = "str::is_empty")]
     segment: Str,
@@ -48,20 +48,29 @@ pub(crate) async fn authorize(call: Call) -> Result<Reply, HttpError> {
     require_acls_enabled(&call)?;
     let undecodable = |error| HttpError::decode_failed(DECODE_FAILED, &error);
     let json = body::parse(call.body_bytes()?).map_err(undecodable)?;
+    call.json(&check_permissions(call.cluster(), &call.caller, &json, &call.tenancy()?)?)
+}
+
+/// Decides each of the permissions that the array `json` lists.
+pub fn check_permissions(
+    cluster: &ClusterClient,
+    caller: &Caller,
+    json: &Value,
+    request_tenancy: &Tenancy,
+) -> Result<Vec<PermissionCheck>, HttpError> {
     let rows = json.as_array().map_or(&[][..], Vec::as_slice);
     if rows.len() > MAX_AUTHORIZATIONS {
         let text =
             format!("Refusing to process more than {MAX_AUTHORIZATIONS} authorizations at once");
         return Err(HttpError::bad_request(text));
     }
-    let request_tenancy = call.tenancy()?;
     let requested: Vec<(PermissionCheck, Required)> = rows
         .iter()
-        .map(|row| parse_permission_check(row, &request_tenancy))
+        .map(|row| parse_permission_check(row, request_tenancy))
         .collect::<Result<_, _>>()?;
     let mut results = Vec::with_capacity(requested.len());
     for (requested, required) in requested {
-        let allow = match call.cluster().require(&call.caller, &required) {
+        let allow = match cluster.require(caller, &required) {
             Ok(()) => true,
             Err(RpcError::PermissionDenied(_)) => false,
             // An unknown token fails the whole request.
@@ -69,7 +78,7 @@ pub(crate) async fn authorize(call: Call) -> Result<Reply, HttpError> {
         };
         results.push(PermissionCheck { allow, ..requested });
     }
-    call.json(&results)
+    Ok(results)
 }
 
 fn parse_permission_check(

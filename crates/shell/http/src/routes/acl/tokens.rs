@@ -67,15 +67,21 @@ pub(crate) async fn list_tokens(call: Call) -> Result<Reply, HttpError> {
         auth_method: call.params.get("authmethod").into(),
         service: call.params.get("servicename").into(),
     };
-    let TokenFilter { policy, role, auth_method, service } = &filter;
-    if [policy, role, auth_method, service].iter().filter(|name| !name.is_empty()).count() > 1 {
-        let text = "can only filter by one of policy, role, serviceName, or methodName at a time";
-        return Err(HttpError::internal(text));
-    }
+    check_token_filter(&filter)?;
     let query = query::TokenList { tenancy: call.scope().tenancy_for_list()?, filter };
     let (tokens, meta) = call.read(&query).await?.into_parts();
     let listed = TokenResponse::from_unexpired(&tokens, call.cluster().now());
     Ok(call.json(&listed)?.with_meta(&meta))
+}
+
+/// Rejects a filter with more than one criterion.
+pub fn check_token_filter(filter: &TokenFilter) -> Result<(), HttpError> {
+    let TokenFilter { policy, role, auth_method, service } = filter;
+    if [policy, role, auth_method, service].iter().filter(|name| !name.is_empty()).count() > 1 {
+        let text = "can only filter by one of policy, role, serviceName, or methodName at a time";
+        return Err(HttpError::internal(text));
+    }
+    Ok(())
 }
 
 /// `PUT /v1/acl/token`

@@ -40,6 +40,18 @@ impl Rules {
         defects.chain(warnings).chain(more).map(|line| escape_line(&line)).collect()
     }
 
+    /// Returns `true` if Consul Community Edition finds the same rules for the default partition
+    /// and namespace in the text of a policy that belongs to them.
+    pub fn match_consul_in_default_tenancy(rules: &str) -> bool {
+        let tenancy = Tenancy::default();
+        let [native, in_consul] = [Dialect::Native, Dialect::Consul].map(|dialect| {
+            let mut statements = text::parse_policy(rules, &tenancy, dialect).ok()?.statements;
+            statements.retain(|statement| statement.tenancy.matches(&tenancy));
+            Some(statements)
+        });
+        native.is_some() && native == in_consul
+    }
+
     /// Rewrites a policy from a Consul Community Edition snapshot so that it keeps its meaning in
     /// Proconsul. Returns `None` if no rewrite is needed, or if the policy cannot be parsed and
     /// therefore grants nothing.

@@ -1,0 +1,71 @@
+//! The steps that the ACL handlers share.
+
+use consul_format::Value;
+use http_api::operator_logic::WithTenancy;
+use model::{Str, Tenancy};
+use server::RpcError;
+use state::{AclApplyError, AclCommand, ApplyError, Command};
+use syntax::decoder::{self, Fields};
+
+use crate::{call::Call, error::Error, reply::Reply};
+
+/// Returns the tenancy of the request's objects, or the error for disabled ACLs.
+pub(super) fn acl_tenancy(call: &Call) -> Result<Tenancy, Error> {
+    call.cluster()
+        .acls_enabled()
+        .then(Tenancy::default)
+        .ok_or_else(|| "ACL support disabled".into())
+}
+
+pub(super) fn text(call: &Call, field: &str) -> Str {
+    call.body().text(field).into()
+}
+
+/// Returns the error after which an agent responds with 403 or 404 and forgets a token.
+pub(super) fn not_found(reason: &str) -> Error {
+    format!("{reason}: ACL not found").into()
+}
+
+/// Decodes the object in `field` with a reader of the HTTP API, which rejects unknown fields.
+pub(super) fn decode_object<T>(
+    call: &Call,
+    field: &str,
+    read: fn(&mut Fields<'_, '_>) -> WithTenancy<T>,
+) -> Result<T, Error> {
+    acl_tenancy(call)?;
+    let body = call.body();
+    let object = body.field(field);
+    let Some(serde_json::Value::Object(mut fields)) = object.json() else {
+        return Err(format!("malformed request: {field} is missing").into());
+    };
+    // Go sends every field, including those that later releases have removed.
+    fields.retain(|_, value| value.as_str() != Some(""));
+    let is_foreign = |name| fields.get(name).is_some_and(|value| value != "default");
+    if is_foreign("Partition") || is_foreign("Namespace") {
+        return Err("Consul's agents can use only the default partition and namespace".into());
+    }
+    // The conversion omits a time beyond our range, and the token would then never expire.
+    if is_set_time(object.field("ExpirationTime")) && !fields.contains_key("ExpirationTime") {
+        return Err("ExpirationTime is out of range; use a time before the year 2262".into());
+    }
+    Ok(decoder::decode(&fields.into(), read).map_err(|error| error.to_string())?.object)
+}
+
+fn is_set_time(time: &Value<'_>) -> bool {
+    !time.is_nil() && time.bytes().and_then(|it| it.get(1..9)) != Some(&[0; 8][..])
+}
+
+pub(super) async fn delete_object(
+    call: &Call,
+    label: &str,
+    command: AclCommand,
+) -> Result<Reply, Error> {
+    match call.cluster().command(&call.caller, Command::Acl(command)).await {
+        // Agents ignore the response, but decode it as text or as a flag. Nil is valid for both.
+        Ok(_) => Ok(Reply::value(consul_format::GoValue::Nil)),
+        Err(RpcError::Rejected(ApplyError::Acl(AclApplyError::NotFound))) => {
+            Err(not_found(&format!("{label} does not exist")))
+        }
+        Err(error) => Err(error.into()),
+    }
+}

@@ -1,0 +1,67 @@
+//! Serves each connection in the protocol that its first byte has selected.
+//!
+//! All calls of a connection run on the connection's task, so a blocked query is only a future.
+
+mod calls;
+mod client;
+pub(crate) mod framing;
+mod grpc;
+mod multiplex;
+mod snapshot;
+
+use std::{io, sync::Arc};
+
+use agent::Agent;
+use futures_util::{FutureExt, future::BoxFuture};
+use rpc::{ConsulConnection, ConsulHandler, ConsulProtocol};
+use tokio_util::compat::TokioAsyncReadCompatExt;
+
+use self::client::Client;
+use crate::dispatch::{Dispatcher, Origin};
+
+/// Starts to serve Consul's client agents on the RPC port, if `agent` is a server.
+pub fn serve(agent: &Agent) {
+    if let Some(server) = agent.server() {
+        let dispatcher = Dispatcher::new(agent.clone(), server.standby().clone());
+        agent.serve_consul_agents(Arc::new(Transport(dispatcher)));
+    }
+}
+
+struct Transport(Dispatcher);
+
+impl ConsulHandler for Transport {
+    fn serve(&self, connection: ConsulConnection) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let dispatcher = &self.0;
+            let ConsulConnection { protocol, io, remote, is_verified, budget } = connection;
+            let is_enrolling = protocol == ConsulProtocol::Enrollment;
+            let is_trusted = !is_enrolling && (is_verified || dispatcher.needs_no_token());
+            let origin = Origin { remote, is_enrolling, is_trusted: is_trusted.into() };
+            let client = &Client::new(origin, budget);
+            let served: BoxFuture<'_, io::Result<()>> = match protocol {
+                ConsulProtocol::Direct | ConsulProtocol::Enrollment => Box::pin(async move {
+                    calls::serve(dispatcher, client, &mut io.compat(), true).await
+                }),
+                ConsulProtocol::Yamux => Box::pin(multiplex::serve(dispatcher, client, io)),
+                ConsulProtocol::Snapshot => Box::pin(snapshot::serve(dispatcher, client, io)),
+                ConsulProtocol::Grpc => Box::pin(grpc::serve(dispatcher, client, io)),
+            };
+            // A rollback closes the connections, so that blocked readers move to another server.
+            // Later ones stay open, because an agent retries a rejected write but not a broken one.
+            let was_retired = dispatcher.standby.retired().now_or_never().is_some();
+            tokio::select! {
+                biased;
+                () = client.revoked.cancelled() => dispatcher.warn(
+                    "closed a Consul agent's connection: too many unauthorized requests",
+                    &remote,
+                ),
+                () = dispatcher.standby.retired(), if !was_retired => {}
+                result = served => {
+                    if let Err(error) = result {
+                        tracing::debug!(%remote, %error, "a Consul agent's connection failed");
+                    }
+                }
+            }
+        })
+    }
+}

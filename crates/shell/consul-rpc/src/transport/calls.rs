@@ -1,0 +1,156 @@
+//! The loop of msgpack calls on one stream: a header and a body each way, one call at a time.
+
+use std::{
+    future::poll_fn,
+    io,
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use bytes::Bytes;
+use consul_format::{Value, go};
+use futures_util::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use rpc::budget::UNAUTHORIZED_TIMEOUT;
+use tokio::time::timeout;
+
+use super::{
+    client::{Client, IDLE_TIMEOUT, WRITE_TIMEOUT},
+    framing::Scanner,
+};
+use crate::{dispatch::Dispatcher, error::Error, reply::Reply};
+
+const READ_BYTES: usize = 4 << 10;
+/// Maximum size of a shared encoding that is copied, to send the response as one frame.
+const MAX_COPIED_BYTES: usize = 8 << 10;
+const MAX_HEADER_ITEMS: usize = 16;
+
+pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+/// Serves calls until the stream ends. A stream that `is_connection` has no pings that would
+/// detect a dead agent, so it is closed when idle.
+pub(super) async fn serve(
+    dispatcher: &Dispatcher,
+    client: &Client,
+    stream: &mut dyn Stream,
+    is_connection: bool,
+) -> io::Result<()> {
+    loop {
+        let mut input = Vec::new();
+        let mut _reserved = client.reserve_stream(0)?;
+        let first = poll_fn(|context| poll_append(stream, &mut input, context));
+        if is_connection {
+            Box::pin(timeout(IDLE_TIMEOUT, first)).await??;
+        } else {
+            first.await?;
+        }
+        let mut scanner = Scanner::new(2);
+        let length = match scanner.scan(&input)? {
+            Some(length) => length,
+            None => Box::pin(read_rest(client, stream, &mut input, &mut scanner)).await?,
+        };
+        if length != input.len() {
+            return Err(overlapping_call());
+        }
+        _reserved = client.reserve_call(scanner.decoded_bytes())?;
+        let input = Bytes::from(input);
+        let (method, sequence, body) = split_request(&input)?;
+        let result = tokio::select! {
+            biased;
+            result = dispatcher.call(&client.origin, method, body) => result,
+            error = poll_fn(|context| poll_interruption(stream, context)) => return Err(error),
+        };
+        // Boxed to keep the future of a blocked query small.
+        Box::pin(respond(client, stream, method, sequence, result)).await?;
+    }
+}
+
+/// Returns the method, the sequence number and the body.
+fn split_request(input: &Bytes) -> io::Result<(&str, u64, Bytes)> {
+    let mut rest = &input[..];
+    let header = Value::read_bounded(&mut rest, MAX_HEADER_ITEMS)
+        .map_err(|_| io::Error::other("the request's header is malformed"))?;
+    Ok((header.text("ServiceMethod"), header.unsigned("Seq"), input.slice_ref(rest)))
+}
+
+/// Reads until `scanner` is complete, within the limits on unauthorized requests, and returns the
+/// length of its values.
+pub(super) async fn read_rest(
+    client: &Client,
+    stream: &mut dyn Stream,
+    input: &mut Vec<u8>,
+    scanner: &mut Scanner,
+) -> io::Result<usize> {
+    let reservation = client.reserve(READ_BYTES + input.len())?;
+    let read = async {
+        loop {
+            let count = poll_fn(|context| poll_append(stream, input, context)).await?;
+            reservation.grow(count).map_err(io::Error::other)?;
+            if let Some(length) = scanner.scan(input)? {
+                return Ok(length);
+            }
+        }
+    };
+    timeout(UNAUTHORIZED_TIMEOUT, read).await?
+}
+
+/// Reads through a buffer on the stack, so that a waiting stream holds none.
+fn poll_append(
+    stream: &mut dyn Stream,
+    input: &mut Vec<u8>,
+    context: &mut Context<'_>,
+) -> Poll<io::Result<usize>> {
+    let mut buffer = [0; READ_BYTES];
+    let count = ready!(Pin::new(stream).poll_read(context, &mut buffer))?;
+    input.extend_from_slice(&buffer[..count]);
+    Poll::Ready(if count == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(count) })
+}
+
+/// Waits until the agent abandons the call. Input is an error too, because it would otherwise
+/// accumulate in yamux's buffers, outside the budget.
+fn poll_interruption(stream: &mut dyn Stream, context: &mut Context<'_>) -> Poll<io::Error> {
+    Pin::new(stream).poll_read(context, &mut [0]).map(|read| match read {
+        Ok(0) => io::ErrorKind::UnexpectedEof.into(),
+        Ok(_) => overlapping_call(),
+        Err(error) => error,
+    })
+}
+
+fn overlapping_call() -> io::Error {
+    io::Error::other("a request arrived before the previous one on its stream was answered")
+}
+
+async fn respond(
+    client: &Client,
+    stream: &mut dyn Stream,
+    method: &str,
+    sequence: u64,
+    result: Result<Reply, Error>,
+) -> io::Result<()> {
+    let (error, Reply { head, mut shared }) = match result {
+        Ok(reply) => (String::new(), reply),
+        // An empty text would mean success.
+        Err(Error(text)) if text.is_empty() => ("unknown error".to_owned(), Reply::empty()),
+        // An agent reads a body after an error too.
+        Err(Error(text)) => (text, Reply::empty()),
+    };
+    let mut output = go! { "ServiceMethod": method, "Seq": sequence, "Error": error }.to_bytes();
+    output.extend(head);
+    if shared.len() <= MAX_COPIED_BYTES {
+        output.extend_from_slice(&std::mem::take(&mut shared));
+    }
+    let _reserved = client.reserve_stream(output.len() + shared.len())?;
+    for mut rest in [&output[..], &shared[..]] {
+        while !rest.is_empty() {
+            let write = poll_fn(|context| match Pin::new(&mut *stream).poll_write(context, rest) {
+                Poll::Ready(Ok(0)) => Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                Poll::Ready(written) => Poll::Ready(written),
+                Poll::Pending => poll_interruption(stream, context).map(Err),
+            });
+            let written = timeout(WRITE_TIMEOUT, write).await??;
+            rest = &rest[written..];
+        }
+    }
+    timeout(WRITE_TIMEOUT, stream.flush()).await?
+}

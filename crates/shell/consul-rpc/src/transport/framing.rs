@@ -1,0 +1,103 @@
+//! Finds the end of a request. Consul sends msgpack values without a length.
+
+use std::io;
+
+use rmp::Marker;
+use rpc::MAX_REQUEST_BYTES;
+
+use crate::dispatch::MAX_REQUEST_ITEMS;
+
+/// Estimated memory of one decoded value, in bytes.
+const ITEM_BYTES: usize = 64;
+
+/// A scan that resumes where it stopped, so that slow input costs no more time than fast input.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Scanner {
+    /// Offset of the next marker. It may be beyond the input so far.
+    offset: usize,
+    scanned: usize,
+    /// Number of values that were announced so far, at any depth.
+    announced: usize,
+}
+
+impl Scanner {
+    pub(crate) const fn new(values: usize) -> Self {
+        Self { offset: 0, scanned: 0, announced: values }
+    }
+
+    /// Estimates the memory of the request once it is decoded.
+    pub(super) const fn decoded_bytes(&self) -> usize {
+        self.offset + self.announced * ITEM_BYTES
+    }
+
+    /// Returns the length of the values once `input` holds them all. Each call's input must start
+    /// with that of the previous call.
+    pub(crate) fn scan(&mut self, input: &[u8]) -> io::Result<Option<usize>> {
+        while self.scanned < self.announced {
+            let Some([marker, rest @ ..]) = input.get(self.offset..) else { return Ok(None) };
+            // The width of the length field, the length if there is no such field, and the values
+            // per unit of length; 0 if the length counts bytes.
+            let (width, fixed, values) = match Marker::from_u8(*marker) {
+                Marker::FixPos(_) | Marker::FixNeg(_) => (0, 0, 0),
+                Marker::Null | Marker::True | Marker::False => (0, 0, 0),
+                Marker::U8 | Marker::I8 => (0, 1, 0),
+                Marker::U16 | Marker::I16 => (0, 2, 0),
+                Marker::U32 | Marker::I32 | Marker::F32 => (0, 4, 0),
+                Marker::U64 | Marker::I64 | Marker::F64 => (0, 8, 0),
+                Marker::FixStr(length) => (0, length, 0),
+                Marker::Str8 | Marker::Bin8 => (1, 0, 0),
+                Marker::Str16 | Marker::Bin16 => (2, 0, 0),
+                Marker::Str32 | Marker::Bin32 => (4, 0, 0),
+                Marker::FixArray(length) => (0, length, 1),
+                Marker::Array16 => (2, 0, 1),
+                Marker::Array32 => (4, 0, 1),
+                Marker::FixMap(length) => (0, length, 2),
+                Marker::Map16 => (2, 0, 2),
+                Marker::Map32 => (4, 0, 2),
+                _ => return Err(io::Error::other("the request is not Consul's msgpack")),
+            };
+            let Some(field) = rest.get(..width) else { return Ok(None) };
+            let length =
+                field.iter().fold(usize::from(fixed), |sum, it| sum << 8 | usize::from(*it));
+            self.scanned += 1;
+            self.announced = self.announced.saturating_add(length.saturating_mul(values));
+            let payload = if values == 0 { length } else { 0 };
+            self.offset = (self.offset + 1 + width).saturating_add(payload);
+            if self.offset > MAX_REQUEST_BYTES || self.announced > MAX_REQUEST_ITEMS {
+                return Err(io::Error::other(format!(
+                    "the request exceeds {MAX_REQUEST_BYTES} bytes or {MAX_REQUEST_ITEMS} values"
+                )));
+            }
+        }
+        Ok((self.offset <= input.len()).then_some(self.offset))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use consul_format::Value;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn agrees_with_the_decoder_on_every_prefix(
+            input in prop::collection::vec(prop_oneof![0..3_u8, 0x80..0xe0_u8], 0..48),
+        ) {
+            let mut scanner = Scanner::new(1);
+            let mut steps = (0..=input.len()).map(|end| scanner.scan(&input[..end]));
+            let scanned = steps.find_map(Result::transpose).and_then(Result::ok);
+            let mut rest = &input[..];
+            let decoded = Value::read(&mut rest).ok().map(|_| input.len() - rest.len());
+            prop_assert_eq!(scanned, decoded);
+        }
+    }
+
+    #[test]
+    fn rejects_oversized_requests_before_they_arrive() {
+        for marker in [0xdb, 0xdd, 0xdf] {
+            assert!(Scanner::new(1).scan(&[marker, 0x7f, 0, 0, 0]).is_err());
+        }
+    }
+}

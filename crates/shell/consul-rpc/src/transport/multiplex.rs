@@ -1,0 +1,143 @@
+//! The yamux connection on which an agent sends nearly all of its calls.
+
+use std::{
+    future::poll_fn,
+    io,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    task::Poll,
+};
+
+use futures_util::{AsyncWriteExt, StreamExt, stream::FuturesUnordered};
+use rpc::{Io, budget::Reservation};
+use tokio::io::BufStream;
+use tokio_util::{compat::TokioAsyncReadCompatExt, io::InspectReader};
+use yamux::{Config, Connection, Mode};
+
+use super::{
+    calls,
+    client::{Client, IDLE_TIMEOUT, MAX_STREAMS},
+};
+use crate::dispatch::Dispatcher;
+
+/// Size of each socket buffer. Without them, every frame header would cost a system call.
+const BUFFER_BYTES: usize = 2 << 10;
+const HEADER_BYTES: usize = 12;
+
+pub(super) async fn serve(
+    dispatcher: &Dispatcher,
+    client: &Client,
+    io: Box<dyn Io>,
+) -> io::Result<()> {
+    let has_read = AtomicBool::new(false);
+    let mut frame = PartialFrame::default();
+    let io = InspectReader::new(io, |bytes: &[u8]| {
+        has_read.store(true, Relaxed);
+        frame.advance(bytes, client);
+    });
+    let io = BufStream::with_capacity(BUFFER_BYTES, BUFFER_BYTES, io).compat();
+    let mut config = Config::default();
+    // The budget limits the received data instead of a window.
+    config.set_max_connection_receive_window(None).set_max_num_streams(MAX_STREAMS as usize);
+    let mut connection = Connection::new(io, config, Mode::Server);
+    let mut streams = FuturesUnordered::new();
+    let drive = poll_fn(|context| {
+        while let Poll::Ready(next) = connection.poll_next_inbound(context) {
+            match next {
+                Some(Ok(stream)) => streams.push(serve_stream(dispatcher, client, stream)),
+                Some(Err(error)) => return Poll::Ready(Err(io::Error::other(error))),
+                None => return Poll::Ready(Ok(())),
+            }
+        }
+        while streams.poll_next_unpin(context) == Poll::Ready(Some(())) {}
+        Poll::Pending
+    });
+    let silence = async {
+        loop {
+            tokio::time::sleep(IDLE_TIMEOUT).await;
+            if !has_read.swap(false, Relaxed) {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        result = drive => result,
+        result = silence => result,
+    }
+}
+
+async fn serve_stream(dispatcher: &Dispatcher, client: &Client, mut stream: yamux::Stream) {
+    // The library acknowledges a stream with its first write. An agent closes the whole connection
+    // if that takes 75 s, as a blocking query may.
+    if matches!(stream.write(&[]).await, Ok(0))
+        && let Err(error) = calls::serve(dispatcher, client, &mut stream, false).await
+        && error.kind() != io::ErrorKind::UnexpectedEof
+    {
+        let detail = format!("{}: {error}", client.origin.remote);
+        dispatcher.warn("dropped a call from a Consul agent", &detail);
+    }
+}
+
+/// The frame that is being received. The library buffers it before any stream sees its data, so it
+/// is counted against the budget here.
+#[derive(Default)]
+struct PartialFrame {
+    header: Vec<u8>,
+    missing: usize,
+    reservation: Option<Reservation>,
+}
+
+impl PartialFrame {
+    fn advance(&mut self, mut bytes: &[u8], client: &Client) {
+        let mut length = 0;
+        while !bytes.is_empty() {
+            let wanted =
+                if self.missing > 0 { self.missing } else { HEADER_BYTES - self.header.len() };
+            let (taken, rest) = bytes.split_at(wanted.min(bytes.len()));
+            bytes = rest;
+            if self.missing > 0 {
+                self.missing -= taken.len();
+                continue;
+            }
+            self.header.extend_from_slice(taken);
+            if let [_, kind, _, _, _, _, _, _, a, b, c, d] = self.header[..] {
+                // Only data frames, of type 0, have a body.
+                length = if kind == 0 { u32::from_be_bytes([a, b, c, d]) as usize } else { 0 };
+                self.missing = length;
+                self.header.clear();
+            }
+        }
+        if self.missing == 0 {
+            self.reservation = None;
+        } else if length > BUFFER_BYTES {
+            // A failure closes the connection through `Client::revoked`.
+            self.reservation = client.reserve(length).ok();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rpc::budget::Budget;
+
+    use super::*;
+    use crate::dispatch::Origin;
+
+    #[test]
+    fn frame_counts_until_its_last_byte() {
+        let remote = ([192, 0, 2, 1], 1).into();
+        let budget = Budget::default();
+        let origin = Origin { remote, is_enrolling: false, is_trusted: true.into() };
+        let client = Client::new(origin, budget.clone());
+        let ping = [0, 2, 0, 1, 0, 0, 0, 0, 9, 9, 9, 9];
+        let data = [0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 16, 0];
+        let input = [&ping[..], &data, &[0; 4095]].concat();
+        let mut frame = PartialFrame::default();
+        for size in [1, 5, 13, input.len()] {
+            input.chunks(size).for_each(|chunk| frame.advance(chunk, &client));
+            assert_eq!(budget.used(), 4096);
+            frame.advance(&[0], &client);
+            assert_eq!(budget.used(), 0);
+        }
+    }
+}
