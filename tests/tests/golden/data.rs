@@ -7,7 +7,7 @@ use crate::names::NameSet;
 use crate::step::Step;
 use crate::transcript;
 
-fn data_dir(name: &str) -> PathBuf {
+pub(crate) fn data_dir(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("data/golden").join(name)
 }
 

@@ -21,7 +21,10 @@ mod barrier;
 mod pair;
 mod replay;
 mod report;
+mod servers;
 mod table;
+
+mod consul_clients;
 
 #[cfg(test)]
 mod recordings;

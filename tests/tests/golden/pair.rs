@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use product_tests::poll::{self, WAIT_TIMEOUT};
@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use crate::mask::Normalizer;
 use crate::names::NameSet;
+use crate::servers::Servers;
 use crate::step::{Cluster, Request, Response};
 use crate::{data, dns};
 
@@ -44,6 +45,7 @@ pub(crate) struct ClusterPair {
     binary: PathBuf,
     alpha: ReplayAgent,
     beta: ReplayAgent,
+    _servers: Vec<ReplayAgent>,
     /// Maps this run's ports and directory to the recorded ones.
     pub(crate) normalizer: Normalizer,
     scratch: Scratch,
@@ -53,6 +55,15 @@ impl ClusterPair {
     /// Writes the scenario's files, starts both agents and waits for leadership and CA
     /// initialization.
     pub(crate) fn start(binary: PathBuf, names: NameSet) -> Result<Self, String> {
+        Self::start_with(binary, None, names)
+    }
+
+    /// Like [`Self::start`]. With `servers`, `binary` runs as a client agent of a separate server.
+    pub(crate) fn start_with(
+        binary: PathBuf,
+        servers: Option<&Servers>,
+        names: NameSet,
+    ) -> Result<Self, String> {
         let describe_error = |e: std::io::Error| format!("cannot write the scenario's files: {e}");
         let scratch = Scratch::new("golden").map_err(describe_error)?;
         for (name, text) in data::load_input_files()? {
@@ -60,26 +71,51 @@ impl ClusterPair {
         }
         let mut normalizer =
             Normalizer { ports: BTreeMap::new(), dir: Some(scratch.dir().display().to_string()) };
-        let [alpha, beta] = [Cluster::Alpha, Cluster::Beta].map(|cluster| {
+        let mut launch = |binary: &Path, name: &str, base_port: u16, mut config: Value| {
             let ports = allocate_ports();
             for (name, offset) in PORT_OFFSETS {
-                normalizer.ports.insert(ports[name], names.base_port(cluster) + offset);
+                normalizer.ports.insert(ports[name], base_port + offset);
             }
-            let text = agent_config(cluster, names, &ports, &scratch).to_string();
+            config["ports"] = json!(ports);
+            config["data_dir"] = json!(scratch.path(name));
             let file = scratch
-                .write(&format!("{}.json", cluster.name()), &text)
+                .write(&format!("{name}.json"), &config.to_string())
                 .map_err(describe_error)?;
-            let mut command = agent::consul_command(&binary);
+            let mut command = agent::consul_command(binary);
             command.args(["agent", "-config-file"]).arg(file).current_dir(scratch.dir());
-            let process = scratch
-                .spawn(cluster.name(), command)
-                .map_err(|e| format!("cannot start the agent: {e}"))?;
+            let process =
+                scratch.spawn(name, command).map_err(|e| format!("cannot start the agent: {e}"))?;
             Ok::<_, String>(ReplayAgent { ports, process })
+        };
+        let mut separate_servers = Vec::new();
+        let [alpha, beta] = [Cluster::Alpha, Cluster::Beta].map(|cluster| {
+            let mut config = agent_config(cluster, names);
+            if let Some(servers) = servers {
+                let name = format!("{}-server", cluster.name());
+                let own = servers.server_config(&name, &config);
+                let mut server =
+                    launch(&servers.binary, &name, names.base_port(cluster) + 10, own)?;
+                server.wait_until_ready()?;
+                config = servers.client_config(server.ports["serf_lan"], &config);
+                separate_servers.push(server);
+            }
+            launch(&binary, cluster.name(), names.base_port(cluster), config)
         });
-        let mut pair = Self { binary, alpha: alpha?, beta: beta?, normalizer, scratch };
+        let mut pair = Self {
+            binary,
+            alpha: alpha?,
+            beta: beta?,
+            _servers: separate_servers,
+            normalizer,
+            scratch,
+        };
         pair.alpha.wait_until_ready()?;
         pair.beta.wait_until_ready()?;
         Ok(pair)
+    }
+
+    pub(crate) fn log(&self, cluster: Cluster) -> String {
+        self.agent_for(cluster).process.log()
     }
 
     fn agent_for(&self, cluster: Cluster) -> &ReplayAgent {
@@ -91,10 +127,20 @@ impl ClusterPair {
 
     /// Executes a request on one cluster. Fails if there is no complete response.
     pub(crate) fn execute(&self, cluster: Cluster, request: &Request) -> Result<Response, String> {
+        self.execute_as(None, cluster, request)
+    }
+
+    /// Like [`Self::execute`], with an ACL token for an HTTP request.
+    pub(crate) fn execute_as(
+        &self,
+        token: Option<&str>,
+        cluster: Cluster,
+        request: &Request,
+    ) -> Result<Response, String> {
         let ports = &self.agent_for(cluster).ports;
         match request {
             Request::Http { method, path, body } => {
-                let response = http::request(ports["http"], method, path, body)?;
+                let response = http::request_with_token(token, ports["http"], method, path, body)?;
                 let headers = response.headers.iter().filter_map(|line| line.split_once(':'));
                 let headers = headers
                     .map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()));
@@ -176,12 +222,7 @@ fn allocate_ports() -> BTreeMap<&'static str, u16> {
 }
 
 /// Returns the agent configuration used for the recordings.
-fn agent_config(
-    cluster: Cluster,
-    names: NameSet,
-    ports: &BTreeMap<&'static str, u16>,
-    scratch: &Scratch,
-) -> Value {
+fn agent_config(cluster: Cluster, names: NameSet) -> Value {
     let (datacenter, digit) = match cluster {
         Cluster::Alpha => ("dc1", "1"),
         Cluster::Beta => ("dc2", "2"),
@@ -195,8 +236,6 @@ fn agent_config(
         "bootstrap": true,
         "bind_addr": "127.0.0.1",
         "client_addr": "127.0.0.1",
-        "data_dir": scratch.path(cluster.name()),
-        "ports": ports,
         "connect": {"enabled": true},
         "peering": {"enabled": true},
         "ui_config": {"enabled": true},

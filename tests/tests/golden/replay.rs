@@ -100,7 +100,7 @@ impl Replayer<'_> {
 }
 
 /// Pairs the tokens in a recorded response with those in the replayed response, by position.
-fn token_pairs(golden: &Response, replayed: &Response) -> Vec<(String, String)> {
+pub(crate) fn token_pairs(golden: &Response, replayed: &Response) -> Vec<(String, String)> {
     let text = |response: &Response| match response {
         Response::Http { body, .. } => body.clone(),
         Response::Command { stdout, .. } => stdout.clone(),
@@ -112,7 +112,7 @@ fn token_pairs(golden: &Response, replayed: &Response) -> Vec<(String, String)> 
 }
 
 /// Returns `request` with the recorded tokens replaced by those generated in this run.
-fn substitute_tokens(request: &Request, tokens: &[(String, String)]) -> Request {
+pub(crate) fn substitute_tokens(request: &Request, tokens: &[(String, String)]) -> Request {
     let substitute = |text: &String| {
         tokens.iter().fold(text.clone(), |text, (expected, actual)| text.replace(expected, actual))
     };

@@ -53,7 +53,11 @@ impl Report {
 
     /// Returns `true` if every difference is listed as known and every known difference occurred.
     pub(crate) fn is_clean(&self) -> bool {
-        self.differing.is_empty() && self.stale.is_empty()
+        !self.has_unlisted() && self.stale.is_empty()
+    }
+
+    pub(crate) fn has_unlisted(&self) -> bool {
+        !self.differing.is_empty()
     }
 }
 
