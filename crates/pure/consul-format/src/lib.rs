@@ -8,8 +8,10 @@
 //!   are defined in `state`, which restores Consul's snapshots.
 //! - [`GoValue`] is a value to be written, and [`encode`] builds one from a row.
 //! - [`Message`] and [`MessageWriter`] do the same for the protobuf messages of peerings.
+//! - [`export`] converts a whole store to a snapshot that Consul restores.
 
 pub mod encode;
+pub mod export;
 mod go_value;
 mod message_writer;
 

@@ -24,8 +24,8 @@ mod settings;
 
 pub use auth_method::{AuthMethod, MethodConfig};
 pub use authorization::{
-    ANONYMOUS, Access, Authorizer, DefaultPolicy, Level, MissingPermission, Names, Permission,
-    Required, Resource, RewrittenPolicy, Rules, RulesError,
+    ANONYMOUS, Access, Authorizer, ConsulRules, DefaultPolicy, Level, MissingPermission, Names,
+    Permission, Required, Resource, RewrittenPolicy, Rules, RulesError,
 };
 pub use binding_rule::BindingRule;
 pub use builtin::{ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, builtin_policies};

@@ -131,7 +131,7 @@ impl Archive {
         if store.apply_version() > APPLY_VERSION {
             return Err(ArchiveError::NewerRelease);
         }
-        Ok(Restored { warnings: crate::acl_warnings(&store), store })
+        Ok(Restored { warnings: crate::acl_warnings(&store), losses: Vec::new(), store })
     }
 }
 

@@ -13,6 +13,8 @@ pub struct Restored {
     pub store: Store,
     /// One-line notes for the operator, mainly about data that was skipped.
     pub warnings: Vec<String>,
+    /// Those of the warnings that report data that is missing or unusable in the store.
+    pub losses: Vec<String>,
 }
 
 /// The reason why an archive cannot be restored. Messages never quote its contents.

@@ -23,7 +23,7 @@ pub use authorizer::{Authorizer, DefaultPolicy};
 pub use denial::{ANONYMOUS, MissingPermission};
 pub use level::Level;
 pub(crate) use rules::quoted_label;
-pub use rules::{RewrittenPolicy, Rules, RulesError};
+pub use rules::{ConsulRules, RewrittenPolicy, Rules, RulesError};
 
 use crate::{Caller, Str, Tenancy};
 

@@ -6,6 +6,7 @@ mod autopilot;
 mod ca;
 mod catalog;
 mod config;
+mod datacenters;
 mod peering;
 mod prepared_query;
 mod text;
@@ -36,6 +37,7 @@ struct SnapshotImport<'b> {
     /// Number of skipped records, keyed by a description of the record type.
     skipped: BTreeMap<&'static str, usize>,
     warnings: Vec<String>,
+    losses: Vec<String>,
 }
 
 /// Imports the `state.bin` of a Consul archive taken at Raft index `index`. The file is read twice,
@@ -71,6 +73,7 @@ pub(crate) fn import_consul_snapshot(
         }
     }
     import.import_ca();
+    import.warn_about_other_datacenters();
     import.store.index = index.max(last_index);
     if !import.skipped.is_empty() {
         let counts =
@@ -78,9 +81,9 @@ pub(crate) fn import_consul_snapshot(
         let counts: Vec<String> = counts.collect();
         let text =
             format!("skipped records that this release does not support: {}", counts.join(", "));
-        import.warn(&text);
+        import.warn_loss(&text);
     }
-    Ok(Restored { store: import.store, warnings: import.warnings })
+    Ok(Restored { store: import.store, warnings: import.warnings, losses: import.losses })
 }
 
 /// Import rank of the records that no other record depends on. They are imported last.
@@ -154,6 +157,12 @@ impl SnapshotImport<'_> {
             other => other.escape_unicode().collect(),
         });
         self.warnings.push(escaped.collect());
+    }
+
+    /// Records a warning about data that is missing or unusable after the import.
+    fn warn_loss(&mut self, text: &str) {
+        self.warn(text);
+        self.losses.extend(self.warnings.last().cloned());
     }
 
     /// Runs `write` in a transaction at Raft index `modify`, so that the written rows get that

@@ -146,7 +146,7 @@ impl SnapshotRestorer {
         // copy.
         let prepared = rt::run_blocking(move || {
             let archive = Archive::open_for_restore(Box::new(spool))?;
-            let state::Restored { mut store, mut warnings } = archive.to_store()?;
+            let state::Restored { mut store, mut warnings, .. } = archive.to_store()?;
             warnings.extend(state::chain_warnings(&store));
             warnings.extend(discard_unusable_ca(&mut store, Timestamp::from_millis(now)));
             warnings.extend(dialers_warning(&store, params.omits_dialers));

@@ -5,12 +5,14 @@ mod error;
 mod review;
 mod statement;
 mod text;
+mod to_consul;
 
 use std::collections::BTreeMap;
 
 pub use error::RulesError;
 pub use review::RewrittenPolicy;
 pub(crate) use statement::quoted_label;
+pub use to_consul::ConsulRules;
 
 use self::{
     statement::{Label, Setting, Statement},

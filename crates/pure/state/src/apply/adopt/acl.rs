@@ -38,7 +38,8 @@ impl SnapshotImport<'_> {
             policy.rules = rewritten.text.into();
         }
         if let Some(warning) = policy_warning(&policy) {
-            self.warn(&warning);
+            let warn = if policy.load_rules().is_ok() { Self::warn } else { Self::warn_loss };
+            warn(self, &warning);
         }
         let ((create, modify), key) = (policy.indexes(), acl_key(&policy.tenancy(), &policy.id));
         let name = policy.name.clone();
@@ -161,7 +162,7 @@ impl SnapshotImport<'_> {
         name: &str,
     ) -> bool {
         if let Err(error) = &result {
-            self.warn(&format!("skipped: the {type_name} {name}: {error}"));
+            self.warn_loss(&format!("skipped: the {type_name} {name}: {error}"));
         }
         result.is_ok()
     }

@@ -49,7 +49,7 @@ impl SnapshotImport<'_> {
             match decode_row(to_json(root)) {
                 Ok(root) => parsed_roots.push(root),
                 Err(reason) => {
-                    self.warn(&format!("skipped: the CA root {}: {reason}", root.text("ID")));
+                    self.warn_loss(&format!("skipped: the CA root {}: {reason}", root.text("ID")));
                 }
             }
         }
@@ -84,7 +84,7 @@ format!("the archive does not contain the CA private key (provider \"{provider}\
         if uses_vault {
             let (common, own) = CaSettings::split_vault_config(&settings);
             if let Err(reason) = own.validate() {
-                self.warn(&format!(
+                self.warn_loss(&format!(
                     "the CA cannot sign until its settings for Vault are changed with consul \
                      connect ca set-config: {reason}"
                 ));
@@ -113,7 +113,7 @@ format!("the archive does not contain the CA private key (provider \"{provider}\
     }
 
     fn warn_new_ca(&mut self, reason: &str) {
-        self.warn(&format!(
+        self.warn_loss(&format!(
             "{reason}: this cluster uses a new CA, and peers need new peering tokens"
         ));
     }

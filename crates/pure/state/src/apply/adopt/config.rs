@@ -28,7 +28,7 @@ impl SnapshotImport<'_> {
             Ok(decoded) => decoded,
             Err(error) => {
                 let name = entry.text("Name");
-                self.warn(&format!("skipped: the config entry {kind}/{name}: {error}"));
+                self.warn_loss(&format!("skipped: the config entry {kind}/{name}: {error}"));
                 return Ok(());
             }
         };

@@ -61,16 +61,20 @@ impl SnapshotImport<'_> {
         } else {
             described.join(" of ")
         };
-        self.warn(&if has_valid_name {
-format!(
-                "changed: the {row}: invalid UTF-8 in {} was replaced",
-                percent_encoded(field)
-            )
-} else {
-format!(
-                "skipped: the {row}: its name (percent-encoded here) is not UTF-8; recreate it with a UTF-8 name"
-            )
-});
+        let warn = if has_valid_name { Self::warn } else { Self::warn_loss };
+        warn(
+            self,
+            &if has_valid_name {
+                format!(
+                    "changed: the {row}: invalid UTF-8 in {} was replaced",
+                    percent_encoded(field)
+                )
+            } else {
+                format!(
+                    "skipped: the {row}: its name (percent-encoded here) is not UTF-8; recreate it with a UTF-8 name"
+                )
+            },
+        );
         has_valid_name
     }
 }

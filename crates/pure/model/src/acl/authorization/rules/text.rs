@@ -86,6 +86,8 @@ pub(super) struct Parsed {
     pub(super) has_blocks: bool,
     /// `true` if the text has a rule without a label.
     pub(super) has_unlabelled: bool,
+    /// `true` if the text has a form that Consul rejects.
+    pub(super) has_legacy_form: bool,
 }
 
 pub(super) fn parse_policy(
@@ -430,6 +432,7 @@ impl Parser<'_> {
 
     /// Warns about an unambiguous form that earlier releases accepted but Consul rejects.
     fn warn_legacy_form(&mut self, position: Position, advice: &str) {
+        self.parsed.has_legacy_form = true;
         self.warn(position, format!("Consul rejects this form: {advice}"));
     }
 

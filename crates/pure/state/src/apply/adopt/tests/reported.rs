@@ -50,7 +50,7 @@ fn import_records(rows: &[(u8, Json)]) -> Restored {
 
 #[test]
 fn skips_and_reports_non_utf8_key() {
-    let Restored { store, warnings } = import_records(&[
+    let Restored { store, warnings, .. } = import_records(&[
         (kinds::KEY, json!({"Key": "menu/caf¤ 100%", "Value": "x"})),
         (kinds::KEY, json!({"Key": "menu/tea", "Value": "th¤"})),
     ]);
@@ -73,7 +73,7 @@ fn skips_non_utf8_catalog_names_and_repairs_other_text() {
         });
         on_node("Check", check)
     };
-    let Restored { store, warnings } = import_records(&[
+    let Restored { store, warnings, .. } = import_records(&[
         on_node("Address", json!("10.0.0.1")),
         on_node("Service", json!({"ID": "w¤b", "Service": "web"})),
         check("alive", "w¤b", ""),
@@ -99,7 +99,7 @@ fn keeps_empty_strings_in_user_maps() {
     let empty = json!({"a": "", "b": "x"});
     let headers = json!({"Add": empty, "Set": empty});
     let config = json!({"prefix": "", "nested": empty});
-    let Restored { store, warnings } = import_records(&[
+    let Restored { store, warnings, .. } = import_records(&[
         (
             kinds::CONFIG_ENTRY,
             json!({"Kind": "proxy-defaults", "Name": "global", "Mode": "", "Meta": empty, "Config": config}),
@@ -153,7 +153,7 @@ fn skips_and_reports_secondary_datacenter_ca() {
 fn reports_unreadable_ca_roots_and_config() {
     let mut rows = ca_records("", &json!({"LeafCertTTL": "soon"}));
     rows.push((kinds::CA_ROOT, json!({"ID": "cc"})));
-    let Restored { store, warnings } = import_records(&rows);
+    let Restored { store, warnings, .. } = import_records(&rows);
     assert_eq!(store.ca_state().unwrap().roots.len(), 1);
     assert_eq!(warnings[0], "skipped: the CA root cc: missing field `Name`");
     assert!(warnings[1].starts_with("changed: the CA configuration is not valid"), "{warnings:?}");
