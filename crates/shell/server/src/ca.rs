@@ -38,7 +38,6 @@ use crate::{
     tasks::{RETRY_INTERVAL, Tasks, Term},
 };
 use rotation::{active_root, explain_too_large, has_same_settings, updated_ca};
-use signing_index::SigningIndex;
 use signing_limiter::SigningLimiter;
 use vault::{VaultProvider, stored_leaf};
 
@@ -58,7 +57,6 @@ pub(crate) struct CaManager {
     replica: Replica,
     certificate: Arc<PeeringCertificate>,
     signing_limiter: SigningLimiter,
-    signing_index: SigningIndex,
     vault: VaultProvider,
 }
 
@@ -67,7 +65,6 @@ impl CaManager {
         Self {
             certificate: Arc::new(PeeringCertificate::new()),
             signing_limiter: SigningLimiter::default(),
-            signing_index: SigningIndex::default(),
             vault: VaultProvider::new(replica.clone()),
             replica,
         }
@@ -330,7 +327,7 @@ impl CaManager {
             leaf::check_ingress_names(&self.replica.store(), request)?;
         }
         let ca = self.wait_for_ca().await?;
-        let index = self.signing_index.next(&self.replica).await;
+        let index = signing_index::next(&self.replica, rt::unix_millis()).await;
         let _permit = self.signing_limiter.acquire(ca.settings().signing_limit()).await?;
         let leaf = if ca.vault.is_some() {
             self.vault.sign(&request, &params.csr_pem).await?

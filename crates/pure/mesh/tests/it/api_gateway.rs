@@ -17,7 +17,7 @@ use crate::{
 const KEY: &str = "c2VjcmV0IGtleSEh";
 
 /// Returns a gateway whose listeners default to HTTP on port 80, in a mesh of HTTP services.
-fn gateway(listeners: &[Value]) -> Cluster {
+pub(crate) fn gateway(listeners: &[Value]) -> Cluster {
     let mut cluster = cluster_with("api-gateway");
     cluster.write_config_entry(
         &json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}),
@@ -49,19 +49,19 @@ fn certificate() -> Value {
     })
 }
 
-fn add_route(cluster: &mut Cluster, name: &str, hostnames: &[&str], rules: &[Value]) {
+pub(crate) fn add_route(cluster: &mut Cluster, name: &str, hostnames: &[&str], rules: &[Value]) {
     cluster.write_config_entry(&json!({
         "Kind": "http-route", "Name": name, "Parents": [{"Name": "gw"}],
         "Hostnames": hostnames, "Rules": rules,
     }));
 }
 
-fn to(service: &str) -> Value {
+pub(crate) fn to(service: &str) -> Value {
     json!({"Services": [{"Name": service}]})
 }
 
 /// Returns a policy or filter that requires these claims from `provider`.
-fn jwt(provider: &str, claims: &[(&str, &str)]) -> Value {
+pub(crate) fn jwt(provider: &str, claims: &[(&str, &str)]) -> Value {
     let claims: Value =
         claims.iter().map(|(name, value)| json!({"Path": [name], "Value": value})).collect();
     json!({"JWT": {"Providers": [{"Name": provider, "VerifyClaims": claims}]}})

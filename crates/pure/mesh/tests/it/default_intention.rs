@@ -14,7 +14,7 @@ use state::query::{LeaderView, Query};
 
 use crate::{cluster::*, gateway_fixture::sidecar};
 
-struct DenyingServer;
+pub(crate) struct DenyingServer;
 
 impl LeaderView for DenyingServer {
     fn now(&self) -> Timestamp {

@@ -5,6 +5,7 @@ mod built_in;
 mod calls;
 mod chains;
 mod cluster;
+mod consul_agent;
 mod default_intention;
 mod edge_gateways;
 mod endpoint_deltas;

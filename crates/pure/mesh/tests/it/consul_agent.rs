@@ -1,0 +1,205 @@
+//! The queries of Consul's agents never yield a weaker configuration than a plan.
+
+use mesh::{
+    DefaultPolicy::{self, Explicit, Implied},
+    Rule,
+    consul_agent::*,
+};
+use model::{config_entry::Action, mesh::central_config::ServiceConfigRequest};
+use serde_json::{Value, json};
+use state::{
+    Reader,
+    query::{KeyListPolicy, Query},
+};
+
+use crate::{
+    api_gateway::{add_route, gateway, jwt, to},
+    cluster::Cluster,
+    default_intention::DenyingServer,
+    sidecar::{authorizer, sidecar},
+};
+
+fn run<Q: Query>(cluster: &Cluster, query: &Q) -> Q::Output {
+    query.run(&cluster.reader(), &DenyingServer)
+}
+
+fn envoy(version: &str) -> Enforcer {
+    Enforcer::Envoy(Capabilities::of_version(version))
+}
+
+/// Returns a mesh of HTTP services with the JWT provider `sso`, which exports `web` to `east`.
+fn with_sources(sources: &Value) -> Cluster {
+    let mut cluster = gateway(&[json!({})]);
+    cluster.add_peer("east", "east.consul");
+    cluster.write_config_entry(&json!({
+        "Kind": "exported-services", "Name": "default",
+        "Services": [{"Name": "web", "Consumers": [{"Peer": "east"}]}],
+    }));
+    cluster.write_config_entry(
+        &json!({"Kind": "service-intentions", "Name": "web", "Sources": sources}),
+    );
+    cluster
+}
+
+/// Describes each rule for `web` as `PEER/NAME`, then `+` or `-` for its action or permissions.
+fn enforced(cluster: &Cluster, default: DefaultPolicy, enforcer: Enforcer) -> String {
+    let describe = |Rule { source, jwt, .. }: &Rule| {
+        let actions = source.permissions.iter().filter_map(|it| it.action).chain(source.action);
+        let actions: String =
+            actions.map(|it| if it == Action::Allow { '+' } else { '-' }).collect();
+        format!("{}/{}{actions}{}", source.peer, source.name, jwt.as_ref().map_or("", |_| "jwt"))
+    };
+    let rules = run(cluster, &EnforcedIntentions { service: "web".into(), default, enforcer });
+    rules.iter().map(describe).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_default_of_deny_is_stated_for_connections_and_requests() {
+    let get = json!([{"Action": "allow", "HTTP": {"Methods": ["GET"]}}]);
+    let cluster = with_sources(
+        &json!([{"Name": "a", "Permissions": get}, {"Name": "b", "Peer": "east", "Permissions": get}]),
+    );
+    assert_eq!(enforced(&cluster, Explicit(true), envoy("1.22.0")), "/a+ east/b+");
+    assert_eq!(enforced(&cluster, Implied(true), envoy("1.22.0")), "/a+ east/b+- east/*-");
+    assert_eq!(enforced(&cluster, Implied(false), envoy("1.22.0")), "/a+- east/b+- /*- east/*-");
+    assert_eq!(enforced(&cluster, Explicit(false), Enforcer::Authorize), "/a+ east/b+ /*- east/*-");
+}
+
+#[test]
+fn sources_in_other_tenancies_are_omitted_and_groups_are_expanded() {
+    let mut cluster = with_sources(&json!([{"Name": "a", "Action": "allow"}]));
+    cluster.write_config_entry(
+        &json!({"Kind": "sameness-group", "Name": "shops", "Members": [{"Peer": "east"}]}),
+    );
+    cluster.write_config_entry(&json!({"Kind": "service-intentions", "Name": "web", "Sources": [
+        {"Name": "a", "Namespace": "team", "Action": "allow"},
+        {"Name": "b", "Partition": "other", "Action": "allow"},
+        {"Name": "c", "SamenessGroup": "shops", "Action": "allow"},
+        {"Name": "*", "Namespace": "*", "Action": "deny"},
+    ]}));
+    assert_eq!(enforced(&cluster, Explicit(true), envoy("1.22.0")), "east/c+ /*-");
+}
+
+#[test]
+fn a_denial_covers_other_spellings_and_the_rules_that_it_precedes() {
+    let mut cluster = with_sources(
+        &json!([{"Name": "Api", "Action": "deny"}, {"Name": "*", "Peer": "east", "Action": "deny"}]),
+    );
+    cluster.register("node-2", &sidecar("API", 21_000), "passing");
+    cluster.write_config_entry(&json!({"Kind": "service-intentions", "Name": "*", "Sources": [
+        {"Name": "b", "Action": "allow"}, {"Name": "b", "Peer": "east", "Action": "allow"},
+    ]}));
+    assert_eq!(
+        enforced(&cluster, Explicit(true), envoy("1.22.0")),
+        "/Api- /API- /api- east/*- /b+ east/b-"
+    );
+}
+
+#[test]
+fn a_header_condition_that_the_agent_would_ignore_denies_the_caller() {
+    let http = json!({"Header": [{"Name": "x-role", "Contains": "admin"}]});
+    let cluster =
+        with_sources(&json!([{"Name": "a", "Permissions": [{"Action": "allow", "HTTP": http}]}]));
+    for (version, expected) in
+        [("1.22.0dev:9f", "/a+"), ("1.20.1", "/a+"), ("1.20.0", "/a-"), ("", "/a-")]
+    {
+        assert_eq!(enforced(&cluster, Explicit(true), envoy(version)), expected, "{version}");
+    }
+}
+
+#[test]
+fn a_jwt_requirement_that_the_agent_would_ignore_denies_the_caller() {
+    let mut cluster = gateway(&[json!({})]);
+    cluster.write_config_entry(&json!({
+        "Kind": "service-intentions", "Name": "web", "JWT": jwt("sso", &[])["JWT"],
+        "Sources": [{"Name": "a", "Action": "allow"}, {"Name": "b", "Action": "deny"}],
+    }));
+    assert_eq!(enforced(&cluster, Implied(false), envoy("1.16.1")), "/a+jwt /b- /*-");
+    assert_eq!(enforced(&cluster, Implied(false), envoy("1.15.11")), "/a- /b- /*-");
+    assert_eq!(enforced(&cluster, Implied(true), envoy("1.22.0")), "/a- /b-");
+    assert_eq!(enforced(&cluster, Implied(false), Enforcer::Authorize), "/a- /b-");
+    let mut proxy = sidecar("web", 21_000);
+    proxy["Proxy"]["Config"] = json!({"protocol": "tcp"});
+    cluster.register("node-2", &proxy, "passing");
+    assert_eq!(enforced(&cluster, Implied(false), envoy("1.22.0")), "/a- /b- /*-");
+}
+
+#[test]
+fn a_listener_that_the_agent_would_leave_unprotected_has_no_routes() {
+    let tls = json!({"Certificates": [{"Kind": "file-system-certificate", "Name": "disk"}]});
+    let mut cluster = gateway(&[
+        json!({}),
+        json!({"Port": 81, "Default": jwt("sso", &[])}),
+        json!({"Port": 82, "TLS": tls}),
+    ]);
+    add_route(&mut cluster, "web", &[], &[to("web")]);
+    add_route(&mut cluster, "wrong-protocol", &[], &[to("db")]);
+    add_route(
+        &mut cluster,
+        "team",
+        &[],
+        &[json!({"Services": [{"Name": "web", "Namespace": "team"}]})],
+    );
+    let routes = |cluster: &Cluster, version: &str| -> Vec<usize> {
+        let query =
+            BoundGateways { name: Some("gw".into()), agent: Capabilities::of_version(version) };
+        run(cluster, &query)[0].listeners.iter().map(|it| it.routes.len()).collect()
+    };
+    assert_eq!(routes(&cluster, "1.22.0"), [1, 0, 0]);
+    cluster.write_config_entry(&json!({
+        "Kind": "file-system-certificate", "Name": "disk", "Certificate": "/c", "PrivateKey": "/k",
+    }));
+    assert_eq!(routes(&cluster, "1.22.0"), [1, 0, 1]);
+    assert_eq!(routes(&cluster, "1.18.2"), [1, 0, 0]);
+    let rule = json!({"Filters": jwt("sso", &[]), "Services": [{"Name": "web"}]});
+    add_route(&mut cluster, "admin", &[], &[rule]);
+    assert_eq!(routes(&cluster, "1.22.0"), [0, 0, 0]);
+}
+
+#[test]
+fn trust_bundles_are_limited_to_consumers_and_need_service_write() {
+    let mut cluster = with_sources(&json!([{"Name": "a", "Action": "allow"}]));
+    cluster.add_peer("west", "west.consul");
+    let reading = authorizer(&[r#"service_prefix "" { policy = "read" }"#]);
+    let reader = Reader::with_authorizer(&cluster.store, &reading);
+    for (query, expected) in [
+        (TrustBundles::Callers("web".into()), vec!["east root"]),
+        (TrustBundles::Callers("db".into()), vec![]),
+        (TrustBundles::Upstream("WEST".into()), vec!["west root"]),
+        (TrustBundles::MeshGateway("gw".into()), vec!["east root", "west root"]),
+    ] {
+        let roots: Vec<_> = run(&cluster, &query).into_iter().flat_map(|it| it.root_pems).collect();
+        assert_eq!(roots, expected);
+        assert!(
+            reader
+                .missing_permission(&query.required_permissions(KeyListPolicy::Disabled))
+                .is_some()
+        );
+    }
+}
+
+#[test]
+fn upstreams_and_exports_follow_intentions_and_acls() {
+    let mut cluster = with_sources(&json!([{"Name": "a", "Action": "allow"}]));
+    for name in ["a", "web", "db"] {
+        cluster.register("node-2", &sidecar(name, 21_000), "passing");
+    }
+    let only_db = authorizer(&[r#"service "db" { policy = "read" }"#]);
+    for (query, peer) in [
+        (MeshServices::Upstreams("a".into(), Implied(false)), ""),
+        (MeshServices::Exported, "east"),
+    ] {
+        assert_eq!(json!(run(&cluster, &query)), json!([[peer, "web"]]));
+        let reader = Reader::with_authorizer(&cluster.store, &only_db);
+        assert!(query.run(&reader, &DenyingServer).is_empty() && reader.filtered_by_acls());
+    }
+}
+
+#[test]
+fn central_config_has_the_protocol_of_the_service_and_of_each_upstream() {
+    let upstreams = [("".into(), "db".into())].into();
+    let request = ServiceConfigRequest { service: "web".into(), upstreams, ..Default::default() };
+    let config = run(&gateway(&[json!({})]), &CentralConfig(request));
+    assert_eq!(config.proxy_config["protocol"], "http");
+    assert_eq!(json!(config.upstreams), json!([["", "db", {"protocol": "tcp"}]]));
+}
