@@ -18,7 +18,7 @@ mod upload;
 pub use restore::RestoreOptions;
 pub(crate) use restore::{Restored, SnapshotRestorer, nothing_restored};
 pub(crate) use save::SnapshotSaver;
-pub use save::{SaveArchive, SavedArchive};
+pub use save::{ConsulFormat, SaveArchive, SavedArchive};
 pub(crate) use settle::{SETTLE, serve_settle};
 pub use transfer::ArchiveUpload;
 pub(crate) use transfer::{

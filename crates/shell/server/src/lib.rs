@@ -63,7 +63,7 @@ pub use acl::{
     AclObject, BeginOidc, BootstrapAcl, Identity, LogIn, LoginCredential, SetAclObject, SetToken,
 };
 pub use applications::dial_local_applications;
-pub use archives::{ArchiveUpload, RestoreOptions, SaveArchive, SavedArchive};
+pub use archives::{ArchiveUpload, ConsulFormat, RestoreOptions, SaveArchive, SavedArchive};
 pub use ca::{SetCa, SetVaultCa, SignLeaf, SignedLeaf};
 pub use client_settings::{AutoConfigOptions, ClientSettings};
 pub use cluster_client::ClusterClient;

@@ -277,8 +277,10 @@ async fn lock_delay_from_future_snapshot_ends_within_a_minute() {
     rt::CLOCK_SKEW_MS.set(48 * HOUR_MS);
     let source = start_server(None).await;
     destroy_lock_holder(&source).await;
-    let saved =
-        source.cluster().save_archive(&Caller::Server, SaveArchive { is_stale: false }).await;
+    let saved = source
+        .cluster()
+        .save_archive(&Caller::Server, SaveArchive { is_stale: false, consul: None })
+        .await;
     let chunks: Vec<_> =
         futures_util::TryStreamExt::try_collect(saved.unwrap().chunks).await.unwrap();
     source.shutdown().await;

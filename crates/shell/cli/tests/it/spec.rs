@@ -189,7 +189,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("snapshot decode", "", ""),
     ("snapshot inspect", "", "kvdetails kvdepth kvfilter format"),
     ("snapshot restore", "CS", "node-grace omit-dialing-peerings"),
-    ("snapshot save", "CS", "append-filename"),
+    ("snapshot save", "CS", "append-filename format consul-version omit-unsupported"),
     (
         "tls ca create",
         "",

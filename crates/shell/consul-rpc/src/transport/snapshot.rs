@@ -67,7 +67,7 @@ pub(super) async fn serve(
 }
 
 async fn save(call: &Call, is_stale: bool) -> Result<SavedArchive, Error> {
-    Ok(call.cluster().save_archive(&call.caller, SaveArchive { is_stale }).await?)
+    Ok(call.cluster().save_archive(&call.caller, SaveArchive { is_stale, consul: None }).await?)
 }
 
 /// Authorizes the restore before it reads the archive, of which `start` has arrived already.

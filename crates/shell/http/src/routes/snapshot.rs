@@ -7,7 +7,7 @@ use http::{Method, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use model::tenancy::ALL_NAMESPACES;
-use server::{ArchiveUpload, RestoreOptions, SaveArchive};
+use server::{ArchiveUpload, ConsulFormat, RestoreOptions, SaveArchive};
 use syntax::duration::GoDuration;
 
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
     response::reply::{ARCHIVE_CONTENT_TYPE, Reply},
 };
 
-/// Maximum number of restore warnings sent as headers. Clients and proxies reject responses with
+/// Maximum number of warnings sent as headers. Clients and proxies reject responses with
 /// too many headers.
 const MAX_WARNING_HEADERS: usize = 20;
 const MAX_WARNING_HEADER_BYTES: usize = 3_000;
@@ -32,15 +32,40 @@ pub(super) async fn save_or_restore(call: Call) -> Result<Reply, HttpError> {
 
 async fn save(call: &Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    let request = SaveArchive { is_stale: call.params.has("stale") };
+    let consul = consul_format(call)?;
+    let request = SaveArchive { is_stale: call.params.has("stale"), consul };
     let saved = call.cluster().save_archive(&call.caller, request).await?;
     let download = Some(StreamBody::new(saved.chunks.map_ok(Frame::data)).boxed_unsync());
     // Consul's client requires these three headers.
-    let reply = Reply { download, ..Reply::from_content(ARCHIVE_CONTENT_TYPE, "") }
+    let mut reply = Reply { download, ..Reply::from_content(ARCHIVE_CONTENT_TYPE, "") }
         .with_header("x-consul-index", &saved.index.to_string())
         .with_header("x-consul-knownleader", &saved.contact.known_leader.to_string())
         .with_header("x-consul-lastcontact", &saved.contact.last_contact.as_millis().to_string());
-    Ok(saved.warning.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
+    if let Some(format) = consul {
+        reply = reply.with_header("x-consul-snapshot-version", &format.version.to_string());
+    }
+    let warnings: Vec<String> = saved.warning.unwrap_or_default().lines().map(Into::into).collect();
+    Ok(with_first_warnings(reply, &warnings, "the server's log"))
+}
+
+/// Parses `?format` and the options of Consul's format.
+fn consul_format(call: &Call) -> Result<Option<ConsulFormat>, HttpError> {
+    let version = call.params.value("consul-version");
+    let omit_unsupported = call.flag_param("omit-unsupported")?;
+    match call.params.value("format") {
+        Some("consul") => {
+            let version = version.map(str::parse).transpose();
+            let version = version.map_err(|error: String| HttpError::bad_request(error))?;
+            Ok(Some(ConsulFormat { version: version.unwrap_or_default(), omit_unsupported }))
+        }
+        None | Some("native") if version.is_none() && !omit_unsupported => Ok(None),
+        None | Some("native") => {
+            Err(HttpError::bad_request("consul-version and omit-unsupported require format=consul"))
+        }
+        Some(other) => {
+            Err(HttpError::bad_request(format!("Invalid format {other:?}: use native or consul")))
+        }
+    }
 }
 
 async fn restore(mut call: Call) -> Result<Reply, HttpError> {
@@ -91,13 +116,18 @@ fn restore_reply(warnings: &[String]) -> Reply {
     if warnings.is_empty() {
         return Reply::from_status(StatusCode::OK);
     }
-    let (mut reply, mut size) = (Reply::text(warnings.join("\n") + "\n"), 0);
+    let reply = Reply::text(warnings.join("\n") + "\n");
+    with_first_warnings(reply, warnings, "the response body and the server's log")
+}
+
+/// Adds as many warnings as fit in headers, and says that the others are in `location`.
+fn with_first_warnings(mut reply: Reply, warnings: &[String], location: &str) -> Reply {
+    let mut size = 0;
     for (sent, warning) in warnings.iter().enumerate() {
         size += warning.len();
         if sent == MAX_WARNING_HEADERS || size > MAX_WARNING_HEADER_BYTES {
             let remaining = warnings.len() - sent;
-            let text =
-                format!("{remaining} more warnings are in the response body and the server's log");
+            let text = format!("{remaining} more warnings are in {location}");
             return reply.with_warning(&text);
         }
         reply = reply.with_warning(warning);

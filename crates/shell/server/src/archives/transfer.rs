@@ -21,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::{
     frames::{self, Frame, FrameReader, MAX_FRAME_BYTES},
     restore::{RestoreOptions, Restored},
-    save::{SaveArchive, SavedArchive},
+    save::{ConsulFormat, SaveArchive, SavedArchive},
     upload::LocalUpload,
 };
 use crate::{
@@ -37,6 +37,8 @@ pub(crate) const RESTORE: &str = "snapshot.restore";
 struct BeginSave {
     credentials: Credentials,
     is_stale: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    consul: Option<ConsulFormat>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -44,6 +46,9 @@ struct SaveHeader {
     index: u64,
     warning: Option<String>,
     contact: LeaderContact,
+    /// Repeats the request, because earlier releases ignore the format.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    consul: Option<ConsulFormat>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -143,13 +148,17 @@ pub(crate) async fn download_from(
     forwarder: &Forwarder,
     server: SocketAddr,
     caller: &Caller,
-    SaveArchive { is_stale }: SaveArchive,
+    SaveArchive { is_stale, consul }: SaveArchive,
 ) -> Result<SavedArchive, Failure> {
-    let begin = BeginSave { credentials: forwarder.credentials(caller), is_stale };
+    let begin = BeginSave { credentials: forwarder.credentials(caller), is_stale, consul };
     let response = forwarder.stream(server, SAVE, frames::message(&begin)?.into()).await?;
     let mut response = FrameReader::new(response);
     let header: Result<SaveHeader, RpcError> = response.message().await.map_err(Failure::Lost)?;
-    let SaveHeader { index, warning, contact } = header?;
+    let SaveHeader { index, warning, contact, consul: served } = header?;
+    if served != consul {
+        let text = "the server's release cannot save a snapshot for Consul; upgrade the servers";
+        return Err(RpcError::InvalidRequest(text.into()).into());
+    }
     let chunks = stream::try_unfold(response, |mut response| async move {
         match response.next().await.map_err(io::Error::other)? {
             Frame::Data(chunk) => Ok(Some((chunk, response))),
@@ -166,13 +175,14 @@ pub(crate) async fn serve_save<F: Future<Output = Result<SavedArchive, RpcError>
     save: impl FnOnce(Caller, SaveArchive) -> F,
 ) -> Result<Body, Rejection> {
     let begin = FrameReader::new(request).message().await;
-    let BeginSave { credentials, is_stale } = begin.map_err(Rejection::invalid)?;
-    let saved = save(credentials.into_caller(peer), SaveArchive { is_stale }).await;
+    let BeginSave { credentials, is_stale, consul } = begin.map_err(Rejection::invalid)?;
+    let saved = save(credentials.into_caller(peer), SaveArchive { is_stale, consul }).await;
     let SavedArchive { chunks, index, warning, contact } = match saved {
         Ok(saved) => saved,
         Err(error) => return failed(error),
     };
-    let header = frames::message(&Ok::<_, RpcError>(SaveHeader { index, warning, contact }));
+    let header =
+        frames::message(&Ok::<_, RpcError>(SaveHeader { index, warning, contact, consul }));
     let data = chunks.map_err(|error| RpcError::internal(&error));
     let data = data.map(|chunk| frames::data(&chunk?));
     let end = stream::iter([frames::message(&())]);

@@ -83,7 +83,8 @@ async fn server_that_never_heard_a_leader_rejects_stale_reads() {
     assert_eq!(get(&client, ANONYMOUS, "key", mode(Stale)).await.unwrap_err(), RpcError::NoLeader);
     let query = query::KvGet { tenancy: Tenancy::default(), key: "key".into() };
     assert_eq!(client.query_stale(ANONYMOUS, &query), Err(RpcError::NoLeader));
-    let saved = client.save_archive(ANONYMOUS, crate::SaveArchive { is_stale: true }).await;
+    let saved =
+        client.save_archive(ANONYMOUS, crate::SaveArchive { is_stale: true, consul: None }).await;
     assert_eq!(saved.unwrap_err(), RpcError::NoLeader);
     cluster.shutdown().await;
 }

@@ -6,7 +6,7 @@ use raft::rt;
 use super::*;
 use crate::{ArchiveUpload, RestoreOptions, SaveArchive, SavedArchive};
 
-const CURRENT: SaveArchive = SaveArchive { is_stale: false };
+const CURRENT: SaveArchive = SaveArchive { is_stale: false, consul: None };
 
 async fn collect(saved: Result<SavedArchive, RpcError>) -> Vec<u8> {
     saved.unwrap().chunks.try_collect::<Vec<_>>().await.unwrap().concat()

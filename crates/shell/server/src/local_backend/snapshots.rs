@@ -25,7 +25,11 @@ impl LocalBackend {
             if params.is_stale { Consistency::Stale } else { Consistency::Consistent };
         let passed = self.pass_barrier(caller, consistency).await?;
         self.authorize_snapshot(caller)?;
-        self.saver.save_archive(self.queries.leader_contact(passed)).await
+        let contact = self.queries.leader_contact(passed);
+        match params.consul {
+            Some(format) => self.saver.export_archive(format, contact).await,
+            None => self.saver.save_archive(contact).await,
+        }
     }
 
     pub(crate) async fn begin_restore(&self, caller: &Caller) -> Result<ArchiveUpload, RpcError> {

@@ -213,8 +213,10 @@ async fn restored_node_expires_after_a_day_across_restart() {
     }});
     let client = server.cluster();
     client.command(&Caller::Server, serde_json::from_value(register).unwrap()).await.unwrap();
-    let saved =
-        client.save_archive(&Caller::Server, SaveArchive { is_stale: false }).await.unwrap();
+    let saved = client
+        .save_archive(&Caller::Server, SaveArchive { is_stale: false, consul: None })
+        .await
+        .unwrap();
     let chunks: Vec<_> = futures_util::TryStreamExt::try_collect(saved.chunks).await.unwrap();
     let warnings = restore(&client, chunks.concat()).await.unwrap();
     let warning = "1 node of another agent: kept with all services until ";

@@ -20,6 +20,9 @@ use crate::system::private_file::PrivateFile;
 pub(crate) struct Save {
     http: ClientFlags,
     append_filename: String,
+    format: String,
+    consul_version: String,
+    omit_unsupported: bool,
 }
 
 impl Subcommand for Save {
@@ -35,6 +38,9 @@ impl Subcommand for Save {
             "$ consul snapshot save backup.snap",
             "With -stale, any server can provide the snapshot, even if the cluster has no \
              leader.",
+            "With -format=consul, the snapshot is one that HashiCorp Consul restores. The command \
+             fails, and names the data, if Consul cannot hold all of it.",
+            "$ consul snapshot save -format=consul -consul-version=1.16.7 consul.snap",
         ],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
@@ -44,10 +50,32 @@ impl Subcommand for Save {
         let doc = "Comma-separated list of agent attributes to append to the file name. Valid \
             values are version, dc, node and status.";
         set.string(&mut self.append_filename, "append-filename", doc);
+        let doc = "Format of the snapshot: native (the default) or consul.";
+        set.string(&mut self.format, "format", doc);
+        let doc = "With -format=consul, the oldest Consul release that will restore the snapshot, \
+            1.14 or later. The default is 1.22.";
+        set.string(&mut self.consul_version, "consul-version", doc);
+        let doc = "With -format=consul, leave out and name the data that Consul cannot hold. \
+            Restrictions on access are never left out.";
+        set.switch(&mut self.omit_unsupported, "omit-unsupported", doc);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let file_arg = file_argument(call)?;
+        match &*self.format {
+            "consul" => {}
+            "" | "native" if self.consul_version.is_empty() && !self.omit_unsupported => {}
+            "" | "native" => {
+                return Err(Failure::new(
+                    "-consul-version and -omit-unsupported require -format=consul",
+                ));
+            }
+            other => {
+                return Err(Failure::new(format!(
+                    "Unknown value of -format: {other:?}; use native or consul"
+                )));
+            }
+        }
         let client = call.client(&self.http)?;
         let name = match &*self.append_filename {
             "" => file_arg,
@@ -59,7 +87,7 @@ impl Subcommand for Save {
         // signal action, because a write to a pipe may block forever.
         let interrupt = file.is_temporary().then(Interrupt::listen).transpose();
         let interrupt = interrupt.context("Error saving snapshot")?;
-        let saving = save(&client, &name, file, &call.environment.console.terminal);
+        let saving = save(&client, &self, &name, file, &call.environment.console.terminal);
         let Some(mut interrupt) = interrupt else { return saving.await };
         let interrupted = || Err(Failure::new("Error saving snapshot: interrupted"));
         interrupt.run_until_interrupted(saving).await.unwrap_or_else(interrupted)
@@ -69,13 +97,23 @@ impl Subcommand for Save {
 /// Downloads the archive into `file`, verifying it as it streams.
 async fn save(
     client: &Client,
+    flags: &Save,
     name: &str,
     mut file: PrivateFile,
     terminal: &Terminal,
 ) -> Result<Report, Failure> {
     let mut progress = terminal.start("Saving snapshot", None);
-    let download = client.get("/v1/snapshot").download().await;
-    let mut download = download.context("Error saving snapshot")?;
+    let request = client
+        .get("/v1/snapshot")
+        .query_if_set("format", &flags.format)
+        .query_if_set("consul-version", &flags.consul_version)
+        .query_if_set("omit-unsupported", if flags.omit_unsupported { "true" } else { "" });
+    let mut download = request.download().await.context("Error saving snapshot")?;
+    if flags.format == "consul" && download.head.header("x-consul-snapshot-version").is_none() {
+        return Err(Failure::new(
+            "Error saving snapshot: the agent ignored -format=consul; upgrade it, or omit the flag if it runs Consul",
+        ));
+    }
     let verifier = Verifier::start();
     while let Some(chunk) = download.next_chunk().await.context("Error saving snapshot")? {
         with_write_context(name, file.append(&chunk))?;

@@ -205,7 +205,10 @@ async fn only_a_recent_version_since_the_last_restore_is_patched() {
     let released = Target { accepts_delta: false, ..target.clone() };
     assert!(is_whole(request(&client, &released, Some(recent)).await));
 
-    let saved = client.save_archive(ANONYMOUS, SaveArchive { is_stale: false }).await.unwrap();
+    let saved = client
+        .save_archive(ANONYMOUS, SaveArchive { is_stale: false, consul: None })
+        .await
+        .unwrap();
     let archive = saved.chunks.try_collect::<Vec<_>>().await.unwrap().concat();
     let upload = client.begin_restore(ANONYMOUS).await.unwrap().append(&archive).await.unwrap();
     client.finish_restore(ANONYMOUS, upload, RestoreOptions::default()).await.unwrap();
