@@ -146,5 +146,6 @@ pub(super) fn guide_commands(heading: &str) -> String {
     let blocks = rest.split("\n##").next().unwrap().split("```sh\n").skip(1);
     let commands: String = blocks.filter_map(|block| block.split("```").next()).collect();
     assert!(!commands.is_empty(), "the section {heading:?} has no commands");
-    commands
+    // The hosts share one file system, in which each has a directory.
+    commands.replace(" /etc/", " $HOST_DIR/etc/").replace(" /run/", " $HOST_DIR/run/")
 }

@@ -1,5 +1,16 @@
 //! `consul migrate`: replaces the servers of a Consul cluster, and rolls the replacement back.
 
+mod driver;
+mod rollback;
+mod rollback_step;
+mod run;
+mod status;
+mod view;
+
+pub(crate) use rollback::Rollback;
+pub(crate) use run::Run;
+pub(crate) use status::Status;
+
 use crate::help::HelpPage;
 
 pub(crate) const GROUP: HelpPage = HelpPage {

@@ -19,6 +19,7 @@ mod login_aws;
 mod login_aws_roles;
 mod maint;
 mod membership;
+mod migrate_steps;
 mod operator;
 mod peering;
 mod peering_quota;

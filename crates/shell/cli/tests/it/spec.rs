@@ -136,6 +136,9 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("logout", "CS", ""),
     ("maint", "C", "enable disable reason service"),
     ("members", "CP", "detailed wan status segment filter"),
+    ("migrate rollback", "C", "exec timeout consul-version omit-unsupported cancel"),
+    ("migrate run", "C", "exec timeout config-dir"),
+    ("migrate status", "C", "format"),
     ("monitor", "C", "log-level log-json"),
     // The namespace flags follow the Consul 1.22 documentation, except that the ACL flags are
     // omitted.

@@ -1,0 +1,130 @@
+//! `consul migrate rollback`.
+
+use model::member::tag;
+use serde_json::Value;
+
+use super::driver::{Driver, DriverFlags};
+use super::rollback_step::{ROLLBACK_PATH, RollbackStep};
+use super::status::append_status;
+use super::view::{Member, Program};
+use crate::client::Client;
+use crate::goflag::FlagSet;
+use crate::help::HelpPage;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
+
+#[derive(Default)]
+pub(crate) struct Rollback {
+    driver: DriverFlags,
+    consul_version: Option<String>,
+    omit_unsupported: bool,
+    cancel: bool,
+}
+
+impl Subcommand for Rollback {
+    const PAGE: HelpPage = HelpPage {
+        path: "migrate rollback",
+        synopsis: "Return the servers to Consul with their current data",
+        usage: &["[options]"],
+        about: &[
+            "Stop all writes, write the current state to each server in Consul's format, and \
+             restart the servers as Consul. If the migration has not been committed, only restart \
+             the standbys as Consul.",
+            "Return all client agents to Consul first. Run the command on a Proconsul server, \
+             which is restarted last. If the command is interrupted, run it again.",
+            "$ consul migrate rollback -exec ./to-consul",
+        ],
+    };
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Rejected;
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.driver.bind(set);
+        set.optional_string(
+            &mut self.consul_version,
+            "consul-version",
+            "X.Y",
+            "Release of Consul that the servers will run. Default: that of the oldest Consul \
+             client agent.",
+        );
+        set.switch(
+            &mut self.omit_unsupported,
+            "omit-unsupported",
+            "Drop and name the data that this release of Consul cannot hold, instead of failing.",
+        );
+        set.switch(
+            &mut self.cancel,
+            "cancel",
+            "Accept writes again. This is possible until all servers have written their export.",
+        );
+    }
+
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        if self.cancel {
+            let client = call.client(&self.driver.http)?;
+            client
+                .delete(ROLLBACK_PATH)
+                .send_ok()
+                .await
+                .context("Error cancelling the rollback")?;
+            return Ok(Report::text("No rollback is in progress; the servers accept writes."));
+        }
+        let mut driver = Driver::start(call, &self.driver, Program::Consul).await?;
+        match self.drive(&mut driver).await {
+            Ok(()) => Ok(Report::text("\nAll servers run Consul.")),
+            Err(failure) => Err(append_status(&driver.client, failure).await),
+        }
+    }
+}
+
+impl Rollback {
+    async fn drive(&self, driver: &mut Driver<'_, '_>) -> Result<(), Failure> {
+        let mut has_begun = false;
+        loop {
+            driver.refresh().await?;
+            let step = RollbackStep::next(&driver.view).explain(&driver.client).await;
+            let text = format!("Next: {step}");
+            match step {
+                RollbackStep::Done => return Ok(()),
+                // Freezing again would undo another operator's `-cancel`.
+                RollbackStep::Freeze if has_begun => {
+                    let problem = "Proconsul accepts writes; run the command again to roll back";
+                    driver.wait_for_fix(problem).await?;
+                }
+                RollbackStep::Freeze => self.freeze(driver).await?,
+                RollbackStep::Restart(servers) => driver.restart(&text, &servers).await?,
+                RollbackStep::Export(_) | RollbackStep::Elect => driver.wait(&text).await?,
+                RollbackStep::Blocked(_) => driver.wait_for_fix(&text).await?,
+            }
+            has_begun = true;
+        }
+    }
+
+    async fn freeze(&self, driver: &mut Driver<'_, '_>) -> Result<(), Failure> {
+        let version = match &self.consul_version {
+            Some(version) => version.clone(),
+            None => oldest_consul_version(&driver.client).await?,
+        };
+        driver
+            .print(&format!("Next: rehearse the export for Consul {version}, and stop all writes"));
+        let mut request = driver.client.put(ROLLBACK_PATH).query("consul-version", version);
+        if self.omit_unsupported {
+            request = request.query("omit-unsupported", "");
+        }
+        let reply: Value = request.fetch().await.context("Error starting the rollback")?;
+        let warnings = reply["Warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        driver.call.print(&Report::silent().warnings(warnings));
+        Ok(())
+    }
+}
+
+/// Returns a release whose data the servers can read: Consul's servers are upgraded first.
+async fn oldest_consul_version(client: &Client) -> Result<String, Failure> {
+    let members = Member::list(client).await?;
+    let versions = members.iter().filter(|member| !member.is_proconsul()).filter_map(|member| {
+        let mut numbers = member.tags.get(tag::BUILD)?.split('.').map(str::parse::<u32>);
+        Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+    });
+    versions.min().map(|(major, minor)| format!("{major}.{minor}")).ok_or_else(|| {
+        Failure::new("No Consul agent shows which release to export for; set -consul-version=X.Y")
+    })
+}

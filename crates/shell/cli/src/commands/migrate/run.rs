@@ -1,0 +1,102 @@
+//! `consul migrate run`.
+
+use migration::{PREPARE_PATH, Phase, Progress, State, Step, progress};
+
+use super::driver::{Driver, DriverFlags, run_elsewhere};
+use super::status::append_status;
+use super::view::{Program, View, names};
+use crate::client::ClientError;
+use crate::goflag::FlagSet;
+use crate::help::HelpPage;
+use crate::report::{Failure, Report};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
+
+#[derive(Default)]
+pub(crate) struct Run {
+    driver: DriverFlags,
+    config_dirs: Vec<String>,
+}
+
+impl Subcommand for Run {
+    const PAGE: HelpPage = HelpPage {
+        path: "migrate run",
+        synopsis: "Replace the servers of a running Consul cluster",
+        usage: &["[options]"],
+        about: &[
+            "Check the cluster, then restart its servers as Proconsul, the leader last. Writes \
+             pause for a few seconds when the majority changes, and no acknowledged write is lost.",
+            "Run the command on a follower, which is restarted first. If the command is \
+             interrupted, run it there again.",
+            "$ consul migrate run -config-dir /etc/consul.d -exec ./to-proconsul",
+        ],
+    };
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Rejected;
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.driver.bind(set);
+        set.list(
+            &mut self.config_dirs,
+            "config-dir",
+            "Configuration directory of this server, for the check. A single server requires it.",
+        );
+    }
+
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let mut driver = Driver::start(call, &self.driver, Program::Proconsul).await?;
+        if progress(&driver.view.servers).phase == Phase::NotStarted {
+            require_follower(&driver.view)?;
+            driver.print("Checking the cluster");
+        }
+        match self.drive(&mut driver).await {
+            Ok(()) => Ok(Report::text(
+                "\nAll servers run Proconsul.\nNext: run `consul doctor`. Client agents can be \
+                 replaced at any time.",
+            )),
+            Err(failure) => Err(append_status(&driver.client, failure).await),
+        }
+    }
+}
+
+impl Run {
+    async fn drive(&self, driver: &mut Driver<'_, '_>) -> Result<(), Failure> {
+        loop {
+            driver.refresh().await?;
+            require_follower(&driver.view)?;
+            let Progress { phase, next } = progress(&driver.view.servers);
+            let text = format!("Phase: {phase}. Next: {next}");
+            match next {
+                Step::Done => return Ok(()),
+                Step::Restart(servers) => driver.restart(&text, &servers).await?,
+                Step::Prepare(server) if server.node != driver.view.node => {
+                    return Err(run_elsewhere("This server cannot copy the state", &server.node));
+                }
+                Step::Prepare(_) => prepare(driver, phase).await?,
+                Step::ReplaceSingle(_) => return Err(Failure::new(text)),
+                Step::Blocked(fix) if phase == Phase::RollingBack => return Err(Failure::new(fix)),
+                Step::Wait(_) => driver.wait(&text).await?,
+                Step::Admit(_) | Step::Blocked(_) => driver.wait_for_fix(&text).await?,
+            }
+        }
+    }
+}
+
+/// Rejects Consul's leader, because the command reaches the standbys only through its own agent.
+fn require_follower(view: &View) -> Result<(), Failure> {
+    let followers = view.select(|state| *state == State::Consul { is_leader: false });
+    let is_leader = view.local().is_some_and(|it| it.state == State::Consul { is_leader: true });
+    if is_leader && !followers.is_empty() {
+        let cause = format!("{} is Consul's leader, which must be restarted last", view.node);
+        return Err(run_elsewhere(&cause, &names(&followers, " or ")));
+    }
+    Ok(())
+}
+
+async fn prepare(driver: &mut Driver<'_, '_>, phase: Phase) -> Result<(), Failure> {
+    let text = format!("Phase: {phase}. Next: rehearse the import on {}", driver.view.node);
+    driver.print(&text);
+    match driver.client.put(PREPARE_PATH).send_ok().await {
+        Ok(_) => driver.wait(&text).await,
+        Err(error @ ClientError::Transport { .. }) => driver.wait_for_fix(&error.to_string()).await,
+        Err(error) => Err(Failure::new(format!("Error rehearsing the import: {error}"))),
+    }
+}

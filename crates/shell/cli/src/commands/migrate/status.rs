@@ -1,0 +1,145 @@
+//! `consul migrate status`.
+
+use migration::{Phase, Progress, Step, progress};
+use model::member::tag;
+use serde_json::json;
+
+use super::rollback_step::{self, RollbackStep};
+use super::view::{Member, View};
+use crate::client::Client;
+use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::goflag::FlagSet;
+use crate::help::HelpPage;
+use crate::output::go_json::Layout;
+use crate::report::{Failure, Report};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
+
+/// Maximum number of client agents that the text names for each program.
+const MAX_NAMES: usize = 10;
+
+#[derive(Default)]
+pub(crate) struct Status {
+    http: ClientFlags,
+    format: Option<String>,
+}
+
+impl Subcommand for Status {
+    const PAGE: HelpPage = HelpPage {
+        path: "migrate status",
+        synopsis: "Show the phase of a migration and the next step",
+        usage: &["[options]"],
+        about: &["Show which program each agent runs, and how to finish or abort a migration or \
+                  rollback. A Proconsul server responds even while the cluster has no leader."],
+    };
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Rejected;
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, FlagGroups::CLIENT);
+        set.optional_string(&mut self.format, "format", "string", "Output format: pretty or json.");
+    }
+
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let format = self.format.as_deref().unwrap_or("pretty");
+        if !matches!(format, "pretty" | "json") {
+            return Err(Failure::new(format!("Invalid format {format:?}; use pretty or json")));
+        }
+        let client = call.client(&self.http)?;
+        let view = View::read(&client).await?;
+        let advice = Advice::read(&client, &view).await;
+        let clients = client_agents(&client).await;
+        if format == "json" {
+            let clients =
+                clients.map(|[theirs, ours]| json!({"Consul": theirs, "Proconsul": ours}));
+            let status = json!({
+                "Phase": advice.phase, "Next": advice.next, "Abort": advice.abort,
+                "Servers": view.servers, "ClientAgents": clients,
+            });
+            return Ok(Report::json(&status, Layout::Indented("    ")));
+        }
+        let clients = match clients {
+            Some([theirs, ours]) => {
+                format!("{} on Consul, {} on Proconsul", summarize(&theirs), summarize(&ours))
+            }
+            None => "unknown; listing them needs a leader and node:read".to_owned(),
+        };
+        Ok(Report::text(format!("{}\n\nClient agents: {clients}\n{advice}", view.table())))
+    }
+}
+
+/// Returns the names of Consul's client agents and of ours.
+async fn client_agents(client: &Client) -> Option<[Vec<String>; 2]> {
+    // Without a leader, resolving the token takes until the RPC timeout.
+    let members = tokio::time::timeout(std::time::Duration::from_secs(2), Member::list(client));
+    let mut members = members.await.ok()?.ok().filter(|members| !members.is_empty())?;
+    members.retain(|member| !member.tags.contains_key(tag::RPC_PORT));
+    Some([false, true].map(|is_ours| {
+        let members = members.iter().filter(|member| member.is_proconsul() == is_ours);
+        members.map(|member| member.name.clone()).collect()
+    }))
+}
+
+fn summarize(names: &[String]) -> String {
+    match names.len() {
+        count @ 1..=MAX_NAMES => format!("{count} ({})", names.join(", ")),
+        count => count.to_string(),
+    }
+}
+
+/// Appends the current status to the failure of a migration or rollback.
+pub(super) async fn append_status(client: &Client, failure: Failure) -> Failure {
+    failure.append(&match View::read(client).await {
+        Ok(view) => format!("\n\n{}\n\n{}", view.table(), Advice::read(client, &view).await),
+        Err(error) => format!("\n{error}\nNext:  start this agent, then run the command again"),
+    })
+}
+
+struct Advice {
+    /// `None` if the agent cannot tell.
+    phase: Option<Phase>,
+    next: String,
+    abort: Option<&'static str>,
+}
+
+impl Advice {
+    async fn read(client: &Client, view: &View) -> Self {
+        if let Some(server) = &view.better_source {
+            let next = format!("run `consul migrate status` on {server}, which knows the phase");
+            return Self { phase: None, next, abort: None };
+        }
+        let Progress { phase, next } = progress(&view.servers);
+        let next = match (phase, next) {
+            (Phase::RollingBack, _) => {
+                let step = RollbackStep::next(view).explain(client).await;
+                format!("{step}; `consul migrate rollback` continues")
+            }
+            (Phase::NotStarted, Step::Restart(_)) => {
+                "run `consul migrate run` on a follower".into()
+            }
+            (_, step @ Step::Restart(_)) => format!("{step}; `consul migrate run` continues"),
+            (_, step) => step.to_string(),
+        };
+        let abort = match phase {
+            Phase::Standby | Phase::Fenced => {
+                Some("run `consul migrate rollback`, which starts Consul on the standbys again")
+            }
+            Phase::Committing | Phase::Committed => {
+                Some("finish the migration, then run `consul migrate rollback`")
+            }
+            Phase::RollingBack if rollback_step::can_cancel(view) => {
+                Some("run `consul migrate rollback -cancel`")
+            }
+            Phase::NotStarted | Phase::Complete | Phase::RollingBack => None,
+        };
+        Self { phase: Some(phase), next, abort }
+    }
+}
+
+impl std::fmt::Display for Advice {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if let Some(phase) = self.phase {
+            writeln!(f, "Phase: {phase}")?;
+        }
+        write!(f, "Next:  {}", self.next)?;
+        self.abort.map_or(Ok(()), |abort| write!(f, "\nAbort: {abort}"))
+    }
+}

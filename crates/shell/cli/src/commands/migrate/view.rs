@@ -1,0 +1,156 @@
+//! The state of all servers, as one agent of either program sees it.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use migration::{STATUS_PATH, ServerStatus, Standby, State, Status};
+use model::member::{IMPLEMENTATION, MemberStatus, tag};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::client::Client;
+use crate::output::columns;
+use crate::report::{Failure, ResultExt};
+
+const READ_TIMEOUT: Duration = Duration::from_secs(15);
+const READ_ERROR: &str = "Error reading the state of the servers";
+
+pub(super) struct View {
+    /// Name of the agent that responded.
+    pub(super) node: String,
+    /// All servers, beginning with that agent if it is one.
+    pub(super) servers: Vec<ServerStatus>,
+    /// A Proconsul server to ask instead, if the agent knows its state only through gossip.
+    pub(super) better_source: Option<String>,
+}
+
+impl View {
+    pub(super) async fn read(client: &Client) -> Result<Self, Failure> {
+        let read = async {
+            let response = client.get(STATUS_PATH).send().await.context(READ_ERROR)?;
+            // Consul lacks the route, and our client agents reject it.
+            if matches!(response.status, 400 | 404) {
+                return Self::read_from_gossip(client).await;
+            }
+            let Status { node, servers } =
+                response.require_ok().and_then(|it| it.json()).context(READ_ERROR)?;
+            Ok(Self { node, servers, better_source: None })
+        };
+        let mut view = tokio::time::timeout(READ_TIMEOUT, read).await.context(READ_ERROR)??;
+        view.servers.sort_by_key(|server| (server.node != view.node, server.node.clone()));
+        Ok(view)
+    }
+
+    async fn read_from_gossip(client: &Client) -> Result<Self, Failure> {
+        let agent: Value = client.get("/v1/agent/self").fetch().await.context(READ_ERROR)?;
+        let node = agent["Config"]["NodeName"].as_str().unwrap_or_default().to_owned();
+        let members = Member::list(client).await?;
+        if members.is_empty() {
+            return Err(Failure::new(format!("{READ_ERROR}: the token needs node:read")));
+        }
+        let request = client.get("/v1/operator/raft/configuration").query("stale", "");
+        let raft: RaftConfiguration = request.fetch().await.context(READ_ERROR)?;
+        let mut view = Self { node, servers: Vec::new(), better_source: None };
+        let has_leader = raft.servers.iter().any(|server| server.leader);
+        for RaftServer { node, address, leader, voter } in raft.servers {
+            let state = match members.iter().find(|member| member.name == node) {
+                None => State::Unreachable,
+                Some(member) if !member.is_proconsul() => State::Consul { is_leader: leader },
+                Some(member) => {
+                    view.better_source.get_or_insert_with(|| node.clone());
+                    if member.tags.contains_key(tag::STANDBY) {
+                        State::Standby(Standby::default())
+                    } else {
+                        State::Active { has_leader, is_voter: voter }
+                    }
+                }
+            };
+            view.servers.push(ServerStatus { node, address, state });
+        }
+        Ok(view)
+    }
+
+    /// Returns the agent that responded, if it is a server.
+    pub(super) fn local(&self) -> Option<&ServerStatus> {
+        self.servers.iter().find(|server| server.node == self.node)
+    }
+
+    pub(super) fn select(&self, test: impl Fn(&State) -> bool) -> Vec<ServerStatus> {
+        self.servers.iter().filter(|server| test(&server.state)).cloned().collect()
+    }
+
+    pub(super) fn table(&self) -> String {
+        let rows = self.servers.iter().map(|ServerStatus { node, address, state }| {
+            let program = Program::of(state).map_or("unknown", Program::name);
+            [node.clone(), address.to_string(), program.to_owned(), state.to_string()]
+        });
+        let header = ["Server", "Address", "Program", "State"].map(String::from);
+        columns::table([header].into_iter().chain(rows))
+    }
+}
+
+pub(super) fn names(servers: &[ServerStatus], separator: &str) -> String {
+    servers.iter().map(|server| &*server.node).collect::<Vec<_>>().join(separator)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Program {
+    Consul,
+    Proconsul,
+}
+
+impl Program {
+    pub(super) const fn of(state: &State) -> Option<Self> {
+        match state {
+            State::Unreachable => None,
+            State::Consul { .. } => Some(Self::Consul),
+            _ => Some(Self::Proconsul),
+        }
+    }
+
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Consul => "Consul",
+            Self::Proconsul => "Proconsul",
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Member {
+    pub(super) name: String,
+    pub(super) tags: BTreeMap<String, String>,
+    status: u8,
+}
+
+impl Member {
+    /// Lists the members that are alive.
+    pub(super) async fn list(client: &Client) -> Result<Vec<Self>, Failure> {
+        let members = client.get("/v1/agent/members").fetch().await;
+        let mut members: Vec<Self> = members.context("Error listing the members")?;
+        members.retain(|member| member.status == MemberStatus::Alive as u8);
+        members.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(members)
+    }
+
+    pub(super) fn is_proconsul(&self) -> bool {
+        self.tags.get(tag::IMPLEMENTATION).is_some_and(|name| name == IMPLEMENTATION)
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct RaftConfiguration {
+    servers: Vec<RaftServer>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct RaftServer {
+    node: String,
+    address: SocketAddr,
+    leader: bool,
+    voter: bool,
+}
