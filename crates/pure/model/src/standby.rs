@@ -43,15 +43,28 @@ pub struct ServerReport {
     pub phase: ServerPhase,
     /// Set if the Raft log holds a vote or an entry.
     pub has_log: bool,
+    pub has_leader: bool,
+    pub is_voter: bool,
+    pub cutover: Readiness,
     /// Raft IDs of the servers with which this one is forming a cluster right now.
     pub invited: Vec<u64>,
-    /// On the leader of a cluster that began with an import: the node IDs of the snapshot's servers.
+    /// On the leader of a cluster that began with an import: node IDs of the snapshot's servers.
     pub former_servers: Vec<Str>,
     /// Index of the snapshot in [`IMPORT_FILE`].
     pub import_index: Option<u64>,
     /// ID of the rollback whose export is on this server's disk.
     pub export: Option<Str>,
     /// The reason why the server does not advance, with the remedy.
+    pub problem: Option<String>,
+}
+
+/// A standby's progress towards a cutover.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Readiness {
+    pub is_prepared: bool,
+    /// RPC address of the Consul server whose state would be copied.
+    pub source: Option<SocketAddr>,
     pub problem: Option<String>,
 }
 

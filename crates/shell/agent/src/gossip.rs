@@ -12,6 +12,7 @@
 
 pub(crate) mod addresses;
 mod consul_servers;
+mod consul_snapshot;
 mod former_members;
 mod retry_join;
 mod role;
@@ -107,7 +108,9 @@ impl LanPool {
     ) -> Result<Self, StartError> {
         let (keyring, files) = KeyringFiles::open(&config.gossip_keys, config.data_dir.as_deref())?;
         let former = FormerMembers::load(config.state_dir(), config.join.rejoin_after_leave);
-        let role = Role::new(tags::build(config, node_id), former.had_consul_server());
+        let is_migrating = config.server && config.state_dir().is_some_and(server::has_consul_data);
+        let role =
+            Role::new(tags::build(config, node_id), former.had_consul_server(), is_migrating);
         let options = SerfOptions {
             keyring,
             keyring_store: files.map(|files| Arc::new(files) as _),
@@ -304,6 +307,10 @@ impl server::Gossip for LanPool {
         if let Err(error) = self.0.serf.force_leave(name, false) {
             tracing::debug!(%error, "did not mark the member as left");
         }
+    }
+
+    fn set_standby(&self, is_standby: bool) {
+        self.0.role.set_standby(&self.0.serf, is_standby);
     }
 
     fn keys(&self) -> Vec<model::GossipKey> {

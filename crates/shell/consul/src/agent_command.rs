@@ -146,9 +146,10 @@ fn report_startup_error(error: &dyn std::error::Error, as_json: bool) -> i32 {
 /// Notifies the service manager once the leader has initialized the management token, the Autopilot
 /// configuration and the CA. The listeners are already serving by then. A client agent is ready at
 /// once, because it accepts registrations without a server. A server that depends on other servers
-/// waits at most [`QUORUM_WAIT`], or systemd would kill it for as long as they are missing.
+/// waits at most [`QUORUM_WAIT`], or systemd would kill it for as long as they are missing. A
+/// standby is ready at once, because the migration waits for its start.
 fn notify_when_ready(agent: &Agent, manager: Arc<ServiceManager>) {
-    let server = agent.server().cloned();
+    let server = agent.server().filter(|server| server.standby().is_serving()).cloned();
     let stopping = agent.stopping().clone();
     let config = agent.config();
     let is_alone = config.raft.mode == config::BootstrapMode::Alone && !config.join.is_configured;

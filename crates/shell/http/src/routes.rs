@@ -37,6 +37,7 @@ mod plan;
 mod prepared_query;
 mod proxy_config;
 pub(crate) mod query_counters;
+mod rollback;
 pub(crate) mod root;
 mod service_exports;
 mod session;
@@ -254,6 +255,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     open!("/v1/internal/ui/metrics-proxy/", [GET], metrics_proxy::proxy_metrics),
     endpoint!("/v1/internal/ui/service-topology/", [GET], ui_topology::service),
     open!("/v1/operator/doctor", [GET], operator::doctor),
+    open!("/v1/operator/migrate/rollback", [GET, PUT, DELETE], rollback::handle),
     endpoint!("/v1/operator/usage", [GET], operator::usage),
     endpoint!("/v1/operator/raft/approve-peer", [POST], operator::approve_peer),
     endpoint!("/v1/operator/raft/configuration", [GET], operator::raft_configuration),

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Stands for the operator in the votes that an adoption writes. Real Raft IDs are random.
-const OPERATOR: u64 = 0;
+pub(crate) const OPERATOR: u64 = 0;
 
 pub(crate) struct Adoption {
     pub(crate) raft: Raft<TypeConfig, StateMachine>,

@@ -11,6 +11,7 @@
 //! replays the log after it, and holds an election.
 
 pub(crate) mod cluster;
+pub(crate) mod seed;
 
 use std::{fmt, sync::Arc};
 

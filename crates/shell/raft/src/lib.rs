@@ -78,6 +78,7 @@ pub mod watch;
 pub use consensus::{
     Consensus, Counters,
     cluster::{RaftStats, ReadMode},
+    seed::SeedError,
 };
 pub use error::{MembershipError, NotReady, OpenError, ProposeError};
 pub use failure::Health;
@@ -86,7 +87,7 @@ pub use leadership::Leadership;
 #[cfg(any(test, feature = "test-util"))]
 pub use log::simulated_disk::SimulatedDisk;
 pub use membership::ReplicationStatus;
-pub use options::{COMMAND_OVERHEAD_BYTES, MAX_COMMAND_BYTES};
+pub use options::{COMMAND_OVERHEAD_BYTES, MAX_COMMAND_BYTES, STANDBY_DIRECTORY};
 pub use options::{Options, SnapshotSchedule, Storage};
 pub use published::{Change, CommittedBatch, Subscription};
 pub use transport::{Channel, Transport, TransportError};

@@ -173,6 +173,10 @@ impl LogStore {
         self.send_and_wait(|done| Job::SaveClusterId { id, vote, done }).await
     }
 
+    pub(crate) fn moved_to(&self, path: &std::path::Path) {
+        self.shared.disk.moved_to(path);
+    }
+
     /// Disables retries of failed commits, for shutdown.
     pub(crate) fn stop_retrying(&self) {
         self.shared.retry_delay.cancel();

@@ -14,6 +14,9 @@ pub const MAX_COMMAND_BYTES: usize = (512 << 10) + COMMAND_OVERHEAD_BYTES;
 /// Allowance for the parts of a command other than the KV value, in bytes.
 pub const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
 
+/// Name of the directory for [`Storage::Standby`].
+pub const STANDBY_DIRECTORY: &str = "raft.standby";
+
 /// Location of the log and snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Storage {
@@ -21,6 +24,9 @@ pub enum Storage {
     Memory,
     /// Data is stored in `raft/` under this data directory, which is created if missing.
     Directory(PathBuf),
+    /// The log is empty and waits in [`STANDBY_DIRECTORY`] under this data directory, because
+    /// `raft/` is Consul's. It must get no message before [`crate::Consensus::log_moved_to`].
+    Standby(PathBuf),
 }
 
 /// The operator's rules for log compaction, which can change while Raft runs.

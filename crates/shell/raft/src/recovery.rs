@@ -60,6 +60,17 @@ pub fn stored_configuration(
     if servers.is_empty() { Err(no_log_error(&directory)) } else { Ok(servers) }
 }
 
+/// Returns `true` if a stopped server's log belongs to a cluster. Blocks on file I/O.
+///
+/// # Errors
+/// Fails if the server is running on that log.
+pub fn has_state(data_dir: &Path) -> Result<bool, OpenError> {
+    match stored_configuration(data_dir, "") {
+        Err(OpenError::Recovery(_)) => Ok(false),
+        stored => stored.map(|_| true),
+    }
+}
+
 /// Checks `peers` against [`stored_configuration`] and writes them to `raft/peers.json`, which
 /// takes effect at the next start. Blocks on file I/O.
 pub fn write_peers_file(data_dir: &Path, node_id: &str, peers: &[Peer]) -> Result<(), OpenError> {

@@ -85,6 +85,23 @@ impl Snapshots {
         Self::default()
     }
 
+    /// Creates an empty snapshot store without looking at `directory`.
+    pub(crate) fn empty_in(directory: &Path) -> Self {
+        Self { directory: Some(directory.into()), ..Self::default() }
+    }
+
+    /// Writes `version` to a temporary file, so that [`Self::install`] needs no more space. Blocks
+    /// on file I/O.
+    pub(crate) fn stage(&self, version: StoreVersion) -> io::Result<SnapshotData> {
+        let write = |directory: &Arc<Path>| {
+            let path = directory.join(format!("{FILE_PREFIX}first{TMP_SUFFIX}"));
+            snapshot_file::write(&path, &version)?;
+            io::Result::Ok(TemporaryFile { file: Arc::new(File::open(&path)?), path })
+        };
+        let file = self.directory.as_ref().map(write).transpose()?;
+        Ok(SnapshotData::Received(Arc::new(ReceivedSnapshot { version, file })))
+    }
+
     /// Creates an in-memory store that also writes its latest snapshot to `disk`, and loads that.
     #[cfg(any(test, feature = "test-util"))]
     pub(crate) fn on_simulated_disk(

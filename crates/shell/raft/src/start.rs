@@ -185,8 +185,9 @@ impl OpenedStorage {
         let applied = version.applied.map(|id| id.index);
         let log = disk.recover(applied)?;
         // Check this only for a single-server cluster. With several servers, a snapshot received
-        // from the leader may briefly be ahead of the log.
-        if version.membership.membership().voter_ids().eq([log.server_id]) {
+        // from the leader may briefly be ahead of the log, and so may the one that seeds a cluster.
+        let is_seed = applied == Some(1) && version.store.restored_at() > 0;
+        if !is_seed && version.membership.membership().voter_ids().eq([log.server_id]) {
             disk.check_covers_snapshot(applied)?;
         }
         Ok(Self { disk, snapshots, version, recovered: log })
@@ -205,6 +206,12 @@ fn open(storage: &Storage, node_id: &str) -> Result<OpenedStorage, OpenError> {
     }
     let (disk, snapshots, version) = match storage {
         Storage::Memory => (DiskLog::in_memory()?, Snapshots::in_memory(), StoreVersion::default()),
+        Storage::Standby(data) => {
+            let directory = data.join(crate::options::STANDBY_DIRECTORY);
+            create_directory(&directory)?;
+            let disk = DiskLog::open(&directory.join("raft.db"))?;
+            (disk, Snapshots::empty_in(&data.join("raft")), StoreVersion::default())
+        }
         Storage::Directory(data) => {
             let directory = data.join("raft");
             create_directory(&directory)?;

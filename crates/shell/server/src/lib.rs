@@ -19,6 +19,7 @@
 //! | `ServerAdmission` | the cluster secret; the servers that wait for approval | |
 //! | `ServerProbe` | this server's description for other servers | `SelfRegistration` |
 //! | `Autopilot` | the health of servers; changes to the Raft configuration | `ServerProbe` |
+//! | `Standby` | the Raft directories during a migration or a rollback | |
 //! | `InitialState` | readiness after the first election | `SelfRegistration`, `CaManager` |
 //! | `SnapshotSaver`, `SnapshotRestorer` | concurrency limits | `InitialState`, `PeeringManager` |
 //!
@@ -48,6 +49,7 @@ mod membership;
 mod peers;
 mod proxy_status;
 mod sessions;
+mod standby;
 mod status;
 
 // Modules shared by all components.
@@ -90,6 +92,7 @@ pub use read::rpc_query::{AnyQuery, MAX_BATCH_QUERIES, RpcQuery, TopologyQuery};
 pub use remote_backend::{ClientOptions, RpcLimits};
 pub use server::Server;
 pub use sessions::{CreateSession, RenewSession};
+pub use standby::{BeginRollback, CancelRollback, Imported, Standby, has_consul_data};
 pub use status::{ClusterStatus, LocalStatus, ServerHealth, ServerStatus};
 
 #[cfg(test)]

@@ -38,6 +38,9 @@ pub trait Gossip: Send + Sync + 'static {
     /// Broadcasts an event, such as `consul:new-leader`, without waiting for its delivery.
     fn fire_event(&self, name: &str, payload: &[u8]);
 
+    /// Tells the other members whether this server serves nothing because of a migration.
+    fn set_standby(&self, _is_standby: bool) {}
+
     /// Returns the installed encryption keys, the primary key first.
     fn keys(&self) -> Vec<GossipKey> {
         Vec::new()

@@ -153,6 +153,10 @@ impl LocalBackend {
     }
 
     pub(crate) async fn status(&self) -> Result<ClusterStatus, RpcError> {
+        if !self.replica.gate().is_open() {
+            let leader = self.operations.standby.reported_leader();
+            return Ok(ClusterStatus { leader, ..self.status.status() });
+        }
         Ok(Box::pin(self.status.settled_status()).await)
     }
 
@@ -163,6 +167,7 @@ impl LocalBackend {
     /// Catches up with the leader if the caller's token is unknown here. Without a leader it
     /// returns at once, so that agent-local endpoints keep answering during an outage.
     pub(crate) async fn prepare(&self, caller: &Caller) {
+        drop(self.replica.gate().admit().await);
         if self.may_lack_token(caller) && self.replica.consensus().has_leader() {
             // The next check of the token reports the failure.
             drop(Box::pin(self.wait_ready()).await);

@@ -49,6 +49,7 @@ use crate::{
     proxy_status::{ProxyStatuses, ReportProxies},
     replica::Replica,
     sessions::{CreateSession, RenewSession, SessionManager},
+    standby::{BeginRollback, CancelRollback, Standby},
 };
 use auto_config::auto_configure;
 use intention::change_intention;
@@ -159,6 +160,10 @@ operations! {
     RemoveServer => (),
     /// Transfers leadership to another server.
     TransferLeadership => (),
+    /// Freezes the cluster for a rollback to Consul, and returns warnings.
+    BeginRollback => Vec<String>,
+    /// Lifts that freeze.
+    CancelRollback => (),
 }
 
 impl Operation {
@@ -185,6 +190,8 @@ impl Operation {
             | Self::SetPreparedQuery(_)
             | Self::SetAclObject(_)
             | Self::SetToken(_)
+            | Self::BeginRollback(_)
+            | Self::CancelRollback(_)
             | Self::BootstrapAcl(_)
             | Self::AutoConfigure(_)
             | Self::LogIn(_) => Effect::Deduplicated,
@@ -227,6 +234,10 @@ impl Operation {
             Self::SignLeaf(request) => request.required_permissions(),
             Self::SetAclObject(request) => request.required_permissions(),
             Self::SetToken(request) => request.required_permissions(),
+            Self::BeginRollback(_) | Self::CancelRollback(_) => {
+                let write = |resource| Permission::unnamed(resource, Write, &Tenancy::default());
+                Required::All(vec![write(Resource::Operator), write(Resource::Acl)])
+            }
             Self::ApproveServer(_) => {
                 Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
             }
@@ -249,6 +260,7 @@ impl Operation {
 pub(crate) struct OperationRouter {
     pub(crate) replica: Replica,
     pub(crate) coordinates: CoordinateBatcher,
+    pub(crate) standby: Standby,
     pub(crate) admission: Arc<ServerAdmission>,
     pub(crate) proxies: Arc<ProxyStatuses>,
     pub(crate) acl_objects: AclObjectWriter,
@@ -337,6 +349,12 @@ impl OperationRouter {
                 Outcome::AutoConfigure(
                     auto_configure(replica, logins, tokens, ca, request, params).await?,
                 )
+            }
+            Operation::BeginRollback(params) => {
+                Outcome::BeginRollback(self.standby.begin_rollback(request, params).await?)
+            }
+            Operation::CancelRollback(_) => {
+                Outcome::CancelRollback(self.standby.cancel_rollback(request).await?)
             }
             Operation::ApproveServer(params) => {
                 Outcome::ApproveServer(self.admission.approve(params).await?)

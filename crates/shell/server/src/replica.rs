@@ -12,6 +12,7 @@
 
 mod command_metrics;
 mod directory;
+pub(crate) mod gate;
 pub(crate) mod raft_transport;
 
 use std::sync::{
@@ -27,12 +28,24 @@ use raft::{
     rt::{self, Instant},
     watch::Registration,
 };
-use state::{Accepted, Command, Dependency, Reader, Reply, RequestId, Store};
+use state::{Accepted, ApplyError, Command, Dependency, Reader, Reply, RequestId, Store};
 
 use self::{
-    command_metrics::metric_name, directory::ServerDirectory, raft_transport::RaftTransport,
+    command_metrics::metric_name, directory::ServerDirectory, gate::Gate,
+    raft_transport::RaftTransport,
 };
 use crate::{Bootstrap, RpcError, ServerOptions};
+
+/// The source of a server's first state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// The server may start an empty cluster.
+    Own,
+    /// Unless the log has a state, the server waits for an imported one.
+    Import,
+    /// Like `Import`, while `raft/` still holds Consul's data.
+    Consul,
+}
 
 /// A handle to the local Raft node and its store. Clones share them.
 #[derive(Clone, Debug)]
@@ -45,6 +58,7 @@ struct Shared {
     options: ServerOptions,
     consensus: Consensus,
     directory: ServerDirectory,
+    gate: Gate,
     /// Time of this server's last election, in milliseconds on the replica's clock; 0 before the
     /// first.
     leader_since: AtomicU64,
@@ -52,8 +66,9 @@ struct Shared {
 
 impl Replica {
     /// Opens the log and restores the store. Does not wait for an election.
-    pub(crate) async fn open(options: ServerOptions) -> Result<Self, OpenError> {
+    pub(crate) async fn open(options: ServerOptions, origin: Origin) -> Result<Self, OpenError> {
         let storage = match &options.data_dir {
+            Some(directory) if origin == Origin::Consul => Storage::Standby(directory.clone()),
             Some(directory) => Storage::Directory(directory.clone()),
             None => Storage::Memory,
         };
@@ -71,12 +86,13 @@ impl Replica {
         consensus.transport = Arc::new(RaftTransport { rpc, directory: directory.clone() });
         consensus.node_id = options.node_id.clone();
         consensus.node_name = options.node_name.clone();
-        consensus.bootstrap = options.bootstrap == Bootstrap::Alone;
+        consensus.bootstrap = options.bootstrap == Bootstrap::Alone && origin == Origin::Own;
         consensus.raft_multiplier = options.raft_multiplier;
         consensus.snapshot_schedule = options.snapshot_schedule.clone();
         let consensus = Consensus::open(consensus).await?;
         Ok(Self {
             shared: Arc::new(Shared {
+                gate: Gate::new(origin == Origin::Own || !consensus.configuration().is_empty()),
                 options,
                 consensus,
                 directory,
@@ -128,7 +144,11 @@ impl Replica {
         if let Some(name) = name {
             self.metrics().measure(name, elapsed);
         }
-        Ok(reply.map_err(|error| self.defer_to_successor(error.into()))?.into_result()?)
+        match reply.map_err(|error| self.defer_to_successor(error.into()))?.into_result() {
+            // Unlike other rejections, a freeze ends, so that imports and anti-entropy must retry.
+            Err(error @ ApplyError::Frozen) => Err(RpcError::Unavailable(error.to_string())),
+            result => Ok(result?),
+        }
     }
 
     /// Reports a failed disk as an election if another server takes over, so that the write is held
@@ -240,6 +260,10 @@ impl Replica {
     /// Returns `true` if this server is the only voter, so that no other server can lead.
     pub(crate) fn is_alone(&self) -> bool {
         self.consensus().is_sole_voter()
+    }
+
+    pub(crate) fn gate(&self) -> &Gate {
+        &self.shared.gate
     }
 
     pub(crate) fn directory(&self) -> &ServerDirectory {

@@ -19,6 +19,7 @@ use crate::{
     proxy_status,
     read::{barrier::READ_INDEX, message::READ, rpc_query::MAX_READ_BYTES},
     replica::raft_transport::{self, RAFT},
+    standby,
 };
 
 /// Size limit of a request from a server that may not be admitted.
@@ -37,6 +38,12 @@ type Response = BoxFuture<'static, Result<Body, Rejection>>;
 
 impl rpc::Handler for RpcService {
     fn handle(self: Arc<Self>, peer: Arc<Peer>, method: &str, body: Body) -> Response {
+        if matches!(method, RAFT | admission::CHALLENGE | admission::GRANT)
+            && !self.backend.operations.standby.owns_raft_directory()
+        {
+            let rejection = Rejection::unavailable("it is a standby with Consul's Raft data");
+            return std::future::ready(Err(rejection)).boxed();
+        }
         if method == RAFT && peer.is_server() {
             return raft_transport::serve(self.backend.replica.consensus().clone(), body).boxed();
         }
@@ -135,6 +142,16 @@ impl RpcService {
                     backend.operations.admission.holder.accept(grant).await
                 })
                 .boxed()
+            }
+            standby::REPORT => {
+                require_claim(&peer, method)?;
+                let report = move |()| async move { Ok(backend.operations.standby.report()) };
+                unary_up_to(body, MAX_UNPROVEN_BYTES, report).boxed()
+            }
+            standby::INVITE => {
+                require_claim(&peer, method)?;
+                let standby = backend.operations.standby.clone();
+                unary_up_to(body, MAX_UNPROVEN_BYTES, |id| standby.accept_invitation(id)).boxed()
             }
             proxy_status::CHANGES_METHOD => {
                 peer.require_server(method)?;

@@ -29,6 +29,7 @@ use crate::{
     replica::Replica,
     rpc_service::RpcService,
     sessions::SessionManager,
+    standby::Standby,
     status::{LocalStatus, StatusReporter},
     tasks::Tasks,
 };
@@ -66,8 +67,8 @@ impl Server {
     async fn start(options: ServerOptions) -> Result<Self, OpenError> {
         let (links, metrics) = (options.links.clone(), Arc::clone(&options.metrics));
         let forwarder = Forwarder::new(links, options.rpc_hold_timeout, metrics);
-        let replica = Replica::open(options).await?;
         let tasks = Tasks::default();
+        let (standby, replica) = Standby::open(options, forwarder.clone(), tasks.clone()).await?;
         let admission = ServerAdmission::start(&replica, &tasks).await?;
         let ca = Arc::new(CaManager::new(replica.clone()));
         let peerings = PeeringManager::new(replica.clone(), ca.clone(), tasks.clone());
@@ -104,6 +105,7 @@ impl Server {
         let operations = Arc::new(OperationRouter {
             replica: replica.clone(),
             coordinates: CoordinateBatcher::default(),
+            standby,
             admission,
             proxies: proxies.clone(),
             acl_objects: AclObjectWriter::new(replica.clone(), logins.clone()),
@@ -114,6 +116,7 @@ impl Server {
             sessions: sessions.clone(),
             autopilot: autopilot.clone(),
         });
+        operations.standby.start();
         let acl = Arc::new(AclResolver::new(replica.clone()));
         let executor =
             Executor::new(replica.clone(), acl.clone(), operations.clone(), status.clone());
@@ -172,6 +175,10 @@ impl Server {
     /// Returns a client that sends its requests to this server.
     pub fn cluster(&self) -> ClusterClient {
         self.client.clone()
+    }
+
+    pub fn standby(&self) -> &Standby {
+        &self.rpc_service.backend.operations.standby
     }
 
     /// Returns the handler for the server RPC port.
@@ -320,8 +327,12 @@ impl Server {
     /// Ends streams and leader tasks, then closes the log.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            self.standby().shutdown().await;
             self.tasks.shutdown().await;
-            self.replica.consensus().shutdown().await;
+            // After a rollback, a final snapshot would go into Consul's directory.
+            if !self.replica.gate().is_retired() {
+                self.replica.consensus().shutdown().await;
+            }
         })
     }
 }

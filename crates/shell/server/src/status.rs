@@ -109,7 +109,10 @@ impl StatusReporter {
 
     /// Returns the leader that may be reported to clients.
     pub(crate) fn leader(&self) -> Option<ServerInfo> {
-        self.replica.consensus().leader().filter(|_| self.initial_state.is_initialized())
+        self.replica
+            .consensus()
+            .leader()
+            .filter(|_| self.initial_state.is_initialized() && self.replica.gate().is_open())
     }
 
     /// Like [`Self::status`], but waits for a new leader to write the initial state.
@@ -183,7 +186,8 @@ impl StatusReporter {
         let consensus = self.replica.consensus();
         LocalStatus {
             raft: consensus.stats(),
-            last_contact: consensus.is_caught_up().then(|| consensus.last_contact()),
+            last_contact: (consensus.is_caught_up() && self.replica.gate().is_open())
+                .then(|| consensus.last_contact()),
             apply_version: self.replica.store().apply_version(),
             max_apply_version: consensus.identity().max_apply_version,
             cluster: self.status(),

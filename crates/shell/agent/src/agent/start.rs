@@ -96,7 +96,7 @@ impl Agent {
             let node =
                 ClusterNode::open(&config, &node_id, cluster, rpc_tls, &agent_tokens, &metrics);
             let node = Box::pin(node).await?;
-            if let Some(server) = &node.server {
+            if let Some(server) = node.server.as_ref().filter(|it| it.standby().is_serving()) {
                 resolved_id.warn_of_missing_files(server.has_new_log(), data_dir.as_deref());
             }
             let agent = match assemble(
@@ -265,7 +265,8 @@ fn serve_grpc(agent: &Agent, plaintext: Vec<Listener>, tls: Vec<Listener>) {
         shared.node.budget.clone(),
         agent.shared.tasks.clone(),
         agent.stopping().clone(),
-    );
+    )
+    .with_server(agent.server());
     for listener in plaintext {
         services.serve(listener, false);
     }

@@ -78,6 +78,17 @@ impl Signer {
 ///
 /// It reads the local store, so that client agents can connect while there is no leader.
 pub(crate) async fn follow_roots(server: &Server, tls: RpcTls) {
+    let mut consul_roots = server.standby().consul_roots();
+    while !server.standby().is_serving() {
+        let roots = consul_roots.borrow_and_update().clone();
+        if let Err(error) = tls.set_connect_roots(roots) {
+            tracing::error!("auto_encrypt: failed to trust Consul's CA roots: {error}");
+        }
+        tokio::select! {
+            () = server.standby().serving() => {}
+            _ = consul_roots.changed() => {}
+        }
+    }
     loop {
         let stored = match server.cached_result(&CaRootsGet) {
             Ok(stored) => stored,

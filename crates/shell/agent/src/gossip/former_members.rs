@@ -41,12 +41,15 @@ pub(super) struct FormerMembers {
 impl FormerMembers {
     pub(super) fn load(data_dir: Option<&Path>, rejoin_after_leave: bool) -> Self {
         let path = data_dir.map(|directory| directory.join("serf/members.json"));
-        let stored = path.as_deref().map_or_else(Record::default, |path| {
+        let mut stored = path.as_deref().map_or_else(Record::default, |path| {
             read(path).unwrap_or_else(|error| {
                 tracing::warn!(file = %path.display(), error, "ignoring the list of former members");
                 Record::default()
             })
         });
+        if let Some(members) = path.as_deref().and_then(super::consul_snapshot::read) {
+            stored = Record { left: false, had_consul_server: true, members };
+        }
         Self { path, rejoins: !stored.left || rejoin_after_leave, stored }
     }
 

@@ -4,6 +4,9 @@
 //! requests over all of them. A server therefore advertises `role=node` while a Consul server is
 //! alive. It does the same while it joins a pool whose members it has not seen yet. Proconsul
 //! agents recognize a server by its `impl` and `port` tags, so they are not affected.
+//!
+//! A server that replaces one of Consul's always keeps its role. Consul would otherwise remove it
+//! from its voters, and Consul's client agents and peers would forget it.
 
 use model::member::{CLIENT_ROLE, Member, MemberStatus, Members, SERVER_ROLE, tag};
 use parking_lot::Mutex;
@@ -23,7 +26,9 @@ struct State {
     has_others: bool,
     /// A Consul server is alive, or was when this agent last saw another member.
     has_consul_server: bool,
-    has_consul_client: bool,
+    /// This server takes or took part in a migration.
+    keeps_role: bool,
+    is_standby: bool,
 }
 
 /// A join in progress.
@@ -34,8 +39,8 @@ pub(super) struct JoinGuard<'g> {
 
 impl Role {
     /// `had_consul_server` describes the pool before the restart.
-    pub(super) fn new(base: Tags, had_consul_server: bool) -> Self {
-        let state = State { has_consul_server: had_consul_server, ..State::default() };
+    pub(super) fn new(base: Tags, had_consul_server: bool, keeps_role: bool) -> Self {
+        let state = State { has_consul_server: had_consul_server, keeps_role, ..State::default() };
         Self { base, state: Mutex::new(state) }
     }
 
@@ -54,6 +59,13 @@ impl Role {
         while members.changed().await.is_ok() {
             self.update(serf);
         }
+    }
+
+    pub(super) fn set_standby(&self, serf: &Serf, is_standby: bool) {
+        self.change(serf, |state| {
+            state.is_standby = is_standby;
+            state.keeps_role |= is_standby;
+        });
     }
 
     pub(super) fn update(&self, serf: &Serf) {
@@ -85,6 +97,7 @@ impl Role {
         }
         let is_new = !before.has_consul_server || !before.has_others;
         match (is_server(&self.base), after.has_others && after.has_consul_server) {
+            _ if after.keeps_role => {}
             (true, true) if is_new => tracing::warn!(
                 "a HashiCorp Consul server is alive in the gossip pool; this server advertises \
                  role=node and stays out of that cluster until all Consul servers have stopped"
@@ -98,13 +111,6 @@ impl Role {
             }
             _ => {}
         }
-        let is_stranded = |state: State| state.has_consul_client && !state.has_consul_server;
-        if is_server(&self.base) && is_stranded(after) && !is_stranded(before) {
-            tracing::warn!(
-                "HashiCorp Consul client agents are members of the gossip pool, but Proconsul \
-                 servers do not serve their requests; replace them with Proconsul agents"
-            );
-        }
     }
 }
 
@@ -116,17 +122,19 @@ impl Drop for JoinGuard<'_> {
 
 impl State {
     fn observe(&mut self, members: &Members) {
-        let alive = || members.values().filter(|it| it.status == MemberStatus::Alive);
         self.has_others = members.len() > 1;
         if self.has_others {
             self.has_consul_server = has_consul_server(members);
-            self.has_consul_client = alive().any(|it| !it.is_proconsul() && !it.is_consul_server());
         }
     }
 
     fn tags(self, base: &Tags) -> Tags {
         let mut tags = base.clone();
-        if is_server(base) && (self.has_consul_server || (self.joins > 0 && !self.has_others)) {
+        if self.keeps_role {
+            tags.extend(self.is_standby.then(|| (tag::STANDBY.into(), "1".into())));
+        } else if is_server(base)
+            && (self.has_consul_server || (self.joins > 0 && !self.has_others))
+        {
             tags.insert(tag::ROLE.into(), CLIENT_ROLE.into());
             tags.extend(self.has_consul_server.then(|| (tag::STANDBY.into(), "1".into())));
         }
@@ -176,6 +184,13 @@ mod tests {
         assert_eq!(role(joining, &[]), ("node".into(), false));
         assert_eq!(role(joining, &[(&own, MemberStatus::Alive)]), ("consul".into(), false));
         assert_eq!(role(idle, &[(&consul, MemberStatus::Alive)]), ("node".into(), true));
+        for is_standby in [true, false] {
+            let migrating = State { keeps_role: true, is_standby, ..joining };
+            assert_eq!(
+                role(migrating, &[(&consul, MemberStatus::Alive)]),
+                ("consul".into(), is_standby)
+            );
+        }
         assert_eq!(role(restarted, &[]), ("node".into(), true));
         assert_eq!(role(restarted, &[(&consul, MemberStatus::Failed)]), ("consul".into(), false));
     }

@@ -20,7 +20,7 @@ use rustls::server::Acceptor;
 use throttle::KeyedLogThrottle;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite},
-    time::Instant,
+    time::{Instant, timeout_at},
 };
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -39,6 +39,8 @@ const TLS_HANDSHAKE: u8 = 0x16;
 /// Timeout that applies separately to a connection's first byte, its TLS handshake and its HTTP/2
 /// preface.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for which a standby holds a peer's handshake. Consul's dialer waits for 20 s.
+const PEER_HOLD: Duration = Duration::from_secs(19);
 /// Grace period for in-flight calls on shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of connections per client address that have not yet sent the HTTP/2 preface. The
@@ -77,6 +79,7 @@ pub(crate) struct Grpc {
     routes: Routes,
     tls: Arc<ListenerTls>,
     is_server: bool,
+    server: Option<server::Server>,
     handshakes: Connections,
     limits: Limits,
     warnings: Arc<KeyedLogThrottle>,
@@ -102,7 +105,23 @@ impl Grpc {
         let routes = routes.prepare();
         let limits = Limits::new(open_files::limit(), memory);
         let warnings = Arc::default();
-        Self { routes, tls, is_server, handshakes, limits, warnings, keepalive, tasks, stopping }
+        Self {
+            routes,
+            tls,
+            is_server,
+            server: None,
+            handshakes,
+            limits,
+            warnings,
+            keepalive,
+            tasks,
+            stopping,
+        }
+    }
+
+    /// Makes peers wait while `server` is a standby.
+    pub(crate) fn with_server(self, server: Option<&server::Server>) -> Self {
+        Self { server: server.cloned(), ..self }
     }
 
     /// Accepts connections until the agent stops. Unless `tls_only`, both plaintext and TLS are
@@ -191,7 +210,10 @@ impl Grpc {
             Box::new(stream)
         } else {
             // Boxed, so that the handshake's state is freed once it has finished.
-            match Box::pin(self.with_handshake_timeout(self.accept_tls(stream))).await? {
+            match Box::pin(self.stopping.run_until_cancelled(self.accept_tls(stream)))
+                .await
+                .transpose()?
+            {
                 Some((stream, has_peering_certificate)) => {
                     client.has_peering_certificate = has_peering_certificate;
                     client.is_verified = stream.get_ref().1.peer_certificates().is_some();
@@ -206,14 +228,30 @@ impl Grpc {
     /// Performs the TLS handshake. On a server, SNI selects the certificate and whether a client
     /// certificate is required. Also returns `true` if the peering certificate was presented.
     async fn accept_tls<S: Transport>(&self, stream: S) -> io::Result<(TlsStream<S>, bool)> {
-        let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        let mut deadline = Instant::now() + HANDSHAKE_TIMEOUT;
+        let hello =
+            timeout_at(deadline, LazyConfigAcceptor::new(Acceptor::default(), stream)).await??;
+        let is_peer = hello.client_hello().server_name().is_some_and(|it| it.contains(".peering."));
+        // Each failed attempt lengthens the backoff of Consul's dialer for good.
+        if let Some(server) =
+            self.server.as_ref().filter(|it| is_peer && !it.standby().is_serving())
+        {
+            let ready = async {
+                server.standby().serving().await;
+                while !server.certificate().is_ready() {
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+            };
+            tokio::time::timeout(PEER_HOLD, ready).await?;
+            deadline = Instant::now() + HANDSHAKE_TIMEOUT;
+        }
         let (config, is_peering) = {
             let hello = hello.client_hello();
             // A client agent has no peers, so no name exempts a caller from `verify_incoming`.
             let name = hello.server_name().filter(|_| self.is_server);
             (self.tls.grpc(name), self.is_server && self.tls.uses_peering_certificate(name))
         };
-        Ok((hello.into_stream(config).await?, is_peering))
+        Ok((timeout_at(deadline, hello.into_stream(config)).await??, is_peering))
     }
 
     /// Runs a handshake step with a timeout. Returns `None` if the agent stops.

@@ -16,8 +16,8 @@ use crate::subcommand::{Invocation, Subcommand};
 
 /// The `-segment` value that selects all segments.
 const ALL_SEGMENTS: &str = "_all";
-const STANDBY_NOTICE: &str = "A HashiCorp Consul server is alive in this pool. The standby servers \
-    advertise role=node and stay out of its cluster until all Consul servers have stopped.";
+const STANDBY_NOTICE: &str = "The standby servers take no part in the cluster of HashiCorp \
+    Consul's servers. `consul migrate status` shows the next step.";
 
 pub(crate) struct Members {
     http: ClientFlags,

@@ -1,6 +1,7 @@
 //! `consul migrate`: replaces the servers of a Consul cluster, and rolls the replacement back.
 
 mod driver;
+pub(crate) mod import;
 mod rollback;
 mod rollback_step;
 mod run;

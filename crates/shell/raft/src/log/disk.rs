@@ -242,6 +242,12 @@ impl DiskLog {
         Ok(())
     }
 
+    pub(super) fn moved_to(&self, path: &Path) {
+        if let Ok(log) = self.log() {
+            log.folder.moved_to(path);
+        }
+    }
+
     pub(super) fn commit_delay(&self) -> Duration {
         self.log().map_or(Duration::ZERO, |log| log.folder.commit_delay())
     }

@@ -71,6 +71,13 @@ impl AclResolver {
             return Err(RpcError::InvalidRequest("Cannot resolve root ACL".into()));
         }
         let key = fingerprint(secret.unwrap_or(ANONYMOUS_SECRET));
+        if !self.replica.gate().is_open() {
+            // A standby knows neither the tokens nor the rules of the anonymous one.
+            let management = self.replica.options().acl.initial_management.as_ref();
+            let is_known =
+                secret.is_some() && management.is_some_and(|it| fingerprint(it.expose()) == key);
+            return is_known.then(|| identities.unrestricted.clone()).ok_or(RpcError::NoLeader);
+        }
         if let Some(cached) = identities.find(&key) {
             self.replica.metrics().count("acl.token.cache_hit");
             return Ok(cached);
@@ -92,6 +99,9 @@ impl AclResolver {
     /// See [`Self::resolve`].
     pub(crate) fn token_rules(&self, caller: &Caller) -> Result<Option<TokenRules>, RpcError> {
         self.resolve(caller)?;
+        if !self.replica.gate().is_open() {
+            return Err(RpcError::NoLeader);
+        }
         let (Caller::Client(secret), true) = (caller, self.replica.options().acl.enabled) else {
             return Ok(None);
         };

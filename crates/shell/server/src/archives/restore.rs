@@ -85,6 +85,24 @@ impl RestoreOptions {
         Self { omits_dialers: true, ..self }
     }
 
+    pub(crate) fn node_grace_millis(&self) -> u64 {
+        u64::try_from(self.node_grace.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// Decodes an archive, without the parts that must not be restored. Blocks.
+    pub(crate) fn read(&self, archive: &Archive) -> Result<state::Restored, ArchiveError> {
+        let state::Restored { mut store, mut warnings, mut losses } = archive.to_store()?;
+        warnings.extend(state::chain_warnings(&store));
+        let ca_warning = discard_unusable_ca(&mut store, Timestamp::from_millis(rt::unix_millis()));
+        losses.extend(ca_warning.clone().filter(|_| store.ca_state().is_none()));
+        warnings.extend(ca_warning);
+        warnings.extend(dialers_warning(&store, self.omits_dialers));
+        if self.omits_dialers {
+            state::peering::discard_dialers(&mut store);
+        }
+        Ok(state::Restored { store, warnings, losses })
+    }
+
     /// Records the agent that sent the options, unless it passed them on for another.
     pub(super) fn requested_by(self, node: &str) -> Self {
         Self { node: self.node.or_else(|| Some(node.into())), ..self }
@@ -135,24 +153,18 @@ impl SnapshotRestorer {
     ) -> Result<Restored, RpcError> {
         let (spool, restore_lock) = (upload.spool, upload.lock);
         let options = self.replica.options();
-        let requester = params.node.unwrap_or_else(|| NodeName::from(&options.node_name));
+        let requester = params.node.clone().unwrap_or_else(|| NodeName::from(&options.node_name));
         let members = options.links.gossip.members().borrow().clone();
         let mut servers = self.other_server_registrations();
         servers.push(self.self_registration.local_registration());
-        let node_grace = u64::try_from(params.node_grace.as_millis()).unwrap_or(u64::MAX);
+        let node_grace = params.node_grace_millis();
         let now = rt::unix_millis();
         let until = now.saturating_add(node_grace);
         // The decoded store is dropped in this closure, before the state machine builds a second
         // copy.
         let prepared = rt::run_blocking(move || {
             let archive = Archive::open_for_restore(Box::new(spool))?;
-            let state::Restored { mut store, mut warnings, .. } = archive.to_store()?;
-            warnings.extend(state::chain_warnings(&store));
-            warnings.extend(discard_unusable_ca(&mut store, Timestamp::from_millis(now)));
-            warnings.extend(dialers_warning(&store, params.omits_dialers));
-            if params.omits_dialers {
-                state::peering::discard_dialers(&mut store);
-            }
+            let state::Restored { mut store, mut warnings, .. } = params.read(&archive)?;
             let is_current =
                 |name: &String| servers.iter().any(|server| server.node.node.matches_ascii(name));
             let mut former_servers = state::restore::server_nodes(&store);

@@ -39,6 +39,10 @@ impl LocalUpload {
         Self { spool: Spool::default(), lock, data_dir, size: 0 }
     }
 
+    pub(crate) fn into_source(self) -> Box<dyn ArchiveSource + Send> {
+        Box::new(self.spool)
+    }
+
     /// Checks that an archive of `size` bytes is within the size limit.
     ///
     /// # Errors

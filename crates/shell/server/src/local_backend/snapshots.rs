@@ -15,6 +15,9 @@ use crate::{
     forward::{Effect, Hold, Leader, LeaderRoute},
 };
 
+const STANDBY_DENIAL: &str = "nothing was restored: this server is a standby and knows only \
+    acl.tokens.initial_management; use that token, or `consul migrate import`";
+
 impl LocalBackend {
     pub(crate) async fn save_archive(
         &self,
@@ -33,6 +36,11 @@ impl LocalBackend {
     }
 
     pub(crate) async fn begin_restore(&self, caller: &Caller) -> Result<ArchiveUpload, RpcError> {
+        if !self.replica.gate().is_open() {
+            self.authorize_snapshot(caller)
+                .map_err(|_| RpcError::Unavailable(STANDBY_DENIAL.into()))?;
+            return Ok(ArchiveUpload(Destination::Local(self.restorer.begin_upload().await)));
+        }
         // Waits for the election of a sole voter, and reports a failed disk at once.
         self.leads().await?;
         if *caller == Caller::Recovery {
@@ -89,6 +97,12 @@ impl LocalBackend {
         let Destination::Local(upload) = upload.0 else {
             return upload.finish_remotely(params).await;
         };
+        if !self.replica.gate().is_open() {
+            self.authorize_snapshot(caller)?;
+            let restored = self.operations.standby.restore(upload.into_source(), params).await?;
+            self.status.settled_status().await;
+            return Ok(restored);
+        }
         self.replica.wait_ready().await.map_err(archives::nothing_restored)?;
         // Authorize again: the upload may have taken a long time, and an earlier restore may have
         // replaced all tokens.

@@ -147,6 +147,7 @@ impl LocalBackend {
         if self.replica.consensus().is_ready() {
             return Ok(true);
         }
+        self.replica.gate().admit().await?;
         if self.replica.is_alone() {
             self.replica.wait_ready().await.map(|()| true)
         } else {
@@ -181,6 +182,7 @@ impl LocalBackend {
         request: LeaderRequest,
         failed: Option<RpcError>,
     ) -> Result<LeaderResponse, RpcError> {
+        self.replica.gate().admit().await?;
         let mut hold = self.forwarder.begin(request.effect());
         if let Some(error) = failed {
             hold.record(error.into())?;

@@ -31,9 +31,9 @@ const QUIET_PERIOD: Duration = Duration::from_secs(5);
 const SEARCH_PERIOD: Duration = Duration::from_secs(3);
 const MAX_SEARCH_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Starts the task, unless this server already belongs to a cluster.
+/// Starts the task, unless this server already belongs to a cluster or is a standby.
 pub(crate) fn start(replica: &Replica, probe: &Arc<ServerProbe>, tasks: &Tasks) {
-    if probe.describe().has_log {
+    if probe.describe().has_log || !replica.gate().is_open() {
         return;
     }
     let (replica, probe, stop) = (replica.clone(), Arc::clone(probe), tasks.clone());

@@ -49,7 +49,7 @@ impl Departure {
     pub(crate) async fn check_leave(&self) -> Result<(), RpcError> {
         let (local, others) = (self.probe.describe(), self.other_voters());
         let is_voter = local.voters.iter().any(|voter| voter.raft_id == local.server.raft_id);
-        if !is_voter || local.configuration.len() <= 1 {
+        if !is_voter || local.configuration.len() <= 1 || self.replica.gate().is_retired() {
             return Ok(());
         }
         let responses = self.ask(&others).await;

@@ -77,6 +77,9 @@ impl ReadBarrier {
     /// Passes the barrier if that needs no waiting.
     pub(crate) fn check(&self, consistency: Consistency) -> Option<Passed> {
         let replica = &self.replica;
+        if !replica.gate().is_open() {
+            return None;
+        }
         match consistency {
             Consistency::Stale => {
                 let has_confirmed = self.has_confirmed.load(Ordering::Acquire);
@@ -130,6 +133,7 @@ impl ReadBarrier {
     }
 
     async fn confirm(&self, needs_quorum: bool) -> Result<Passed, RpcError> {
+        self.replica.gate().admit().await?;
         if self.replica.is_alone() {
             return self.replica.wait_ready().await.map(|()| Passed::Leading);
         }

@@ -247,6 +247,9 @@ impl QueryEngine {
                 return has_waited;
             }
             has_waited = true;
+            if !self.replica.gate().is_open() {
+                return true;
+            }
             let _blocked = BlockedReaderGuard::new(&self.blocked_readers);
             // Check the deadline explicitly too: if every result is outdated immediately,
             // `timeout_at` never reports a timeout.

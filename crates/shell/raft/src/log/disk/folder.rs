@@ -62,6 +62,9 @@ pub(crate) trait LogDirectory: fmt::Debug + Send + Sync {
     /// Returns the numbers of the older segments, in any order.
     fn older_segments(&self) -> io::Result<Vec<u64>>;
 
+    /// Takes the new path of the active segment, after the directory was renamed.
+    fn moved_to(&self, _path: &Path) {}
+
     /// Releases the inter-process lock.
     fn unlock(&self) {}
 
@@ -96,7 +99,7 @@ pub(crate) trait RandomAccessFile: fmt::Debug + Send + Sync {
 #[derive(Debug)]
 pub(super) struct FsDirectory {
     /// The path of [`LogFileName::Current`].
-    path: PathBuf,
+    path: Mutex<PathBuf>,
     locks: Mutex<Locks>,
 }
 
@@ -110,11 +113,11 @@ struct Locks {
 
 impl FsDirectory {
     pub(super) fn new(path: &Path) -> Self {
-        Self { path: path.into(), locks: Mutex::default() }
+        Self { path: Mutex::new(path.into()), locks: Mutex::default() }
     }
 
     fn path(&self, name: LogFileName) -> PathBuf {
-        name.to_path(&self.path)
+        name.to_path(&self.path.lock())
     }
 
     fn locks(&self) -> MutexGuard<'_, Locks> {
@@ -184,7 +187,8 @@ impl LogDirectory for FsDirectory {
         if (from, to) == (LogFileName::Temporary, LogFileName::Current) {
             locks.current = locks.temporary.take();
         }
-        let directory = self.path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        let path = self.path(to);
+        let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         File::open(directory.unwrap_or_else(|| Path::new(".")))?.sync_all()
     }
 
@@ -193,8 +197,9 @@ impl LogDirectory for FsDirectory {
     }
 
     fn older_segments(&self) -> io::Result<Vec<u64>> {
-        let Some(directory) = self.path.parent() else { return Ok(Vec::new()) };
-        let prefix = format!("{}.", self.path.file_name().unwrap_or_default().to_string_lossy());
+        let path = self.path(LogFileName::Current);
+        let Some(directory) = path.parent() else { return Ok(Vec::new()) };
+        let prefix = format!("{}.", path.file_name().unwrap_or_default().to_string_lossy());
         let mut numbers = Vec::new();
         for file in fs::read_dir(directory)? {
             let name = file?.file_name();
@@ -202,6 +207,10 @@ impl LogDirectory for FsDirectory {
             numbers.extend(number.and_then(|number| number.parse::<u64>().ok()));
         }
         Ok(numbers)
+    }
+
+    fn moved_to(&self, path: &Path) {
+        *self.path.lock() = path.into();
     }
 
     fn unlock(&self) {

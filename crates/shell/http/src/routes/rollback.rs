@@ -1,0 +1,41 @@
+//! `/v1/operator/migrate/rollback`: returns the servers' data to Consul.
+
+use http::{Method, StatusCode};
+use model::standby::ServerPhase;
+use server::{BeginRollback, CancelRollback, RpcError, Standby};
+
+use crate::{call::Call, error::HttpError, response::reply::Reply};
+
+/// Reports on `GET`, begins on `PUT` and cancels on `DELETE`. A server that has exported its data
+/// cannot check tokens, so the report needs none.
+pub(super) async fn handle(call: Call) -> Result<Reply, HttpError> {
+    call.require_datacenter()?;
+    let standby = call.api.agent().server().map(server::Server::standby).ok_or_else(|| {
+        HttpError::bad_request("this is a client agent; send the request to a server")
+    })?;
+    let is_exported = standby.phase() == ServerPhase::Exported;
+    let warnings = match call.method {
+        Method::GET => return call.json(&standby.rollback_status().await),
+        Method::DELETE if is_exported => return Err(to_http(Standby::sealed_error())),
+        Method::DELETE => {
+            call.cluster().operate(&call.caller, CancelRollback {}).await.map_err(to_http)?;
+            return Ok(Reply::empty_ok());
+        }
+        _ if is_exported => Vec::new(),
+        _ => {
+            let consul_version = call.params.value("consul-version").map(Into::into);
+            let omits_unsupported = call.flag_param("omit-unsupported")?;
+            let begin = BeginRollback { consul_version, omits_unsupported };
+            call.cluster().operate(&call.caller, begin).await.map_err(to_http)?
+        }
+    };
+    call.json(&serde_json::json!({"Warnings": warnings}))
+}
+
+fn to_http(error: RpcError) -> HttpError {
+    match error {
+        RpcError::Conflict(cause) => HttpError::new(StatusCode::CONFLICT, cause),
+        RpcError::InvalidRequest(cause) => HttpError::bad_request(cause),
+        error => error.into(),
+    }
+}

@@ -1,0 +1,175 @@
+//! Decodes a cluster's first state, and forms the cluster from an import file or a restore.
+
+use std::{
+    fmt,
+    fs::File,
+    io::{self, Read},
+    path::{Path, PathBuf},
+};
+
+use futures_util::future::BoxFuture;
+use model::{
+    member::{MemberStatus, tag},
+    standby::{IMPORT_FILE, ServerPhase, ServerReport},
+    tenancy::DEFAULT,
+};
+use raft::rt;
+use state::{Archive, ArchiveSource, Store, migration::former_servers};
+
+use super::{Shared, Standby};
+use crate::{
+    Bootstrap, JoinOutcome, RestoreOptions, RpcError, archives::Restored, error::invalid_request,
+};
+
+/// A snapshot as the first state of a cluster. It has no effect until [`Standby::form`].
+pub struct Imported {
+    pub(super) store: Store,
+    index: u64,
+    /// Notes for the operator, one line each.
+    pub warnings: Vec<String>,
+    /// The warnings that mean lost data or a replaced CA.
+    pub losses: Vec<String>,
+}
+
+impl Imported {
+    /// Returns the snapshot's index.
+    pub const fn index(&self) -> u64 {
+        self.index
+    }
+}
+
+impl fmt::Debug for Imported {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Imported").field("index", &self.index).finish_non_exhaustive()
+    }
+}
+
+struct ImportFile(PathBuf);
+
+impl ArchiveSource for ImportFile {
+    fn open(&self) -> io::Result<Box<dyn Read + '_>> {
+        Ok(Box::new(File::open(&self.0)?))
+    }
+}
+
+/// Returns the index of the import file, or 0 if it is unusable, which the import then reports.
+pub(super) fn file_index(data_dir: &Path) -> Option<u64> {
+    let path = Some(data_dir.join(IMPORT_FILE)).filter(|path| path.exists())?;
+    let meta = File::open(path).ok().and_then(|mut file| Archive::verify(&mut file).ok());
+    Some(meta.map_or(0, |meta| meta.index))
+}
+
+impl Standby {
+    /// Decodes a snapshot archive in memory.
+    pub fn import(&self, archive: Vec<u8>) -> BoxFuture<'_, Result<Imported, RpcError>> {
+        Box::pin(self.0.decode(Box::new(archive), RestoreOptions::default()))
+    }
+
+    /// Serves `consul snapshot restore` on a standby. The caller must be authorized.
+    pub(crate) async fn restore(
+        &self,
+        archive: Box<dyn ArchiveSource + Send>,
+        options: RestoreOptions,
+    ) -> Result<Restored, RpcError> {
+        let failed = |error| invalid_request(format!("nothing was restored: {error}"));
+        let imported = self.0.decode(archive, options).await.map_err(failed)?;
+        let voters = self.0.find_voters(&imported).await.map_err(failed)?;
+        let warnings = imported.warnings.clone();
+        self.form(imported, voters).await?;
+        let deadline = rt::now() + 4 * self.0.replica.options().rpc_hold_timeout;
+        rt::timeout_at(deadline, self.serving()).await.map_err(|_| {
+            RpcError::OutcomeUnknown(
+                "the snapshot is stored, but no leader is elected yet; check the servers".into(),
+            )
+        })?;
+        Ok(Restored { index: self.0.replica.store().index(), warnings })
+    }
+}
+
+impl Shared {
+    async fn decode(
+        &self,
+        source: Box<dyn ArchiveSource + Send>,
+        options: RestoreOptions,
+    ) -> Result<Imported, RpcError> {
+        let identity = self.replica.consensus().identity();
+        let now = self.replica.consensus().log_time();
+        let decoded = rt::run_blocking(move || {
+            let archive = Archive::open_for_restore(source).map_err(invalid_request)?;
+            let index = archive.meta().index;
+            let state::Restored { mut store, warnings, losses } =
+                options.read(&archive).map_err(invalid_request)?;
+            let own_row = store.agent_node(DEFAULT, &identity.server.name);
+            // Servers that are replaced in place keep their rows, and peers their addresses.
+            if own_row.is_none_or(|row| row.node.id != identity.server.node_id) {
+                state::restore::replace_servers(&mut store, Vec::new());
+            }
+            let (version, grace) = (identity.max_apply_version, options.node_grace_millis());
+            let store = state::migration::first_state(store, version, now, grace)?;
+            Ok(Imported { store, index, warnings, losses })
+        });
+        decoded.await.map_err(|error| RpcError::internal(&error))?
+    }
+
+    /// Forms the cluster if this server has the latest import file.
+    pub(super) async fn import_file(&self, reports: &[ServerReport]) -> Result<(), RpcError> {
+        let options = self.replica.options();
+        let is_chosen = |reports: &[ServerReport]| {
+            let holders = reports.iter().filter_map(|it| Some((it.import_index?, &it.node_id)));
+            holders.max().is_some_and(|(_, node_id)| *node_id == options.node_id)
+        };
+        let Some(data_dir) = options.data_dir.as_ref().filter(|_| is_chosen(reports)) else {
+            return Ok(());
+        };
+        let failed = |error| RpcError::Conflict(format!("{IMPORT_FILE} is not imported: {error}"));
+        self.check_servers(reports, 1).map_err(failed)?;
+        let file = Box::new(ImportFile(data_dir.join(IMPORT_FILE)));
+        let imported = self.decode(file, RestoreOptions::default()).await.map_err(failed)?;
+        let voters = self.find_voters(&imported).await.map_err(failed)?;
+        if is_chosen(&voters) { self.form(imported, &voters).await } else { Ok(()) }
+    }
+
+    /// Returns all servers, after a search for a cluster that is still running.
+    async fn find_voters(&self, imported: &Imported) -> Result<Vec<ServerReport>, RpcError> {
+        let options = self.replica.options();
+        if let JoinOutcome::Rejected(cause) = options.links.gossip.search().await {
+            return Err(RpcError::Conflict(format!("a running agent refuses this one: {cause}")));
+        }
+        // The servers that are absent must be too few to run Consul.
+        let is_in_place = self.phase() != ServerPhase::Joining;
+        let needs_majority = is_in_place || options.bootstrap == Bootstrap::Join;
+        let former = if needs_majority { former_servers(&imported.store).len() } else { 0 };
+        let (mut reports, members) = (self.survey().await, self.members());
+        self.check_servers(&reports, former / 2 + 1)?;
+        reports.retain(|it| {
+            it.node_id == options.node_id
+                || members.get(&it.name).is_none_or(|it| it.tag(tag::READ_REPLICA).is_none())
+        });
+        Ok(reports)
+    }
+
+    fn check_servers(&self, reports: &[ServerReport], minimum: usize) -> Result<(), RpcError> {
+        let expected = match self.replica.options().bootstrap {
+            Bootstrap::Expect(servers) => minimum.max(servers as usize),
+            Bootstrap::Alone | Bootstrap::Join => minimum,
+        };
+        let (members, others) = (self.members(), self.other_servers());
+        let mut alive = members.values().filter(|it| it.status == MemberStatus::Alive);
+        let silent = others.iter().find(|it| reports.iter().all(|report| report.name != it.name));
+        let obstacle = if let Some(consul) = alive.find(|it| it.is_consul_server()) {
+            format!(
+                "the Consul server {:?} is alive; stop all Consul servers, or use `consul migrate run`",
+                consul.name
+            )
+        } else if let Some(other) = reports.iter().find(|it| it.has_log) {
+            format!("server {:?} already has a cluster; restore snapshots there", other.name)
+        } else if let Some(other) = silent {
+            format!("server {:?} does not respond; start it, or use force-leave", other.name)
+        } else if reports.len() < expected {
+            format!("{} of {expected} servers are running; start the others", reports.len())
+        } else {
+            return Ok(());
+        };
+        Err(RpcError::Conflict(obstacle))
+    }
+}
