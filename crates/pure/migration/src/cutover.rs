@@ -15,6 +15,8 @@
 
 use std::{collections::BTreeSet, net::SocketAddr};
 
+use model::standby::{ServerPhase, ServerReport};
+
 /// A Consul server's description of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsulServer {
@@ -35,6 +37,12 @@ pub struct Voter {
     pub raft_id: u64,
 }
 
+impl Voter {
+    pub fn of(report: &ServerReport) -> Self {
+        Self { address: report.address, raft_id: report.raft_id }
+    }
+}
+
 /// The servers that responded to one round of requests.
 #[derive(Clone, Debug, Default)]
 pub struct Observation {
@@ -43,6 +51,15 @@ pub struct Observation {
     /// Includes this server.
     pub standbys: BTreeSet<Voter>,
     pub consul: Vec<ConsulServer>,
+}
+
+impl Observation {
+    pub fn new(is_prepared: bool, reports: &[ServerReport], consul: Vec<ConsulServer>) -> Self {
+        let standbys = reports.iter().filter(|report| {
+            matches!(report.phase, ServerPhase::Standby | ServerPhase::Joining) && !report.has_log
+        });
+        Self { is_prepared, standbys: standbys.map(Voter::of).collect(), consul }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +77,10 @@ pub enum Action {
         imported: Option<u64>,
     },
     /// Form the cluster from the imported state. This must fail if one of the voters has restarted.
-    Commit(BTreeSet<Voter>),
+    Commit {
+        source: SocketAddr,
+        voters: BTreeSet<Voter>,
+    },
 }
 
 #[derive(Clone, Debug)]
@@ -187,7 +207,9 @@ impl Cutover {
             // The first import overlaps with the time that the leader takes to step down.
             Attempt { imported: None, .. } => Action::Copy { source, imported: None },
             _ if !leaders.is_empty() => Action::Wait,
-            Attempt { is_final: true, voters, .. } => Action::Commit(voters.clone()),
+            Attempt { is_final: true, voters, .. } => {
+                Action::Commit { source, voters: voters.clone() }
+            }
             Attempt { imported, .. } => Action::Copy { source, imported: *imported },
         }
     }

@@ -143,7 +143,8 @@ fn abort(server: &ServerStatus, problem: &str) -> Step {
 fn after_commit(servers: &[ServerStatus]) -> Step {
     let find = |test: fn(&State) -> bool| servers.iter().find(|server| test(&server.state));
     if find(|state| matches!(state, State::Active { has_leader: true, .. })).is_none() {
-        return unreachable(servers).unwrap_or(Step::Wait("Proconsul to elect a leader".into()));
+        return unreachable(servers)
+            .unwrap_or_else(|| Step::Wait("Proconsul to elect a leader".into()));
     }
     if let Some(leader) = find(|state| *state == State::Consul { is_leader: true }) {
         return Step::Blocked(format!(

@@ -1,8 +1,15 @@
 //! The state of each server during a migration, as the HTTP API reports it.
 
-use std::{fmt, net::SocketAddr};
+use std::{collections::BTreeMap, fmt, net::SocketAddr};
 
+pub use model::standby::Readiness as Standby;
+use model::{
+    member::{Member, MemberStatus},
+    standby::{ServerPhase, ServerReport},
+};
 use serde::{Deserialize, Serialize};
+
+use crate::cutover::ConsulServer;
 
 /// Route that returns a [`Status`].
 pub const STATUS_PATH: &str = "/v1/operator/migration";
@@ -49,15 +56,56 @@ pub enum State {
     RolledBack,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Standby {
-    /// Set if the server holds an operator's token.
-    pub is_prepared: bool,
-    /// Consul's last leader, while this server could copy all acknowledged writes from it.
-    pub source: Option<SocketAddr>,
-    /// Cause of the last failure, or the reason why the server cannot proceed.
-    pub problem: Option<String>,
+impl Status {
+    /// Combines the responses of both programs' servers with the gossip members, by RPC address.
+    pub fn new<'m>(
+        node: &str,
+        members: impl IntoIterator<Item = (SocketAddr, &'m Member)>,
+        reports: &[ServerReport],
+        consul: &[ConsulServer],
+    ) -> Self {
+        let is_committed = reports.iter().any(|report| report.phase.is_serving());
+        // Until the commit, Consul's configuration says which servers count.
+        let newest = consul.iter().max_by_key(|it| (it.term, it.is_leader));
+        let peers = newest.filter(|_| !is_committed).map(|server| &server.peers);
+        let mut names: BTreeMap<_, _> =
+            peers.into_iter().flatten().map(|peer| (*peer, peer.to_string())).collect();
+        for (address, member) in members {
+            let is_present = member.status != MemberStatus::Left;
+            if peers.map_or(is_present, |peers| peers.contains(&address)) {
+                names.insert(address, member.name.to_string());
+            }
+        }
+        names.extend(reports.iter().map(|report| (report.address, report.name.to_string())));
+        let servers = names.into_iter().map(|(address, node)| {
+            let report = reports.iter().find(|report| report.address == address);
+            let state = match (report, consul.iter().find(|it| it.address == address)) {
+                (Some(report), _) => State::of(report, is_committed),
+                (None, Some(server)) => State::Consul { is_leader: server.is_leader },
+                (None, None) => State::Unreachable,
+            };
+            ServerStatus { node, address, state }
+        });
+        Self { node: node.into(), servers: servers.collect() }
+    }
+}
+
+impl State {
+    fn of(report: &ServerReport, is_committed: bool) -> Self {
+        let ServerReport { has_leader, is_voter, .. } = *report;
+        match report.phase {
+            ServerPhase::Standby => {
+                let own = report.cutover.problem.clone().filter(|_| !is_committed);
+                let problem = own.or_else(|| report.problem.clone());
+                Self::Standby(Standby { problem, ..report.cutover.clone() })
+            }
+            ServerPhase::Joining if !is_committed => Self::Sealed,
+            ServerPhase::Joining => Self::Active { has_leader, is_voter: false },
+            ServerPhase::Active => Self::Active { has_leader, is_voter },
+            ServerPhase::Frozen => Self::Frozen,
+            ServerPhase::Exported => Self::RolledBack,
+        }
+    }
 }
 
 impl fmt::Display for State {

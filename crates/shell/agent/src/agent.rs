@@ -40,6 +40,7 @@ use self::cluster_node::ClusterNode;
 use crate::{
     AgentTokens, AuditLog, Connections, Events, LanPool, LogFeed, WanPool,
     ads::StreamCounts,
+    cutover::coordinator::Coordinator,
     local::Local,
     net::{
         dns::DnsServer, grpc::availability::Availability, rate_limiter::RateLimiter,
@@ -74,6 +75,7 @@ struct Shared {
     /// Unix socket files of the API, removed on shutdown.
     socket_files: Mutex<Option<SocketFiles>>,
     node: ClusterNode,
+    coordinator: Option<Coordinator>,
     metrics: Arc<Metrics>,
     local: Local,
     leaf_certs: LeafCertCache,
@@ -110,6 +112,11 @@ impl Agent {
     /// Cluster requests go through [`Self::cluster`].
     pub fn server(&self) -> Option<&Server> {
         self.shared.node.server.as_ref()
+    }
+
+    /// Returns this server's part in a cutover from Consul; `None` on a client agent.
+    pub fn coordinator(&self) -> Option<&Coordinator> {
+        self.shared.coordinator.as_ref()
     }
 
     /// Returns the caller for requests that the agent makes on its own behalf.

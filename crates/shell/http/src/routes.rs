@@ -14,6 +14,7 @@ mod ca;
 pub(crate) mod catalog;
 mod config;
 mod coordinate;
+mod cutover;
 pub(crate) mod debug;
 mod discovery_chain;
 mod event;
@@ -254,6 +255,8 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/internal/ui/gateway-intentions/", [GET], gateways::intentions),
     open!("/v1/internal/ui/metrics-proxy/", [GET], metrics_proxy::proxy_metrics),
     endpoint!("/v1/internal/ui/service-topology/", [GET], ui_topology::service),
+    open!("/v1/operator/migration", [GET], cutover::status),
+    open!("/v1/operator/migration/prepare", [PUT], cutover::prepare),
     open!("/v1/operator/doctor", [GET], operator::doctor),
     open!("/v1/operator/migrate/rollback", [GET, PUT, DELETE], rollback::handle),
     endpoint!("/v1/operator/usage", [GET], operator::usage),

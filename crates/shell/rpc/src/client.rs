@@ -27,7 +27,7 @@ use tokio_util::{
 use crate::{
     body::{Body, MAX_RESPONSE_BYTES, Origin},
     connection::{self, ConnectError, Established, RemoteServer},
-    dial::Dial,
+    dial::{Dial, Io},
     error::{CallError, Rejection},
     handshake::Hello,
     keep_alive::{KeepAlive, SILENCE_TIMEOUT},
@@ -135,6 +135,16 @@ impl Client {
             // Only a new handshake shows the secret to the other servers.
             self.pool.entries.lock().clear();
         }
+    }
+
+    /// Connects to a Consul server with this agent's TLS settings, and selects one of Consul's
+    /// protocols by its first byte. The caller applies the timeout.
+    pub fn connect_to_consul(
+        &self,
+        address: SocketAddr,
+        protocol: u8,
+    ) -> BoxFuture<'_, std::io::Result<Box<dyn Io>>> {
+        Box::pin(connection::connect_to_consul(&*self.pool.dial, &self.pool.tls, address, protocol))
     }
 
     /// Asks a server, trusted or not, for its cluster. Returns `None` if its release states none.

@@ -107,13 +107,24 @@ pub(crate) async fn connect(
     Ok(Established { sender, driver, last_read, server })
 }
 
-async fn greet(
+pub(crate) async fn connect_to_consul(
+    dial: &dyn Dial,
+    tls: &Tls,
+    address: SocketAddr,
+    protocol: u8,
+) -> io::Result<Box<dyn Io>> {
+    let config = tls.current().map_err(io::Error::other)?;
+    let started = start_tls(dial.connect(address).await?, config.as_deref()).await;
+    let (mut io, _) = started.map_err(|it| io::Error::other(tls::describe_setup_error(&it)))?;
+    io.write_all(&[protocol]).await?;
+    Ok(io)
+}
+
+/// Switches to TLS if outgoing connections use it.
+async fn start_tls(
     mut io: Box<dyn Io>,
     tls: Option<&RpcTlsConfig>,
-    trust: &Trust,
-    hello: &Hello,
-    address: SocketAddr,
-) -> io::Result<(Box<dyn Io>, RemoteServer)> {
+) -> io::Result<(Box<dyn Io>, Evidence)> {
     let mut evidence = Evidence::default();
     if let Some(tls) = tls
         && let Some((config, name)) = tls.client()
@@ -124,6 +135,17 @@ async fn greet(
         evidence.has_server_certificate = tls.names_server(chain);
         io = Box::new(stream);
     }
+    Ok((io, evidence))
+}
+
+async fn greet(
+    io: Box<dyn Io>,
+    tls: Option<&RpcTlsConfig>,
+    trust: &Trust,
+    hello: &Hello,
+    address: SocketAddr,
+) -> io::Result<(Box<dyn Io>, RemoteServer)> {
+    let (mut io, mut evidence) = start_tls(io, tls).await?;
     let secret = trust.secret();
     let nonce = secret.is_some().then(Nonce::random).transpose()?;
     let greeting = Greeting { nonce, ..Greeting::new(hello.clone()) };

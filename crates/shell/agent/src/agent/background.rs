@@ -194,6 +194,14 @@ pub(super) fn spawn_cluster_choice(agent: &Agent) {
     }
 }
 
+pub(super) fn spawn_cutover(agent: &Agent) {
+    spawn(agent, |agent| async move {
+        let Some(coordinator) = agent.coordinator() else { return };
+        let run = Box::pin(crate::cutover::driver::run(coordinator));
+        agent.stopping().run_until_cancelled(run).await;
+    });
+}
+
 pub(super) fn spawn_event_delivery(agent: &Agent) {
     spawn(agent, |agent| async move {
         agent.stopping().run_until_cancelled(deliver_events(&agent)).await;

@@ -27,6 +27,7 @@ use crate::{
     ads::{AdsContext, AdsService, exposure::exposure_warning},
     cluster_catalog::ClusterCatalog,
     configuration::auto_reload::FileWatcher,
+    cutover::coordinator::Coordinator,
     dataplane::Dataplane,
     local::{Local, LocalError},
     net::{
@@ -129,6 +130,7 @@ impl Agent {
             background::spawn_last_seen_updates(&agent);
             background::spawn_coordinate_updates(&agent);
             background::spawn_proxy_reports(&agent);
+            background::spawn_cutover(&agent);
             background::spawn_event_delivery(&agent);
             agent.pool().start_joining(leads_alone(&agent));
             agent.spawn_metric_sinks();
@@ -198,6 +200,7 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
         startup_config,
         config,
         proxy_configs,
+        coordinator: node.server.as_ref().map(|server| Coordinator::new(server, &node.links)),
         xds_streams: Arc::default(),
         availability: Availability::new(node.server.clone(), node.links.gossip.members()),
         bootstrap_cancel: Mutex::default(),

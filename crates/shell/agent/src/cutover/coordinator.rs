@@ -1,0 +1,124 @@
+//! The handle through which the HTTP API prepares and observes a cutover.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use futures_util::future::BoxFuture;
+use migration::Status;
+use model::{Secret, standby::ServerPhase};
+use parking_lot::Mutex;
+use server::{ClusterLinks, RpcError, Server, Standby};
+use tokio::sync::Mutex as AsyncMutex;
+
+use super::consul_servers::{Connections, ConsulServers, rpc_address};
+
+/// A server's part in the cutover. Clones share state.
+#[derive(Clone, Debug)]
+pub struct Coordinator {
+    pub(super) standby: Standby,
+    pub(super) consul: ConsulServers,
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug, Default)]
+struct Shared {
+    session: Mutex<Session>,
+    /// Limits memory to one rehearsal.
+    rehearsal: AsyncMutex<()>,
+    /// Keeps status requests, which need no token, below Consul's limit on connections.
+    probe: AsyncMutex<()>,
+}
+
+/// The state that the driver and the HTTP API share. It is never stored.
+#[derive(Debug, Default)]
+pub(super) struct Session {
+    pub(super) token: Option<Secret<String>>,
+    pub(super) source: Option<SocketAddr>,
+    pub(super) problem: Option<String>,
+}
+
+impl Coordinator {
+    pub(crate) fn new(server: &Server, links: &ClusterLinks) -> Self {
+        let consul = ConsulServers {
+            rpc: links.rpc.clone(),
+            members: links.gossip.members(),
+            acls_enabled: server.options().acl.enabled,
+        };
+        let standby = server.standby().clone();
+        Self { standby, consul, shared: Arc::default() }
+    }
+
+    /// Returns `true` if this server has a state in which to look up tokens.
+    pub fn is_serving(&self) -> bool {
+        self.standby.is_serving()
+    }
+
+    /// Describes all servers of both programs. It needs no leader.
+    pub fn status(&self) -> BoxFuture<'_, Status> {
+        Box::pin(async move {
+            let _permit = self.shared.probe.lock().await;
+            let mut connections = Connections::new();
+            let (reports, consul) =
+                tokio::join!(self.standby.survey(), self.consul.probe(&mut connections));
+            let members = Arc::clone(&self.consul.members.borrow());
+            let servers = members.values().filter_map(|it| Some((rpc_address(it)?, &**it)));
+            Status::new(&self.consul.rpc.hello().node_name, servers, &reports, &consul)
+        })
+    }
+
+    /// Has Consul authorize `token`, rehearses the import, and keeps the token in memory. From then
+    /// on, this server completes the cutover as soon as a majority of the servers are standbys.
+    pub fn prepare(&self, token: Secret<String>) -> BoxFuture<'_, Result<(), RpcError>> {
+        Box::pin(async move {
+            let conflict = |cause: &str| {
+                RpcError::Conflict(format!("{cause}; `consul migrate status` shows the next step"))
+            };
+            let _permit = self.shared.rehearsal.lock().await;
+            if self.standby.phase() != ServerPhase::Standby {
+                return Err(conflict("this server is not a standby"));
+            }
+            self.consul.authorize(&token).await?;
+            let source = self.shared.session.lock().source;
+            let source = source.ok_or_else(|| conflict("Consul's leader is not confirmed"))?;
+            self.consul.voters(source, &token).await.map_err(RpcError::Conflict)?;
+            let (index, _) = self.copy(source, &token, None).await.map_err(RpcError::Conflict)?;
+            tracing::info!(%source, index, "rehearsed the import; prepared for the cutover");
+            self.update(|session| session.token = Some(token));
+            Ok(())
+        })
+    }
+
+    /// Takes a snapshot, and imports it in memory unless its index is `known`.
+    pub(super) async fn copy(
+        &self,
+        source: SocketAddr,
+        token: &Secret<String>,
+        known: Option<u64>,
+    ) -> Result<(u64, Option<server::Imported>), String> {
+        let taken = self.consul.snapshot(source, token, known).await;
+        let (index, archive) =
+            taken.map_err(|error| format!("failed to take a snapshot at {source}: {error}"))?;
+        let Some(archive) = archive else { return Ok((index, None)) };
+        match self.standby.import(archive).await {
+            Ok(imported) if imported.losses.is_empty() => Ok((index, Some(imported))),
+            Ok(imported) => {
+                Err(format!("the import would lose data: {}", imported.losses.join("; ")))
+            }
+            Err(error) => Err(format!("failed to import Consul's snapshot: {error}")),
+        }
+    }
+
+    pub(super) fn token(&self) -> Option<Secret<String>> {
+        self.shared.session.lock().token.clone()
+    }
+
+    /// Changes the session, and publishes it in this server's report.
+    pub(super) fn update(&self, change: impl FnOnce(&mut Session)) {
+        let mut session = self.shared.session.lock();
+        change(&mut session);
+        self.standby.set_readiness(model::standby::Readiness {
+            is_prepared: session.token.is_some(),
+            source: session.source,
+            problem: session.problem.clone(),
+        });
+    }
+}

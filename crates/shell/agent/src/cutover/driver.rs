@@ -1,0 +1,152 @@
+//! Performs the actions of [`migration::Cutover`] on a standby.
+
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
+
+use migration::{Action, Cutover, Event, Observation, Voter};
+use model::standby::{ServerPhase, ServerReport};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    consul_servers::Connections,
+    coordinator::{Coordinator, Session},
+};
+
+const IDLE_INTERVAL: Duration = Duration::from_millis(250);
+/// Polling interval of a prepared standby, which adds to the write pause.
+const PREPARED_INTERVAL: Duration = Duration::from_millis(50);
+const MIN_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(3);
+const ROOTS_INTERVAL: Duration = Duration::from_secs(5);
+/// Time after the fence for which requests are held. If the cutover takes longer, rejecting them
+/// lets client agents send their stale reads to Consul's remaining servers.
+const MAX_HOLD: Duration = Duration::from_secs(30);
+
+/// Runs until the server is no longer a standby.
+pub(crate) async fn run(coordinator: &Coordinator) {
+    let driver = Driver {
+        coordinator,
+        machine: Cutover::new(coordinator.standby.report().address),
+        connections: Connections::new(),
+        reports: Vec::new(),
+        imported: None,
+        fenced_at: None,
+    };
+    tokio::select! {
+        () = driver.run() => {}
+        () = follow_roots(coordinator) => {}
+    }
+    coordinator.update(|session| *session = Session::default());
+    coordinator.standby.hold_requests(false);
+    coordinator.standby.set_reported_leader(None);
+}
+
+/// Lets clients with a certificate from `auto_encrypt` connect before the state is imported.
+async fn follow_roots(coordinator: &Coordinator) {
+    let mut trusted = Vec::new();
+    let mut interval = PREPARED_INTERVAL;
+    loop {
+        if let Some(roots) = coordinator.consul.roots().await.filter(|roots| *roots != trusted) {
+            trusted.clone_from(&roots);
+            coordinator.standby.set_consul_roots(roots);
+        }
+        // The first attempts may precede the join.
+        sleep(interval).await;
+        interval = ROOTS_INTERVAL.min(interval * 3 / 2);
+    }
+}
+
+struct Driver<'c> {
+    coordinator: &'c Coordinator,
+    machine: Cutover,
+    connections: Connections,
+    /// Proconsul's servers, as of the last observation.
+    reports: Vec<ServerReport>,
+    imported: Option<server::Imported>,
+    fenced_at: Option<Instant>,
+}
+
+impl Driver<'_> {
+    async fn run(mut self) {
+        let standby = &self.coordinator.standby;
+        let mut action = Action::Observe;
+        while matches!(standby.phase(), ServerPhase::Standby | ServerPhase::Joining) {
+            let event = Box::pin(self.perform(action)).await.unwrap_or_else(Event::Failed);
+            action = self.machine.handle(event);
+            self.publish();
+        }
+    }
+
+    async fn perform(&mut self, action: Action) -> Result<Event, String> {
+        let Coordinator { standby, consul, .. } = self.coordinator;
+        let token = self.coordinator.token();
+        match action {
+            Action::Observe => {}
+            Action::Wait if token.is_some() => sleep(PREPARED_INTERVAL).await,
+            Action::Wait => sleep(IDLE_INTERVAL).await,
+            Action::BackOff => sleep(rand::random_range(MIN_BACKOFF..MAX_BACKOFF)).await,
+            Action::ConfirmLeader(address) => {
+                return consul.read_consistently(address).await.map(|()| Event::LeaderConfirmed);
+            }
+            Action::Copy { source, imported } => {
+                let token = token.unwrap_or_default();
+                let (index, state) = self.coordinator.copy(source, &token, imported).await?;
+                tracing::info!(%source, index, "took a snapshot of Consul's last leader");
+                self.imported = state.or_else(|| self.imported.take());
+                return Ok(Event::Copied { index });
+            }
+            Action::Commit { source, voters } => {
+                self.commit(source, &voters).await?;
+                standby.serving().await;
+            }
+        }
+        let (reports, servers) =
+            tokio::join!(standby.survey(), consul.probe(&mut self.connections));
+        self.reports = reports;
+        Ok(Event::Observed(Observation::new(token.is_some(), &self.reports, servers)))
+    }
+
+    async fn commit(&mut self, source: SocketAddr, voters: &BTreeSet<Voter>) -> Result<(), String> {
+        let token = self.coordinator.token().unwrap_or_default();
+        let imported = self.imported.take().ok_or("no snapshot has been imported")?;
+        let mut reports = self.reports.clone();
+        reports.retain(|report| voters.contains(&Voter::of(report)));
+        let node_ids = self.coordinator.consul.voters(source, &token).await?;
+        for ServerReport { name, address, node_id, .. } in &reports {
+            if node_ids.get(address).is_none_or(|id| **id != **node_id) {
+                return Err(format!("{name} has another node ID than Consul's voter at {address}"));
+            }
+        }
+        let formed = self.coordinator.standby.form(imported, reports).await;
+        formed.map_err(|error| format!("failed to form the cluster: {error}"))
+    }
+
+    fn publish(&mut self) {
+        let standby = &self.coordinator.standby;
+        let now = Instant::now();
+        if !self.machine.is_copying() {
+            self.imported = None;
+        }
+        if self.machine.is_fenced() && self.fenced_at.is_none() {
+            tracing::info!("a majority of the servers are standbys, so Consul accepts no writes");
+            self.fenced_at = Some(now);
+        } else if !self.machine.is_fenced() && standby.phase() == ServerPhase::Standby {
+            self.fenced_at = None;
+        }
+        standby.hold_requests(self.fenced_at.is_some_and(|start| now < start + MAX_HOLD));
+        let source = self.machine.source();
+        // A readiness probe that passes lets an orchestrator restart the next server.
+        let is_ready = !self.machine.is_fenced()
+            && self.reports.iter().any(|it| it.cutover.is_prepared && it.cutover.source == source);
+        standby.set_reported_leader(source.filter(|_| is_ready).map(|it| it.to_string()));
+        let problem = self.machine.problem().filter(|_| !standby.is_serving());
+        self.coordinator.update(|session| {
+            if let Some(problem) = problem.filter(|_| session.problem.as_deref() != problem) {
+                tracing::warn!(
+                    "the cutover cannot proceed: {problem}; see `consul migrate status`"
+                );
+            }
+            session.source = source;
+            session.problem = problem.map(str::to_owned);
+        });
+    }
+}

@@ -1,0 +1,43 @@
+//! `/v1/operator/migration`: the state of a migration from Consul, and the start of its cutover.
+//!
+//! A standby cannot resolve tokens. It reports the servers to any caller, as `/v1/status/peers`
+//! does, and has Consul authorize a request to prepare.
+
+use agent::Coordinator;
+use http::StatusCode;
+use model::{
+    Tenancy,
+    acl::{Access, Permission, Resource},
+};
+use server::RpcError;
+
+use crate::{call::Call, error::HttpError, response::reply::Reply};
+
+pub(super) async fn status(call: Call) -> Result<Reply, HttpError> {
+    call.json(&coordinator(&call, Access::Read).await?.status().await)
+}
+
+pub(super) async fn prepare(call: Call) -> Result<Reply, HttpError> {
+    let coordinator = coordinator(&call, Access::Write).await?;
+    match coordinator.prepare(call.caller.token().cloned().unwrap_or_default()).await {
+        Ok(()) => call.json(&coordinator.status().await),
+        Err(RpcError::Conflict(cause)) => Err(HttpError::new(StatusCode::CONFLICT, cause)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns the server's coordinator, after checking the token if this agent can.
+async fn coordinator(call: &Call, access: Access) -> Result<&Coordinator, HttpError> {
+    call.require_datacenter()?;
+    let coordinator = call.api.agent().coordinator();
+    if coordinator.is_none_or(Coordinator::is_serving) {
+        if coordinator.is_none() || call.identity().is_err() {
+            call.cluster().prepare(&call.caller).await;
+        }
+        let permission = Permission::unnamed(Resource::Operator, access, &Tenancy::default());
+        call.cluster().require(&call.caller, &permission)?;
+    }
+    coordinator.ok_or_else(|| {
+        HttpError::bad_request("this is a client agent; choose a server with -http-addr")
+    })
+}
