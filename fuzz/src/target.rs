@@ -63,4 +63,5 @@ pub const TARGETS: &[Target] = &[
     row!(http_query, 36_000, 1_024),
     row!(http_body, 24_000, 4_096),
     row!(http_request, 3_000, 2_048),
+    row!(consul_rpc, 1_500, 4_096),
 ];

@@ -51,3 +51,6 @@ pub mod http_request;
 
 // Shared state store fixture.
 mod store;
+
+// Consul's client agents.
+pub mod consul_rpc;

@@ -98,7 +98,7 @@ pub fn run(data: &[u8]) {
             if let Some(old) = dev_agent.take() {
                 old.shutdown();
             }
-            *dev_agent = Some(DevAgent::start());
+            *dev_agent = Some(DevAgent::start(""));
         }
         if let Some(dev_agent) = dev_agent.as_mut() {
             dev_agent.check_response(request, data);
@@ -131,22 +131,22 @@ fn parse_request(data: &[u8]) -> Option<Request<Full<Bytes>>> {
 static DEV_AGENT: Mutex<Option<DevAgent>> = Mutex::new(None);
 
 /// A single dev-mode agent.
-struct DevAgent {
-    runtime: Runtime,
-    agent: Agent,
+pub(super) struct DevAgent {
+    pub(super) runtime: Runtime,
+    pub(super) agent: Agent,
     api: HttpApi,
     requests_served: u32,
 }
 
 impl DevAgent {
-    fn start() -> Self {
+    pub(super) fn start(extra_hcl: &str) -> Self {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
             .build()
             .expect("the runtime starts");
         let hcl = format!(
-            "bind_addr = \"127.0.0.1\" node_name = \"fuzz\" ports {{ http = -1 https = -1 dns = -1 grpc = {} grpc_tls = {} }}",
+            "bind_addr = \"127.0.0.1\" node_name = \"fuzz\" ports {{ http = -1 https = -1 dns = -1 grpc = {} grpc_tls = {} }} {extra_hcl}",
             ports::free_port(),
             ports::free_port(),
         );
@@ -166,7 +166,7 @@ impl DevAgent {
         dev_agent
     }
 
-    fn shutdown(self) {
+    pub(super) fn shutdown(self) {
         self.runtime.block_on(self.agent.shutdown());
     }
 

@@ -18,6 +18,7 @@ mod mask;
 mod unordered;
 
 mod barrier;
+mod consul_client;
 mod pair;
 mod replay;
 mod report;
@@ -59,7 +60,7 @@ fn run_replay(names: NameSet) -> Result<Report, String> {
     let steps = data::load_steps(names)?;
     let pair = ClusterPair::start(binary::path(Build::Plain)?, names)?;
     let table = if is_proconsul(&pair)? {
-        KnownDifferences::parse(&data::load_known_differences()?)?
+        KnownDifferences::parse(&data::load_known_differences("differences.md")?)?
     } else {
         KnownDifferences::default()
     };

@@ -4,3 +4,4 @@ mod fleet;
 mod aliases;
 mod client_swap;
 mod consul_agent_mesh;
+mod rpc;

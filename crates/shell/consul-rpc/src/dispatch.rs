@@ -260,3 +260,27 @@ fn common_fields<'b>(method: &str, mut bytes: &'b [u8]) -> Result<Value<'b>, Err
     }
     Ok(body)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reference_page_lists_each_method_once() {
+        let msgpack = METHODS.iter().copied().flatten().map(|it| it.name.to_owned());
+        let grpc = GRPC_METHODS.iter().copied().flatten().map(|it| it.name[1..].replace('/', "."));
+        let mut served: Vec<String> = msgpack.chain(grpc).collect();
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/consul-agents.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        let (_, tables) = page.split_once("## Methods").unwrap();
+        let mut listed = Vec::new();
+        for row in tables.lines().filter(|line| line.starts_with("| `")) {
+            let mut names = row.split('`').skip(1).step_by(2);
+            let service = names.next().unwrap();
+            listed.extend(names.map(|method| format!("{service}.{method}")));
+        }
+        served.sort();
+        listed.sort();
+        assert_eq!(listed, served);
+    }
+}

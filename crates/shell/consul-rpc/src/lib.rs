@@ -32,4 +32,4 @@ mod operator;
 mod service_mesh;
 mod status;
 
-pub use transport::serve;
+pub use transport::{handler, serve};

@@ -4,7 +4,7 @@
 
 mod calls;
 mod client;
-pub(crate) mod framing;
+mod framing;
 mod grpc;
 mod multiplex;
 mod snapshot;
@@ -21,10 +21,15 @@ use crate::dispatch::{Dispatcher, Origin};
 
 /// Starts to serve Consul's client agents on the RPC port, if `agent` is a server.
 pub fn serve(agent: &Agent) {
-    if let Some(server) = agent.server() {
-        let dispatcher = Dispatcher::new(agent.clone(), server.standby().clone());
-        agent.serve_consul_agents(Arc::new(Transport(dispatcher)));
+    if let Some(handler) = handler(agent) {
+        agent.serve_consul_agents(handler);
     }
+}
+
+/// Returns the server of Consul's protocols; `None` on a client agent.
+pub fn handler(agent: &Agent) -> Option<Arc<dyn ConsulHandler>> {
+    let standby = agent.server()?.standby().clone();
+    Some(Arc::new(Transport(Dispatcher::new(agent.clone(), standby))))
 }
 
 struct Transport(Dispatcher);

@@ -1,0 +1,6 @@
+//! Consul's RPC protocol, tested without Consul.
+
+mod acl;
+mod client;
+mod replay;
+mod transport;
