@@ -86,7 +86,10 @@ fn parse_plan(args: &[String]) -> Result<BenchPlan, String> {
     let mut plan = BenchPlan {
         subjects: Vec::new(),
         // One round of `slow-sync` takes minutes, so it runs only on request.
-        cases: Case::ALL.into_iter().filter(|case| *case != Case::SlowSync).collect(),
+        cases: Case::ALL
+            .into_iter()
+            .filter(|case| ![Case::SlowSync, Case::ConsulClients].contains(case))
+            .collect(),
         rounds: 5,
         window: Duration::from_secs(3),
         size: 1,

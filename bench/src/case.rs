@@ -72,10 +72,14 @@ pub enum Case {
     Failover,
     /// Cost of many idle client agents to a server.
     Connections,
+    /// CPU time of three servers that serve Consul's client agents.
+    ConsulClients,
+    /// Memory of a server that holds the blocking queries of many synthetic Consul agents.
+    ConsulQueries,
 }
 
 impl Case {
-    pub const ALL: [Self; 34] = [
+    pub const ALL: [Self; 36] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -110,13 +114,20 @@ impl Case {
         Self::Cluster,
         Self::Failover,
         Self::Connections,
+        Self::ConsulClients,
+        Self::ConsulQueries,
     ];
 
     /// Returns `true` if the case runs a cluster of several agents.
     pub const fn needs_cluster(self) -> bool {
         matches!(
             self,
-            Self::Cluster | Self::Failover | Self::Connections | Self::Subscribers | Self::Local
+            Self::Cluster
+                | Self::Failover
+                | Self::Connections
+                | Self::Subscribers
+                | Self::Local
+                | Self::ConsulClients
         )
     }
 
@@ -162,6 +173,8 @@ impl Case {
             Self::Cluster => "cluster",
             Self::Failover => "failover",
             Self::Connections => "connections",
+            Self::ConsulClients => "consul-clients",
+            Self::ConsulQueries => "consul-queries",
         }
     }
 

@@ -4,6 +4,8 @@
 mod calls;
 mod cluster;
 mod connections;
+mod consul_clients;
+mod consul_queries;
 mod cost;
 mod dataplanes;
 mod deltas;
@@ -89,6 +91,8 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::Local => Box::pin(local::run(harness, target)).await,
             Case::Cluster => cluster::run(harness, target).await,
             Case::Failover => failover::run(harness, target).await,
+            Case::ConsulClients => Box::pin(consul_clients::run(harness, target)).await,
+            Case::ConsulQueries => Box::pin(consul_queries::run(harness, target)).await,
             Case::Connections => connections::run(harness, target).await,
         }
     });

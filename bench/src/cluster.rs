@@ -26,8 +26,19 @@ pub struct Cluster {
 impl Cluster {
     /// Starts the agents and waits until they are idle.
     pub async fn start(harness: &Harness, target: &Target) -> Result<Self, String> {
+        Self::start_mixed(harness, target, target, "").await
+    }
+
+    /// Like [`Self::start`], with another binary as the client agent and additional `settings`.
+    pub(crate) async fn start_mixed(
+        harness: &Harness,
+        servers: &Target,
+        client: &Target,
+        settings: &str,
+    ) -> Result<Self, String> {
         let define = |role| {
-            let spec = harness.define_agent(target, "")?;
+            let target = if role == Role::Client { client } else { servers };
+            let spec = harness.define_agent(target, settings)?;
             Ok::<_, String>(AgentSpec { role, datacenter: "dc1".to_owned(), ..spec })
         };
         let specs = [Role::Expect(SERVERS); SERVERS].map(define);

@@ -61,7 +61,10 @@ impl Target {
             Self::Baseline => {
                 !case.needs_cluster()
                     && !case.needs_large_import()
-                    && !matches!(case, Case::Gateways | Case::Xds | Case::Dataplanes)
+                    && !matches!(
+                        case,
+                        Case::Gateways | Case::Xds | Case::Dataplanes | Case::ConsulQueries
+                    )
             }
         }
     }

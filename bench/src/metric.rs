@@ -20,6 +20,7 @@ impl Metric {
     pub fn has_baseline(&self) -> bool {
         match self.case {
             Case::Expiry | Case::Tokens | Case::Gateways | Case::Xds | Case::Dataplanes => false,
+            Case::ConsulQueries => false,
             Case::Peering => self.id == "change",
             Case::SidecarCalls => ["rate", "p99", "stream"].contains(&self.id),
             Case::Growth | Case::Keys | Case::ConfigEntries | Case::Exports | Case::Hub => false,
@@ -490,6 +491,21 @@ pub const METRICS: &[Metric] = &[
         Goal::None,
     ),
     metric(Case::Connections, "cpu", "1,000 client connections, server CPU, ms per s", Goal::None),
+    metric(
+        Case::ConsulClients,
+        "cpu",
+        "10 Consul clients, servers' CPU, ms per step",
+        Goal::AtMost(1.0 / 3.0),
+    ),
+    informational(Case::ConsulClients, "idle_cpu", "10 Consul clients, idle CPU, ms per second"),
+    metric(
+        Case::ConsulQueries,
+        "memory",
+        "2,000 agents with 20 queries each, memory, MB",
+        Goal::AtMost(1.0 / 3.0),
+    ),
+    informational(Case::ConsulQueries, "each", "2,000 agents, memory, kB per query"),
+    informational(Case::ConsulQueries, "wake_cpu", "2,000 agents, CPU, µs per woken query"),
 ];
 
 #[cfg(test)]

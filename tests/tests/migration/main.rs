@@ -2,6 +2,8 @@
 mod fleet;
 
 mod aliases;
+mod auto_config;
 mod client_swap;
 mod consul_agent_mesh;
 mod rpc;
+mod settings;

@@ -12,7 +12,7 @@ const TOKEN: &str = "7d1f3a52-9c0e-4b6a-8f21-5e4d3c2b1a09";
 
 /// Metrics that this test does not trigger, because they need a DNS or TLS listener, an identity
 /// provider, an expired timer, a data directory, a second agent or an Envoy.
-const NOT_EXERCISED: [&str; 27] = [
+const NOT_EXERCISED: &[&str] = &[
     "acl.authmethod.delete",
     "acl.authmethod.upsert",
     "acl.bindingrule.delete",
@@ -29,6 +29,11 @@ const NOT_EXERCISED: [&str; 27] = [
     "dns.domain_query",
     "dns.ptr_query",
     "fsm.tombstone",
+    "host.disk.available",
+    "host.disk.inodes_percent",
+    "host.disk.size",
+    "host.disk.used",
+    "host.disk.used_percent",
     "leader.reapTombstones",
     "peering.deltas_received",
     "peering.repairs",
@@ -114,7 +119,8 @@ async fn definitions_match_emitted_metrics() {
     let with_acls = Cluster::with_token("dc1", TOKEN).await;
     exercise_endpoints(&with_acls).await;
 
-    let limits = r#"limits { request_limits { mode = "permissive" read_rate = 0 } }"#;
+    let limits = r#"limits { request_limits { mode = "permissive" read_rate = 0 } }
+        telemetry { enable_host_metrics = true }"#;
     let limited = Cluster::with_config(limits).await;
 
     let (exporter, importer) = start_peered_clusters().await;

@@ -135,3 +135,31 @@ async fn retry_is_applied_once_or_reports_an_unknown_outcome() {
     leader.propose_retry(rt::request_id(), &retry, Some(leader.store().index())).await.unwrap();
     cluster.converge().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn schedule_counts_entries_and_keeps_trailing_ones() {
+    fn configure(options: &crate::Options, trailing_entries: u64) {
+        let trigger = Some((10, std::time::Duration::from_millis(50)));
+        options
+            .snapshot_schedule
+            .send_replace(crate::SnapshotSchedule { trigger, trailing_entries });
+    }
+    for keeps_all in [false, true] {
+        let mut cluster = Cluster::new(1);
+        cluster.configure =
+            if keeps_all { |_, it| configure(it, 100) } else { |_, it| configure(it, 5) };
+        let mut cluster = cluster.bootstrap(3).await;
+        let [leader, follower, _] = cluster.roles().await;
+        cluster.kill(follower).await;
+        cluster.run_for(59_000).await;
+        cluster.run_for(2_000).await;
+        for key in 0..40 {
+            put(&cluster.server(leader), &key.to_string(), 1).await.unwrap();
+            cluster.run_for(100).await;
+        }
+        assert_eq!(cluster.server(leader).counters().snapshots, 4);
+        cluster.start(follower).await;
+        cluster.converge().await;
+        assert_eq!(cluster.network.lock().traffic.contains_key(&Channel::Snapshot), !keeps_all);
+    }
+}
