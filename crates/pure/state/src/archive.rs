@@ -120,10 +120,14 @@ impl Archive {
         &self.meta
     }
 
+    pub const fn is_from_consul(&self) -> bool {
+        self.meta.version == CONSUL_VERSION
+    }
+
     /// Loads the archive's rows into a new store. The result includes warnings about skipped,
     /// changed or invalid rows.
     pub fn to_store(&self) -> Result<Restored, ArchiveError> {
-        if self.meta.version == CONSUL_VERSION {
+        if self.is_from_consul() {
             return import_consul_snapshot(self.meta.index, &*self.state);
         }
         let store = read_store(&*self.state)?;

@@ -12,6 +12,7 @@ pub mod destination;
 mod extensions;
 mod health;
 mod maintenance;
+pub mod migration;
 pub mod peerings;
 pub mod proxies;
 pub mod quota;

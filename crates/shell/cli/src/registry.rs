@@ -126,6 +126,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<Maint>(),
     CommandEntry::command::<Members>(),
     CommandEntry::group(migrate::GROUP),
+    CommandEntry::command::<migrate::Check>(),
     CommandEntry::command::<migrate::import::Import>(),
     CommandEntry::command::<migrate::Rollback>(),
     CommandEntry::command::<migrate::Run>(),

@@ -1,5 +1,6 @@
 //! `consul migrate`: replaces the servers of a Consul cluster, and rolls the replacement back.
 
+mod check;
 mod driver;
 pub(crate) mod import;
 mod rollback;
@@ -8,6 +9,7 @@ mod run;
 mod status;
 mod view;
 
+pub(crate) use check::Check;
 pub(crate) use rollback::Rollback;
 pub(crate) use run::Run;
 pub(crate) use status::Status;

@@ -1,0 +1,75 @@
+//! Findings about the stored data: its import, its export, and what the restarts interrupt.
+
+use consul_format::export::{Export, ExportOptions};
+use model::tenancy::DEFAULT;
+use state::{Key, Restored};
+
+use super::facts::{Facts, listing};
+use crate::report::Finding;
+
+pub(super) fn findings(facts: &Facts, pause_secs: u64) -> Vec<Finding> {
+    let Restored { store, warnings, losses } = &facts.restored;
+    let tables = facts.tables();
+    let on_servers = facts.servers.iter().flat_map(|server| {
+        let services = tables.services.below(&Key::of(&[
+            DEFAULT,
+            "",
+            &model::NodeName::of(&server.node).key(),
+        ]));
+        let services = services.into_iter().filter(|service| !service.service.is_consul());
+        services.map(move |service| format!("{} on {}", service.service, server.node))
+    });
+    // A session's ID is a credential for its locks.
+    let describe =
+        |session: &model::Session| format!("session {:?} on {}", session.name, session.node);
+    let expired_root = store.ca_state().and_then(|ca| ca.active_root().map(|root| root.not_after));
+    let found = [
+        listing(
+            Finding::broken("migration.data-lost", "the import would lose data; change or delete it in Consul first"),
+            losses,
+        ),
+        (!facts.is_ca_usable || expired_root.is_some_and(|end| end < facts.now)).then(|| {
+            Finding::broken("migration.ca-unusable", "the CA's root has expired, or has a key that Proconsul cannot use, such as P-224; rotate it")
+                .command("consul connect ca set-config")
+        }),
+        listing(
+            Finding::broken("migration.chain-invalid", "some discovery chains would not compile; change their config entries"),
+            state::chain_warnings(store),
+        ),
+        listing(
+            Finding::warning("migration.data-changed", "some data will behave differently after the import"),
+            warnings.iter().filter(|warning| !losses.contains(warning)),
+        ),
+        rollback(facts),
+        listing(
+            Finding::warning("migration.server-service", "services on server nodes are unavailable or unchecked until the cutover; move them to client agents"),
+            on_servers,
+        ),
+        listing(
+            Finding::warning("migration.server-session", "sessions on server nodes can end, and release their locks, when those restart; move their holders to client agents"),
+            tables.sessions.rows().filter(|session| facts.is_server(&session.node)).map(describe),
+        ),
+        listing(
+            Finding::warning("migration.session-ttl", "some sessions have a TTL no longer than the pause, so their holders may give up their locks; raise the TTL"),
+            tables.sessions.rows().filter(|session| session.ttl().is_some_and(|ttl| ttl.as_secs() <= pause_secs)).map(describe),
+        ),
+    ];
+    found.into_iter().flatten().collect()
+}
+
+/// Exports the imported state for the oldest server, as a rollback would.
+fn rollback(facts: &Facts) -> Option<Finding> {
+    let options = ExportOptions {
+        version: facts.oldest_server_version().unwrap_or_default(),
+        omit_unsupported: false,
+        datacenter: facts.datacenters.first().map_or("", String::as_str).into(),
+        now: facts.now,
+    };
+    let error = Export::new(&facts.restored.store, &options).err()?;
+    if error.protective.is_empty() {
+        let summary = "a rollback would need -omit-unsupported, and leave out this data";
+        return listing(Finding::warning("migration.rollback-partial", summary), error.unsupported);
+    }
+    let summary = "a rollback would be refused; change or delete this data first";
+    listing(Finding::broken("migration.rollback-refused", summary), error.protective)
+}

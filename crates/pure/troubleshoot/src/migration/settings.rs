@@ -1,0 +1,88 @@
+//! Findings about the servers' settings.
+
+use config::{AgentConfig, Warning};
+use model::peering::PeeringEnabled;
+
+use super::facts::{Facts, RuntimeSettings, listing};
+use crate::report::Finding;
+
+/// Prefixes of the unimplemented settings that only tune Consul, or that matter only in a
+/// federation, which has its own finding. Any other unimplemented setting is a feature in use.
+const TUNING_PREFIXES: [&str; 14] = [
+    "acl.enable_token_replication",
+    "acl.tokens.replication",
+    "cache.",
+    "connect.ca_config.",
+    "gossip_wan.",
+    "ports.",
+    "protocol",
+    "raft_",
+    "reconnect_timeout_wan",
+    "retry_interval_wan",
+    "retry_max_wan",
+    "telemetry.disable_",
+    "tls.https.verify_outgoing",
+    "xds.",
+];
+const FILES: &str = "the configuration files";
+
+pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
+    let files = facts.files.as_ref().and_then(|files| files.as_ref().ok());
+    let config = files.map(|(config, _)| config);
+    let matching = |in_memory: fn(&RuntimeSettings) -> bool, in_files: fn(&AgentConfig) -> bool| {
+        let servers = facts.server_settings().filter(move |it| in_memory(it));
+        servers.map(|it| it.node_name.as_str()).chain(config.is_some_and(in_files).then_some(FILES))
+    };
+    let has_peerings = facts.tables().peerings.rows().any(|row| row.peering.state.is_live());
+    let unread = facts.servers.iter().map(|server| &server.node);
+    let unread = unread.filter(|name| facts.server_settings().all(|it| it.node_name != **name));
+    let (lacking, ignored): (Vec<&Warning>, Vec<&Warning>) = files
+        .iter()
+        .flat_map(|(_, warnings)| warnings)
+        .partition(|warning| is_missing_feature(warning));
+    let found = [
+        listing(
+            Finding::broken("migration.leave-on-terminate", "a stopped server would leave, and so shrink Consul's quorum; remove leave_on_terminate and restart it"),
+            matching(|it| it.leave_on_term, |it| it.leave.on_terminate),
+        ),
+        listing(
+            Finding::broken("migration.dev-mode", "a server in -dev mode has no data directory; restore its snapshot into a new cluster instead"),
+            matching(|it| it.dev_mode, |it| it.dev),
+        ),
+        listing(
+            Finding::broken("migration.peering-disabled", "the cluster has peerings, and Proconsul does not enable peering by default; set peering { enabled = true } on every server"),
+            matching(|it| !it.peering_enabled, |it| it.peering != PeeringEnabled::On).filter(|_| has_peerings),
+        ),
+        listing(
+            Finding::unknown("migration.settings-unknown", "the settings of some servers were not read; run the check there, or add -server-http-addr for each (needs agent:read)"),
+            unread.chain(facts.settings.iter().filter_map(|settings| settings.as_ref().err())),
+        ),
+        match &facts.files {
+            None => Some(Finding::unknown("migration.files-unknown", "no configuration files were checked; run the check on a server with -config-dir")),
+            Some(Err(cause)) => Some(Finding::broken("migration.config-invalid", "Proconsul would not start with these configuration files").detail(cause)),
+            Some(Ok(_)) => None,
+        },
+        listing(
+            Finding::broken("migration.setting-unsupported", "the configuration uses features that Proconsul lacks; replace or remove these settings"),
+            lacking,
+        ),
+        listing(Finding::warning("migration.setting-warning", "Proconsul will warn about these settings"), ignored),
+        config.filter(|config| facts.servers.len() > 1 && needs_approval(config)).map(|_| {
+            Finding::warning("migration.admission", "with ACLs, servers that share no gossip key, server certificate or initial management token must be approved when they join")
+                .command("consul operator raft approve-peer")
+        }),
+    ];
+    found.into_iter().flatten().collect()
+}
+
+fn is_missing_feature(warning: &Warning) -> bool {
+    matches!(warning, Warning::Unimplemented { key, .. } if !TUNING_PREFIXES.iter().any(|prefix| key.starts_with(prefix)))
+}
+
+fn needs_approval(config: &AgentConfig) -> bool {
+    config.acl.enabled
+        && config.acl.initial_management.is_none()
+        && !config.raft.admits_any_server
+        && config.gossip_keys.initial_key.is_none()
+        && !(config.tls.internal_rpc.verify_incoming && config.tls.verify_server_hostname)
+}
