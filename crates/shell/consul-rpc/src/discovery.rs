@@ -72,7 +72,12 @@ pub(crate) const GRPC_METHODS: &[GrpcMethod] = methods! { GrpcMethod:
 };
 
 async fn fire_event(call: &Call) -> Result<Reply, Error> {
-    let payload = request::body(call)?.field("Payload").bytes().unwrap_or_default();
+    let payload = call.body().field("Payload").bytes().unwrap_or_default();
     call.agent.fire_encoded_event(&call.caller, payload)?;
     Ok(Reply::value(Meta::at(1).fields()))
 }
+
+#[cfg(test)]
+mod test_server;
+#[cfg(test)]
+mod tests;

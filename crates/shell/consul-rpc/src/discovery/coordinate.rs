@@ -7,11 +7,11 @@ use model::{NodeCoordinate, coordinate::Coordinate, member::MemberStatus, tenanc
 use server::{QueryResult, UpdateCoordinate};
 use state::query;
 
-use super::request::{self, param, text};
+use super::request::{param, text};
 use crate::{call::Call, error::Error, reply::Reply};
 
 pub(super) async fn update(call: &Call) -> Result<Reply, Error> {
-    let body = request::body(call)?;
+    let body = call.body();
     let row = NodeCoordinate {
         node: text(&body, "Node")?.into(),
         segment: text(&body, "Segment")?.into(),
@@ -42,7 +42,6 @@ pub(super) async fn list_datacenters(call: &Call) -> Result<Reply, Error> {
 }
 
 pub(super) async fn list_nodes(call: &Call) -> Result<Reply, Error> {
-    request::body(call)?;
     Ok(reply(&call.read(&query::CoordinateList { partition: default_name() }).await?))
 }
 

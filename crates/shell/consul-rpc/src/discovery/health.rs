@@ -13,7 +13,7 @@ use server::QueryResult;
 use state::query::{self, MergeCentralConfig};
 
 use super::{
-    request::{self, param},
+    request::param,
     rows,
     selection::{Selection, service_query},
 };
@@ -24,7 +24,7 @@ use crate::{
 };
 
 pub(super) async fn service_nodes(call: &Call) -> Result<Reply, Error> {
-    let body = request::body(call)?;
+    let body = call.body();
     let selection = Selection::read(&body)?;
     let query = service_query(&body)?;
     let is_ingress = body.flag("Ingress") && !query.connect;

@@ -7,13 +7,13 @@ use server::SetPreparedQuery;
 use state::{Command, ExecuteRequest, query};
 
 use super::{
-    request::{self, param, text},
+    request::{param, text},
     rows::read_json,
 };
 use crate::{call::Call, error::Error, reply::Reply};
 
 pub(super) async fn apply(call: &Call) -> Result<Reply, Error> {
-    let body = request::body(call)?;
+    let body = call.body();
     let sent = body.field("Query");
     let id = text(sent, "ID")?;
     match (body.text("Op"), id.is_empty()) {
@@ -47,7 +47,6 @@ pub(super) async fn get(call: &Call) -> Result<Reply, Error> {
 }
 
 pub(super) async fn list(call: &Call) -> Result<Reply, Error> {
-    request::body(call)?;
     let read = call.read(&query::PreparedQueryList { partition: default_name() }).await?;
     let queries = GoValue::list(read.result.value().iter().map(|query| encode_query(query)));
     Ok(Reply::read(&read, go! { "Queries": queries }))
@@ -66,7 +65,7 @@ pub(super) async fn explain(call: &Call) -> Result<Reply, Error> {
 }
 
 pub(super) async fn execute(call: &Call) -> Result<Reply, Error> {
-    let body = request::body(call)?;
+    let body = call.body();
     let source = body.field("Source");
     let execution = ExecuteRequest {
         partition: default_name(),

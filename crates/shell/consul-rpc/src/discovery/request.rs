@@ -5,13 +5,6 @@ use model::{Scope, Str, tenancy::DEFAULT};
 
 use crate::{call::Call, error::Error};
 
-/// Decodes a request, which must address the default partition and namespace.
-pub(super) fn body(call: &Call) -> Result<Value<'_>, Error> {
-    let body = call.body();
-    require_default_tenancy(&body)?;
-    Ok(body)
-}
-
 /// Rejects the tenancy fields of Consul Enterprise, so that its rows never land in `default`.
 pub(super) fn require_default_tenancy(value: &Value<'_>) -> Result<(), Error> {
     require_default_name(text(value, "Partition")?)?;
@@ -39,7 +32,7 @@ pub(super) fn text<'b>(value: &Value<'b>, name: &str) -> Result<&'b str, Error> 
 
 /// Returns one text field of the request.
 pub(super) fn param<T: for<'t> From<&'t str>>(call: &Call, name: &str) -> Result<T, Error> {
-    Ok(text(&body(call)?, name)?.into())
+    Ok(text(&call.body(), name)?.into())
 }
 
 /// Returns a text field that must not be empty. `description` names it in the error.

@@ -23,7 +23,7 @@ pub(super) struct Selection<'c> {
 
 impl<'c> Selection<'c> {
     pub(super) fn of(call: &'c Call) -> Result<Self, Error> {
-        Self::read(&request::body(call)?)
+        Self::read(&call.body())
     }
 
     pub(super) fn read(body: &Value<'c>) -> Result<Self, Error> {

@@ -65,7 +65,6 @@ pub(super) async fn get(call: &Call) -> Result<Reply, Error> {
 }
 
 pub(super) async fn list(call: &Call) -> Result<Reply, Error> {
-    request::body(call)?;
     let read = call.read(&query::SessionList { tenancy: Tenancy::default() }).await?;
     reply(call, Meta::from(&read), read.result.into_value()).await
 }

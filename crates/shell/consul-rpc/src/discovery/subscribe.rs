@@ -18,11 +18,7 @@ use state::{ServiceQuery, feed::InstanceSet, query::ServiceInstances};
 use tonic::Status;
 
 use super::{protobuf, request::require_default_name};
-use crate::{
-    call::{Call, caller},
-    error::Error,
-    reply::GrpcReply,
-};
+use crate::{call::Call, error::Error, reply::GrpcReply};
 
 const HEALTH_TOPIC: i32 = 1;
 const CONNECT_HEALTH_TOPIC: i32 = 2;
@@ -31,13 +27,11 @@ const BATCH_BYTES: usize = 1 << 20;
 /// Wait time of one blocking query. Its end is invisible to the agent.
 const WAIT: Duration = Duration::from_secs(600);
 
+/// The request, except for its token, which the dispatcher reads.
 #[derive(Message)]
-#[prost(skip_debug)]
 struct Request {
     #[prost(int32, tag = "1")]
     topic: i32,
-    #[prost(string, tag = "3")]
-    token: String,
     #[prost(uint64, tag = "4")]
     index: u64,
     #[prost(string, tag = "5")]
@@ -105,7 +99,7 @@ pub(super) async fn subscribe(call: Call) -> Result<GrpcReply, Status> {
     }
     let mut subscription = Subscription {
         cluster: call.cluster().clone(),
-        caller: caller(&request.token),
+        caller: call.caller,
         query: ServiceInstances(ServiceQuery {
             scope,
             namespace: default_name(),
@@ -229,3 +223,6 @@ impl View {
 fn encode(event: &Event) -> Bytes {
     event.encode_to_vec().into()
 }
+
+#[cfg(test)]
+mod tests;

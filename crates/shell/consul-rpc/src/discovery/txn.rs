@@ -23,7 +23,7 @@ pub(super) async fn read(call: &Call) -> Result<Reply, Error> {
 }
 
 async fn transact(call: &Call, may_write: bool) -> Result<Reply, Error> {
-    let body = request::body(call)?;
+    let body = call.body();
     let sent = body.field("Ops").items();
     validate_txn_len(sent.len())?;
     let mut operations = Vec::new();

@@ -102,7 +102,7 @@ pub(super) async fn service_dump(call: &Call) -> Result<Reply, Error> {
 }
 
 pub(super) async fn gateway_service_dump(call: &Call) -> Result<Reply, Error> {
-    let gateway = request::required(&request::body(call)?, "ServiceName", "gateway name")?.into();
+    let gateway = request::required(&call.body(), "ServiceName", "gateway name")?.into();
     let query = (
         query::GatewayServices { tenancy: Tenancy::default(), gateway },
         query::InstanceList { scope: Scope::local(DEFAULT), namespace: default_name() },
@@ -127,7 +127,7 @@ pub(super) async fn gateway_service_dump(call: &Call) -> Result<Reply, Error> {
 }
 
 pub(super) async fn topology(call: &Call) -> Result<Reply, Error> {
-    let name = request::required(&request::body(call)?, "ServiceName", "a service name")?;
+    let name = request::required(&call.body(), "ServiceName", "a service name")?;
     let tenancy = Tenancy::default();
     let read = call.read(&topology_query(&tenancy, &name, "")).await?;
     let rows = read.result.value().clone();
