@@ -18,3 +18,19 @@ pub(super) async fn next(replica: &Replica, now_millis: u64) -> u64 {
     }
     replica.store().index()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_cluster::TestCluster;
+
+    #[tokio::test(start_paused = true)]
+    async fn index_rises_only_in_an_idle_cluster() {
+        let cluster = TestCluster::start(1).await;
+        let replica = cluster.replica(0);
+        let store = replica.store();
+        assert_eq!(next(&replica, store.now() + MAX_SHARED_MILLIS).await, store.index());
+        assert!(next(&replica, store.now() + MAX_SHARED_MILLIS + 1).await > store.index());
+        cluster.shutdown().await;
+    }
+}
