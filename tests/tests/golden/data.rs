@@ -59,10 +59,10 @@ fn read_steps(names: NameSet) -> Result<Vec<Step>, String> {
 }
 
 /// Reads the list of known differences. A missing file counts as empty.
-pub(crate) fn load_known_differences(name: &str) -> Result<String, String> {
-    let path = data_dir(name);
+pub(crate) fn load_known_differences() -> Result<String, String> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/golden/differences.md");
     match std::fs::read_to_string(&path) {
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
-        result => result.map_err(|e| format!("tests/data/golden/{name}: {e}")),
+        result => result.map_err(|e| format!("tests/data/golden/differences.md: {e}")),
     }
 }

@@ -18,7 +18,6 @@ mod mask;
 mod unordered;
 
 mod barrier;
-mod consul_client;
 mod pair;
 mod replay;
 mod report;
@@ -60,7 +59,7 @@ fn run_replay(names: NameSet) -> Result<Report, String> {
     let steps = data::load_steps(names)?;
     let pair = ClusterPair::start(binary::path(Build::Plain)?, names)?;
     let table = if is_proconsul(&pair)? {
-        KnownDifferences::parse(&data::load_known_differences("differences.md")?)?
+        KnownDifferences::parse(&data::load_known_differences()?)?
     } else {
         KnownDifferences::default()
     };

@@ -45,8 +45,6 @@ pub(crate) struct ClusterPair {
     binary: PathBuf,
     alpha: ReplayAgent,
     beta: ReplayAgent,
-    /// The servers, if `alpha` and `beta` are client agents.
-    _servers: Vec<ReplayAgent>,
     _servers: Vec<ReplayAgent>,
     /// Maps this run's ports and directory to the recorded ones.
     pub(crate) normalizer: Normalizer,
@@ -57,15 +55,6 @@ impl ClusterPair {
     /// Writes the scenario's files, starts both agents and waits for leadership and CA
     /// initialization.
     pub(crate) fn start(binary: PathBuf, names: NameSet) -> Result<Self, String> {
-        Self::with_servers(binary, None, names)
-    }
-
-    /// Like [`Self::start`]. With `server`, each agent is the client of a server of that binary.
-    pub(crate) fn with_servers(
-        binary: PathBuf,
-        server: Option<&Path>,
-        names: NameSet,
-    ) -> Result<Self, String> {
         Self::start_with(binary, None, names)
     }
 
@@ -251,7 +240,6 @@ fn agent_config(cluster: Cluster, names: NameSet) -> Value {
         "peering": {"enabled": true},
         "ui_config": {"enabled": true},
         "log_level": "warn",
-        "disable_update_check": true,
         "raft_protocol": 3,
         "performance": {"raft_multiplier": 1},
     })

@@ -19,9 +19,6 @@ const READ_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// It is shorter than the ten-minute TTL of the scenario's health checks.
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(500);
 
-/// Maximum time for two running pairs to give the same response to a read.
-const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// Result of one step.
 #[derive(Debug)]
 pub(crate) struct StepOutcome {
@@ -48,39 +45,6 @@ pub(crate) fn replay(
         } else {
             replayer.run_step(step)
         };
-        StepOutcome { id: step.id.clone(), chapter: step.chapter().to_owned(), differences }
-    };
-    steps.iter().map(run_step).collect()
-}
-
-/// Runs every step on both pairs, and compares the second one's responses with the first one's.
-pub(crate) fn replay_on_both(
-    pairs: [&ClusterPair; 2],
-    names: NameSet,
-    steps: &[Step],
-    table: &KnownDifferences,
-) -> Vec<StepOutcome> {
-    let mut tokens = [Vec::new(), Vec::new()];
-    let run_step = |step: &Step| {
-        for barrier in barrier::barriers_before(&step.id) {
-            for pair in pairs {
-                barrier.wait(pair, names).unwrap_or_else(|error| panic!("{}: {error}", step.id));
-            }
-        }
-        let mut differences = Vec::new();
-        let retry_timeout = if step.is_repeatable() { CONVERGENCE_TIMEOUT } else { Duration::ZERO };
-        // The last attempt is reported whether or not it matches.
-        let _ = poll::until(retry_timeout, || {
-            let [expected, actual] = [0, 1].map(|side| {
-                let request = substitute_tokens(&step.request, &tokens[side]);
-                let response = pairs[side].execute(step.cluster, &request);
-                let response = response.unwrap_or_else(|error| panic!("{}: {error}", step.id));
-                tokens[side].extend(token_pairs(&step.response, &response));
-                response
-            });
-            differences = compare(&step.request, &expected, &actual, &pairs[1].normalizer);
-            if table.unlisted(&step.id, &differences).is_empty() { Ok(()) } else { Err(()) }
-        });
         StepOutcome { id: step.id.clone(), chapter: step.chapter().to_owned(), differences }
     };
     steps.iter().map(run_step).collect()

@@ -116,7 +116,7 @@ impl QueryOptions {
         let config = agent.startup_config();
         let wait = if self.wait.is_zero() { config.default_query_time } else { self.wait };
         let mut wait = wait.min(config.max_query_time);
-        // After the import of an older snapshot, agents ask with indexes that no write will reach soon.
+        // After the import of an older snapshot, agents ask with indexes that are far ahead.
         if agent.server().is_some_and(|server| self.min_index > server.store().index()) {
             wait = wait.min(UNKNOWN_INDEX_WAIT);
         }

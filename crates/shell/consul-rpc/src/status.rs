@@ -1,6 +1,6 @@
 //! The `Status` methods, which need no token.
 //!
-//! `Status.RaftStats` is left out: a Consul leader would take a response for that of a healthy peer.
+//! `Status.RaftStats` is left out: a Consul leader would count this server as a peer.
 
 use consul_format::GoValue;
 

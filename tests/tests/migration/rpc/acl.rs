@@ -1,4 +1,4 @@
-//! The responses from which an agent decides access, and the limits of a caller without a certificate.
+//! The responses from which an agent decides access, and callers without a certificate.
 
 use std::io::Write;
 use std::time::{Duration, UNIX_EPOCH};
