@@ -75,25 +75,31 @@ fn encode_entry(entry: &ConfigEntry) -> Result<GoValue, String> {
 }
 
 pub(super) async fn apply(call: &Call) -> Result<Reply, Error> {
+    Ok(Reply::value(call.command(put_command(call)?).await?.is_success()))
+}
+
+fn put_command(call: &Call) -> Result<Command, Error> {
     let (kind, request, entry) = decode::config_request(&call.body())?;
     let cas = (request.text("Op") == "upsert-cas").then(|| entry.unsigned("ModifyIndex"));
     let json = decode::config_entry_json(kind, &entry)?;
     let entry = ConfigEntry::decode(&json).map_err(|error| error.to_string())?;
     require_default("partition", entry.tenancy().partition())?;
     require_default("namespace", entry.tenancy().namespace())?;
-    let command = Command::ConfigPut { tenancy: Tenancy::default(), entry, cas };
-    Ok(Reply::value(call.command(command).await?.is_success()))
+    Ok(Command::ConfigPut { tenancy: Tenancy::default(), entry, cas })
 }
 
 pub(super) async fn delete(call: &Call) -> Result<Reply, Error> {
+    let is_deleted = call.command(delete_command(call)?).await?.is_success();
+    Ok(Reply::value(go! { "Deleted": is_deleted }))
+}
+
+fn delete_command(call: &Call) -> Result<Command, Error> {
     let (kind, request, entry) = decode::config_request(&call.body())?;
     let cas = (request.text("Op") == "delete-cas").then(|| entry.unsigned("ModifyIndex"));
     // The Go type of the `mesh` entry has no name field.
     let name = if kind == "mesh" { kind } else { entry.text("Name") }.into();
     let kind = known_kind(kind)?.into();
-    let command = Command::ConfigDelete { tenancy: Tenancy::default(), kind, name, cas };
-    let is_deleted = call.command(command).await?.is_success();
-    Ok(Reply::value(go! { "Deleted": is_deleted }))
+    Ok(Command::ConfigDelete { tenancy: Tenancy::default(), kind, name, cas })
 }
 
 fn known_kind(kind: &str) -> Result<&str, String> {
