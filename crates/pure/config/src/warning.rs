@@ -43,6 +43,8 @@ pub enum Warning {
     },
     /// A file in a configuration directory that is neither `.hcl` nor `.json`.
     SkippedFile { path: String },
+    /// The file with which `consul migrate run` stopped the writes of a single Consul server.
+    MigrationFence { path: String },
     /// The template for an optional address matched nothing.
     NoTemplateMatch { key: &'static str, text: String },
     /// No advertise address is configured and there are multiple candidates.
@@ -145,6 +147,10 @@ impl fmt::Display for Warning {
                 "\"{key}\" ({origin}) has no effect: this version does not support {capability}"
             ),
             Self::SurroundingWhitespace { text, origin } => write!(f, "{origin}: {text}"),
+            Self::MigrationFence { path } => write!(
+                f,
+                "skipping {path}, which stops Consul's writes; delete it after the migration"
+            ),
             Self::SkippedFile { path } => write!(
                 f,
                 "skipping file {path}, extension must be .hcl or .json, \

@@ -4,11 +4,11 @@
 //! Each server describes itself with a [`State`]. [`progress`] derives the operator's next step
 //! from the states of all servers, so the command that drives a migration stores nothing.
 
-pub mod pledge;
 mod cutover;
+pub mod pledge;
 mod progress;
 mod status;
 
 pub use cutover::{Action, ConsulServer, Cutover, Event, Observation, Voter};
-pub use progress::{Phase, Progress, Step, progress};
+pub use progress::{FENCE_FILE, Phase, Progress, Step, progress};
 pub use status::{PREPARE_PATH, STATUS_PATH, ServerStatus, Standby, State, Status};

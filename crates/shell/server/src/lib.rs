@@ -92,7 +92,9 @@ pub use read::rpc_query::{AnyQuery, MAX_BATCH_QUERIES, RpcQuery, TopologyQuery};
 pub use remote_backend::{ClientOptions, RpcLimits};
 pub use server::Server;
 pub use sessions::{CreateSession, RenewSession};
-pub use standby::{BeginRollback, CancelRollback, Imported, Standby, has_consul_data};
+pub use standby::{
+    BeginRollback, CancelRollback, ConsulAuthority, Imported, Standby, has_consul_data,
+};
 pub use status::{ClusterStatus, LocalStatus, ServerHealth, ServerStatus};
 
 #[cfg(test)]

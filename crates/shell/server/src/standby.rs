@@ -12,6 +12,7 @@
 //! A server takes every decision from its own disk and from the reports of other servers, which it
 //! requests at their addresses in gossip.
 
+mod authority;
 mod directory;
 mod form;
 mod import;
@@ -41,6 +42,7 @@ use crate::{
 };
 use directory::{Directories, Layout};
 
+pub use authority::ConsulAuthority;
 pub use directory::has_consul_data;
 pub(crate) use form::INVITE;
 pub use import::Imported;
@@ -78,6 +80,7 @@ struct Facts {
     import_index: Option<u64>,
     reported_leader: Option<String>,
     readiness: Readiness,
+    authority: Option<Arc<dyn ConsulAuthority>>,
     problem: Option<String>,
 }
 

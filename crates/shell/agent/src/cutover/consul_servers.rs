@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use consul_format::{GoValue, Value, go};
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use migration::ConsulServer;
 use model::{
     Secret,
     member::{Member, MemberStatus, Members, tag},
 };
-use server::RpcError;
+use server::{ConsulAuthority, RpcError};
 use tokio::sync::watch;
 
 use super::connection::{CALLS, CallError, Connection, SNAPSHOT};
@@ -102,17 +102,6 @@ impl ConsulServers {
         None
     }
 
-    /// Checks that `token` may migrate the cluster. Every live server must agree, so that a member
-    /// that only claims to be a server cannot authorize anything beside a real one.
-    pub(super) async fn authorize(&self, token: &Secret<String>) -> Result<(), RpcError> {
-        let addresses = self.addresses(&Connections::new());
-        let checks = join_all(addresses.into_iter().map(|it| self.authorize_at(it, token))).await;
-        checks.into_iter().reduce(Result::and).unwrap_or_else(|| {
-            let cause = "no Consul server is alive to authorize the token; start Consul again";
-            Err(RpcError::Unavailable(cause.into()))
-        })
-    }
-
     async fn authorize_at(
         &self,
         address: SocketAddr,
@@ -199,6 +188,28 @@ impl ConsulServers {
         decode: fn(&Value<'_>) -> Option<T>,
     ) -> Result<T, CallError> {
         Connection::open(&self.rpc, address, CALLS).await?.call(method, request, decode).await
+    }
+}
+
+impl ConsulAuthority for ConsulServers {
+    /// Requires every live server to agree, so that a member that only claims to be a server
+    /// cannot authorize anything beside a real one.
+    fn authorize<'a>(&'a self, token: &'a Secret<String>) -> BoxFuture<'a, Result<(), RpcError>> {
+        Box::pin(async move {
+            let addresses = self.addresses(&Connections::new());
+            let checks =
+                join_all(addresses.into_iter().map(|it| self.authorize_at(it, token))).await;
+            checks.into_iter().reduce(Result::and).unwrap_or_else(|| {
+                let cause = "no Consul server is alive to authorize the token; start Consul again";
+                Err(RpcError::Unavailable(cause.into()))
+            })
+        })
+    }
+
+    fn has_leader(&self) -> BoxFuture<'_, bool> {
+        Box::pin(
+            async move { self.probe(&mut Connections::new()).await.iter().any(|it| it.is_leader) },
+        )
     }
 }
 

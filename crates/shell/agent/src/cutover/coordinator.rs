@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use migration::Status;
 use model::{Secret, standby::ServerPhase};
 use parking_lot::Mutex;
-use server::{ClusterLinks, RpcError, Server, Standby};
+use server::{ClusterLinks, ConsulAuthority, RpcError, Server, Standby};
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::consul_servers::{Connections, ConsulServers, rpc_address};
@@ -44,6 +44,7 @@ impl Coordinator {
             acls_enabled: server.options().acl.enabled,
         };
         let standby = server.standby().clone();
+        standby.set_authority(Arc::new(consul.clone()));
         Self { standby, consul, shared: Arc::default() }
     }
 

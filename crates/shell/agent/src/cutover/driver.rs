@@ -107,7 +107,7 @@ impl Driver<'_> {
 
     async fn commit(&mut self, source: SocketAddr, voters: &BTreeSet<Voter>) -> Result<(), String> {
         let token = self.coordinator.token().unwrap_or_default();
-        let imported = self.imported.take().ok_or("no snapshot has been imported")?;
+        let mut imported = self.imported.take().ok_or("no snapshot has been imported")?;
         let mut reports = self.reports.clone();
         reports.retain(|report| voters.contains(&Voter::of(report)));
         let node_ids = self.coordinator.consul.voters(source, &token).await?;
@@ -116,6 +116,7 @@ impl Driver<'_> {
                 return Err(format!("{name} has another node ID than Consul's voter at {address}"));
             }
         }
+        imported.token = token;
         let formed = self.coordinator.standby.form(imported, reports).await;
         formed.map_err(|error| format!("failed to form the cluster: {error}"))
     }

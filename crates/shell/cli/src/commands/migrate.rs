@@ -6,6 +6,7 @@ pub(crate) mod import;
 mod rollback;
 mod rollback_step;
 mod run;
+mod single;
 mod status;
 mod view;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join_all};
 use migration::pledge::{is_void, may_join, may_pledge};
-use model::{Str, standby::ServerReport};
+use model::{Secret, Str, standby::ServerReport};
 use raft::{STANDBY_DIRECTORY, SeedError, ServerInfo, rt};
 use state::Store;
 
@@ -14,7 +14,8 @@ use super::{
 };
 use crate::{RpcError, replica::gate::GateState};
 
-/// Method that takes the coordinator's node ID. The receiver trusts only that server's report.
+/// Method that takes the coordinator's node ID and the operator's token. The receiver requests
+/// that server's report itself.
 pub(crate) const INVITE: &str = "standby.invite";
 
 /// Time that each voter has for its pledge.
@@ -38,13 +39,17 @@ impl Standby {
     }
 
     /// Serves [`INVITE`].
-    pub(crate) async fn accept_invitation(self, coordinator: Str) -> Result<(), RpcError> {
+    pub(crate) async fn accept_invitation(
+        self,
+        (coordinator, token): (Str, Secret<String>),
+    ) -> Result<(), RpcError> {
         let accept = async move {
             // Two coordinators that invite each other must not wait for each other's lock.
             let local = self.report();
             if local.has_log || !local.invited.is_empty() {
                 return Err(RpcError::Conflict("it has a cluster, or is forming one".into()));
             }
+            self.0.authorize_invitation(&token).await?;
             let _decision = self.0.decision.lock().await;
             self.0.pledge_to(&self.0.report_of(&coordinator).await?).await
         };
@@ -61,7 +66,7 @@ impl Shared {
         let _decision = self.decision.lock().await;
         let index = imported.index();
         self.facts.lock().invited = voters.iter().map(|voter| voter.raft_id).collect();
-        let formed = self.commit(imported.store, voters).await;
+        let formed = self.commit(imported.store, voters, &imported.token).await;
         match &formed {
             Ok(()) => {
                 tracing::info!(index, voters = voters.len(), "formed a cluster from a snapshot");
@@ -76,11 +81,16 @@ impl Shared {
         formed
     }
 
-    async fn commit(&self, store: Store, voters: &[ServerReport]) -> Result<(), RpcError> {
+    async fn commit(
+        &self,
+        store: Store,
+        voters: &[ServerReport],
+        token: &Secret<String>,
+    ) -> Result<(), RpcError> {
         let local = self.report();
         self.pledge_to(&local).await.map_err(|error| refusal(&local, &error))?;
         let others = voters.iter().filter(|voter| voter.raft_id != local.raft_id);
-        let invitations: Vec<_> = others.map(|voter| self.invite(voter)).collect();
+        let invitations: Vec<_> = others.map(|voter| self.invite(voter, token)).collect();
         try_join_all(invitations).await?;
         let servers = voters.iter().map(|voter| ServerInfo {
             raft_id: voter.raft_id,
@@ -98,10 +108,10 @@ impl Shared {
         })
     }
 
-    async fn invite(&self, voter: &ServerReport) -> Result<(), RpcError> {
+    async fn invite(&self, voter: &ServerReport, token: &Secret<String>) -> Result<(), RpcError> {
         let (deadline, local) = (rt::now() + PLEDGE_TIMEOUT, &self.replica.options().node_id);
         loop {
-            match self.call(voter.address, INVITE, local, PLEDGE_TIMEOUT).await {
+            match self.call(voter.address, INVITE, &(local, token), PLEDGE_TIMEOUT).await {
                 Err(RpcError::Unavailable(_)) if rt::now() < deadline => {
                     rt::sleep(ROUND_INTERVAL).await;
                 }
@@ -195,6 +205,7 @@ impl Shared {
         let decision = self.decision.lock().await;
         let local = self.report();
         if let Some(leader) = reports.iter().find(|other| may_join(&local, other)) {
+            self.require_no_consul_leader().await?;
             // Consul's data is outdated by now, and must never return.
             let pledge = Pledge { coordinator: leader.node_id.clone(), has_moved: false };
             if self.facts.lock().layout.pledge.as_ref() != Some(&pledge) {

@@ -25,6 +25,8 @@ use crate::{
 pub struct Imported {
     pub(super) store: Store,
     index: u64,
+    /// The operator's token, which each voter has Consul authorize while Consul is running.
+    pub token: model::Secret<String>,
     /// Notes for the operator, one line each.
     pub warnings: Vec<String>,
     /// The warnings that mean lost data or a replaced CA.
@@ -106,7 +108,7 @@ impl Shared {
             }
             let (version, grace) = (identity.max_apply_version, options.node_grace_millis());
             let store = state::migration::first_state(store, version, now, grace)?;
-            Ok(Imported { store, index, warnings, losses })
+            Ok(Imported { store, index, token: model::Secret::default(), warnings, losses })
         });
         decoded.await.map_err(|error| RpcError::internal(&error))?
     }

@@ -84,7 +84,10 @@ impl Rollback {
             let step = RollbackStep::next(&driver.view).explain(&driver.client).await;
             let text = format!("Next: {step}");
             match step {
-                RollbackStep::Done => return Ok(()),
+                RollbackStep::Done => {
+                    let advice = super::single::abort_advice(&driver.client, &driver.view).await;
+                    return advice.map_or(Ok(()), |advice| Err(Failure::new(advice)));
+                }
                 // Freezing again would undo another operator's `-cancel`.
                 RollbackStep::Freeze if has_begun => {
                     let problem = "Proconsul accepts writes; run the command again to roll back";

@@ -3,6 +3,7 @@
 use migration::{PREPARE_PATH, Phase, Progress, State, Step, progress};
 
 use super::driver::{Driver, DriverFlags, run_elsewhere};
+use super::single;
 use super::status::append_status;
 use super::view::{Program, View, names};
 use crate::client::ClientError;
@@ -65,13 +66,15 @@ impl Run {
             let Progress { phase, next } = progress(&driver.view.servers);
             let text = format!("Phase: {phase}. Next: {next}");
             match next {
-                Step::Done => return Ok(()),
+                Step::Done => return single::clean_up(driver, &self.config_dirs),
                 Step::Restart(servers) => driver.restart(&text, &servers).await?,
                 Step::Prepare(server) if server.node != driver.view.node => {
                     return Err(run_elsewhere("This server cannot copy the state", &server.node));
                 }
                 Step::Prepare(_) => prepare(driver, phase).await?,
-                Step::ReplaceSingle(_) => return Err(Failure::new(text)),
+                Step::ReplaceSingle(server) => {
+                    single::replace(driver, server, &self.config_dirs).await?
+                }
                 Step::Blocked(fix) if phase == Phase::RollingBack => return Err(Failure::new(fix)),
                 Step::Wait(_) => driver.wait(&text).await?,
                 Step::Admit(_) | Step::Blocked(_) => driver.wait_for_fix(&text).await?,

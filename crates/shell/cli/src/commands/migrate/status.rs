@@ -97,7 +97,7 @@ struct Advice {
     /// `None` if the agent cannot tell.
     phase: Option<Phase>,
     next: String,
-    abort: Option<&'static str>,
+    abort: Option<String>,
 }
 
 impl Advice {
@@ -130,7 +130,10 @@ impl Advice {
             }
             Phase::NotStarted | Phase::Complete | Phase::RollingBack => None,
         };
-        Self { phase: Some(phase), next, abort }
+        match super::single::abort_advice(client, view).await {
+            None => Self { phase: Some(phase), next, abort: abort.map(str::to_owned) },
+            abort => Self { phase: Some(Phase::Fenced), next, abort },
+        }
     }
 }
 
@@ -140,6 +143,6 @@ impl std::fmt::Display for Advice {
             writeln!(f, "Phase: {phase}")?;
         }
         write!(f, "Next:  {}", self.next)?;
-        self.abort.map_or(Ok(()), |abort| write!(f, "\nAbort: {abort}"))
+        self.abort.as_ref().map_or(Ok(()), |abort| write!(f, "\nAbort: {abort}"))
     }
 }
