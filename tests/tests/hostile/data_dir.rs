@@ -164,7 +164,6 @@ fn leaves_foreign_data_dir_unmodified() {
             "raft/snapshots/2-18-1/state.bin",
             "it contains \"snapshots\", which belongs to another program",
         ),
-        ("raft/peers.info", "it contains the data of a HashiCorp Consul server"),
     ]
     .into_iter()
     .enumerate()

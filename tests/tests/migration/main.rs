@@ -7,3 +7,4 @@ mod client_swap;
 mod consul_agent_mesh;
 mod rpc;
 mod settings;
+mod standby;

@@ -40,7 +40,8 @@ pub struct Takeovers {
 
 impl Takeovers {
     /// Admits a dialer that has presented a valid secret. One without an identity is always
-    /// admitted, because it may be an older server of the holder.
+    /// admitted, because it may be an older server of the holder, or Consul after a rollback.
+    /// It replaces the holder, so that the next cutover need not wait for the former cluster.
     ///
     /// # Errors
     /// Fails with the message for the dialer if another cluster was in contact recently.
@@ -75,7 +76,7 @@ impl Takeovers {
             self.replacements.truncate(MIN_REPLACEMENTS);
         }
         self.last_admission = Some(now);
-        self.last_cluster = dialer.cloned().or_else(|| self.last_cluster.take());
+        self.last_cluster = dialer.cloned();
         Ok(())
     }
 
@@ -152,6 +153,8 @@ mod tests {
         assert!(takeovers.admit(Holder { is_connected: true, ..away }, Some(&copy), 1).is_err());
         assert_eq!(takeovers.admit(away, Some(&cluster("a", 1)), 2), Ok(()));
         assert!(takeovers.admit(away, Some(&copy), 3).is_err());
+        assert_eq!(takeovers.admit(away, None, 4), Ok(()), "a rollback");
+        assert_eq!(takeovers.admit(away, Some(&copy), 5), Ok(()), "the next cutover");
     }
 
     proptest::proptest! {

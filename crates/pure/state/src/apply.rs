@@ -201,7 +201,7 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         Command::PeeringPromote { id, pending, remote } => {
             peering::promote_secret(tx, id, pending, remote)
         }
-        Command::PeeringDialer { id, dialer } => Ok(peering::put_dialer(tx, id, dialer)),
+        Command::PeeringDialer { id, dialer } => Ok(peering::put_dialer(tx, id, dialer.as_ref())),
         Command::PeeringRoute { id, route } => Ok(peering::put_route(tx, id, route.as_ref())),
         Command::PeeringEstablish { peering, active } => peering::establish(tx, peering, active),
         Command::PeeringDelete { partition, name } => Ok(peering::delete(tx, partition, name)),

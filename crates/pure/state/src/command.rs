@@ -284,7 +284,8 @@ pub enum Command {
     PeeringDialer {
         /// Local peering ID.
         id: Str,
-        dialer: DialerCluster,
+        /// `None` for a dialer that sends no identity, such as Consul.
+        dialer: Option<DialerCluster>,
     },
     /// Starts a new import epoch and replies `Index(epoch)`. Imports from earlier epochs are then
     /// rejected.

@@ -335,10 +335,9 @@ impl Shared {
         })?;
         let done = rt::run_blocking(move || {
             work(&Directories(path.clone())).map_err(|error| {
-                RpcError::Internal(format!(
-                    "failed to update {}: {error}; check its free space and permissions",
-                    path.display()
-                ))
+                let has_fix = error.kind() == io::ErrorKind::CrossesDevices;
+                let fix = if has_fix { "" } else { "; check its free space and permissions" };
+                RpcError::Internal(format!("failed to update {}: {error}{fix}", path.display()))
             })
         });
         done.await.map_err(|error| RpcError::internal(&error))?

@@ -128,12 +128,16 @@ fn storable_remote(store: &Store, remote: &RemoteInfo) -> RemoteInfo {
     RemoteInfo { locality, ..remote.clone() }
 }
 
-pub(super) fn put_dialer(tx: &mut Transaction<'_>, id: &str, dialer: &DialerCluster) -> Reply {
+pub(super) fn put_dialer(
+    tx: &mut Transaction<'_>,
+    id: &str,
+    dialer: Option<&DialerCluster>,
+) -> Reply {
     let mut secrets = secrets(tx.store, id);
     if secrets.active.is_none() {
         return Reply::Bool(false);
     }
-    secrets.dialer = Some(dialer.clone());
+    secrets.dialer = dialer.cloned();
     tx.put(|store| &mut store.secrets, Key::of(&[id]), secrets);
     Reply::Bool(true)
 }

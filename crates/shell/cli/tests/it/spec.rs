@@ -137,6 +137,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("maint", "C", "enable disable reason service"),
     ("members", "CP", "detailed wan status segment filter"),
     ("migrate check", "C", "config-dir server-http-addr format"),
+    ("migrate import", "", "data-dir"),
     ("migrate rollback", "C", "exec timeout consul-version omit-unsupported cancel"),
     ("migrate run", "C", "exec timeout config-dir"),
     ("migrate status", "C", "format"),

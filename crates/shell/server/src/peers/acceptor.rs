@@ -288,10 +288,12 @@ impl PeerStreamHandler {
             }
             return Err(Status::already_exists(error));
         }
-        let Some(dialer) = dialer.filter(|dialer| stored.as_ref() != Some(dialer)) else {
+        if dialer == stored {
             return Ok(());
-        };
-        if let Some(previous) = stored.filter(|previous| previous.id != dialer.id) {
+        }
+        if let (Some(previous), Some(dialer)) = (&stored, &dialer)
+            && previous.id != dialer.id
+        {
             tracing::warn!(peer_name = %row.peering.name, "{dialer} takes over from {previous}");
         }
         let command = Command::PeeringDialer { id: id.clone(), dialer };

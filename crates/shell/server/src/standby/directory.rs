@@ -80,7 +80,14 @@ impl Directories {
             if pledge.has_moved {
                 self.withdraw(&pledge)?;
             } else {
-                self.remove(RAFT)?;
+                // The directory itself may be a mount point. The pledge goes last.
+                for entry in fs::read_dir(self.0.join(RAFT))? {
+                    let entry = entry?;
+                    if entry.file_name().to_string_lossy().starts_with("raft.db") {
+                        fs::remove_file(entry.path())?;
+                    }
+                }
+                self.remove_pledge(RAFT)?;
             }
         }
         // The new log has a new Raft ID, which shows that Consul may have run in the meantime.
@@ -101,12 +108,25 @@ impl Directories {
         Ok(Layout { is_consul, expects_import, pledge: self.read(RAFT, PLEDGE_FILE)?, export })
     }
 
+    /// Checks that `raft/` can be exchanged, before any step that stops writes or is permanent.
+    pub(super) fn check_movable(&self) -> io::Result<()> {
+        // Linux compares the mounts before it looks for the file, so this detects bind mounts too.
+        match fs::rename(self.0.join(RAFT).join(".absent"), self.0.join(".absent")) {
+            Err(error) if error.kind() == ErrorKind::CrossesDevices => Err(io::Error::new(
+                error.kind(),
+                "raft/ is on its own mount and cannot be renamed; mount the whole data directory",
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Stores the pledge, and sets Consul's data aside if it is in place. May be repeated.
     pub(super) fn pledge(&self, pledge: &Pledge) -> io::Result<()> {
         let text = serde_json::to_vec(pledge)?;
         if !self.has(STANDBY)? {
             return write(&self.0.join(RAFT), PLEDGE_FILE, &text);
         }
+        self.check_movable()?;
         write(&self.0.join(STANDBY), PLEDGE_FILE, &text)?;
         self.exchange(STANDBY, FORMER_CONSUL)
     }
@@ -143,6 +163,7 @@ impl Directories {
         meta: &[u8],
         state: &[u8],
     ) -> io::Result<()> {
+        self.check_movable()?;
         self.discard_export()?;
         let staged = self.0.join(STAGED);
         let snapshot = staged.join("snapshots").join(id);

@@ -10,7 +10,7 @@ use state::Store;
 
 use super::{
     Imported, RETRY_INTERVAL, ROUND_INTERVAL, Shared, Standby,
-    directory::{Pledge, RAFT},
+    directory::{Directories, Pledge, RAFT},
 };
 use crate::{RpcError, replica::gate::GateState};
 
@@ -215,6 +215,9 @@ impl Shared {
         }
         self.withdraw_if_void().await?;
         drop(decision);
+        if self.facts.lock().layout.is_consul {
+            self.on_disk(Directories::check_movable).await?;
+        }
         self.import_file(&reports).await
     }
 

@@ -70,8 +70,7 @@ impl Standby {
             consul_version: params.consul_version.unwrap_or_else(default_version),
             omits_unsupported: params.omits_unsupported,
         };
-        // A server without a data directory could never finish.
-        self.0.on_disk(Directories::layout).await?;
+        self.0.on_disk(Directories::check_movable).await?;
         let trial = self.0.export(Store::clone(&replica.store()), &rollback).await?;
         self.0.check_members(&rollback).await?;
         let begun = replica.commit(request, Command::Freeze(FreezeStep::Begin(rollback))).await?;
