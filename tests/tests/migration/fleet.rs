@@ -62,7 +62,9 @@ fn follow_guide(hosts: &Hosts, promises: &mut Promises<'_>) -> Result<(), String
     let is_first_leading = CLIENT.get("status/leader")? == "10.1.0.1:8300";
     let operator = if is_first_leading && !is_single { "server2" } else { "server1" };
     let version = field(CLIENT, "agent/self", "/Config/Version")?;
-    let check = hosts.follow_guide(CHECK, operator);
+    // The other servers' HTTP APIs listen on loopback, so the check reports them as unknown.
+    let script = format!("{} || [ $? = 3 ]", hosts::guide_commands(CHECK).trim_end());
+    let check = hosts.run(CHECK, operator, &script);
     if is_single && version.as_str().is_some_and(|version| version.starts_with("1.14.")) {
         return fails_with(check, "1.15");
     }

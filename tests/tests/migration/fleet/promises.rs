@@ -1,4 +1,4 @@
-//! The properties that must hold after each stage. Violations are collected, so that a run reports all of them.
+//! The properties that must hold after each stage. A run reports all violations together.
 
 use std::fmt::Debug;
 use std::path::Path;

@@ -139,7 +139,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("migrate check", "C", "config-dir server-http-addr format"),
     ("migrate import", "", "data-dir"),
     ("migrate rollback", "C", "exec timeout consul-version omit-unsupported cancel"),
-    ("migrate run", "C", "exec timeout config-dir"),
+    ("migrate run", "C", "exec timeout config-dir server-http-addr"),
     ("migrate status", "C", "format"),
     ("monitor", "C", "log-level log-json"),
     // The namespace flags follow the Consul 1.22 documentation, except that the ACL flags are

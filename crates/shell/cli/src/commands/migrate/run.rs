@@ -2,6 +2,7 @@
 
 use migration::{PREPARE_PATH, Phase, Progress, State, Step, progress};
 
+use super::check;
 use super::driver::{Driver, DriverFlags, run_elsewhere};
 use super::single;
 use super::status::append_status;
@@ -15,7 +16,7 @@ use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 #[derive(Default)]
 pub(crate) struct Run {
     driver: DriverFlags,
-    config_dirs: Vec<String>,
+    inputs: check::Inputs,
 }
 
 impl Subcommand for Run {
@@ -35,11 +36,7 @@ impl Subcommand for Run {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.driver.bind(set);
-        set.list(
-            &mut self.config_dirs,
-            "config-dir",
-            "Configuration directory of this server, for the check. A single server requires it.",
-        );
+        self.inputs.bind(set);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
@@ -47,6 +44,13 @@ impl Subcommand for Run {
         if progress(&driver.view.servers).phase == Phase::NotStarted {
             require_follower(&driver.view)?;
             driver.print("Checking the cluster");
+            let readiness = check::inspect(driver.call, &self.driver.http, &self.inputs).await?;
+            driver.call.print(&Report::text(check::format(&readiness)));
+            if readiness.has_blockers() {
+                return Err(Failure::new(
+                    "Nothing was changed; fix the blockers, and run this again",
+                ));
+            }
         }
         match self.drive(&mut driver).await {
             Ok(()) => Ok(Report::text(
@@ -66,14 +70,14 @@ impl Run {
             let Progress { phase, next } = progress(&driver.view.servers);
             let text = format!("Phase: {phase}. Next: {next}");
             match next {
-                Step::Done => return single::clean_up(driver, &self.config_dirs),
+                Step::Done => return single::clean_up(driver, &self.inputs.config_dirs),
                 Step::Restart(servers) => driver.restart(&text, &servers).await?,
                 Step::Prepare(server) if server.node != driver.view.node => {
                     return Err(run_elsewhere("This server cannot copy the state", &server.node));
                 }
                 Step::Prepare(_) => prepare(driver, phase).await?,
                 Step::ReplaceSingle(server) => {
-                    single::replace(driver, server, &self.config_dirs).await?
+                    single::replace(driver, server, &self.inputs.config_dirs).await?
                 }
                 Step::Blocked(fix) if phase == Phase::RollingBack => return Err(Failure::new(fix)),
                 Step::Wait(_) => driver.wait(&text).await?,
