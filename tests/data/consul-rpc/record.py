@@ -69,14 +69,14 @@ def send(host, method, path, body="", token="root"):
     return response.status, response.read().decode()
 
 
-def start(binary, name, host, *flags):
+def start(binary, name, host, ready, *flags):
     flags += ("-node", name, "-bind", host, "-client", host, "-data-dir", f"{directory}/{name}")
     flags += ("-hcl", "disable_update_check = true ports { serf_wan = -1 }")
     agents.append(subprocess.Popen([binary, "agent", *flags], stdout=subprocess.DEVNULL))
     for _ in range(600):
         time.sleep(0.2)
         try:
-            if "lan_ipv4" in send(SERVER, "GET", "catalog/node/" + name)[1]:
+            if ready in send(SERVER, "GET", "catalog/node/" + name)[1]:
                 return
         except OSError:
             pass
@@ -105,9 +105,9 @@ agents = []
 threading.Thread(target=accept, args=(socket.create_server((RELAY, 8300)),), daemon=True).start()
 with tempfile.TemporaryDirectory() as directory:
     try:
-        start(sys.argv[1], "server", SERVER, "-server", "-bootstrap", "-advertise", RELAY,
+        start(sys.argv[1], "server", SERVER, "consul", "-server", "-bootstrap", "-advertise", RELAY,
               "-serf-lan-bind", RELAY, "-config-file", str(HERE / "server.hcl"))
-        start(sys.argv[2], "client", CLIENT, "-retry-join", RELAY, "-hcl",
+        start(sys.argv[2], "client", CLIENT, "lan_ipv4", "-retry-join", RELAY, "-hcl",
               'disable_coordinates = true use_streaming_backend = false '
               'acl { enabled = true default_policy = "deny" tokens { agent = "root" } }')
         run_requests()

@@ -26,7 +26,7 @@ use crate::{
     keyring,
     method::{GrpcMethod, Kind, Method},
     operator,
-    reply::{GrpcReply, Reply},
+    reply::GrpcReply,
     service_mesh, status,
 };
 
@@ -97,13 +97,13 @@ impl Dispatcher {
         }
     }
 
-    /// Serves a msgpack call.
-    pub(crate) async fn call(
+    /// Admits a msgpack call.
+    pub(crate) async fn start(
         &self,
         origin: &Origin,
         name: &str,
         body: Bytes,
-    ) -> Result<Reply, Error> {
+    ) -> Result<(&'static Method, Call), Error> {
         let is_offered = |it: &&&Method| !origin.is_enrolling || it.kind == Kind::Enrollment;
         let Some(method) = self.methods.get(name).filter(is_offered) else {
             return Err(
@@ -111,9 +111,7 @@ impl Dispatcher {
             );
         };
         self.check_rate(method.name, method.kind).map_err(|error| error.to_string())?;
-        // Boxed to keep the future of a blocked query small.
-        let call = Box::pin(self.admit(origin, name, body)).await?;
-        (method.handler)(&call).await
+        Ok((method, self.admit(origin, name, body).await?))
     }
 
     /// Reads the common fields of a msgpack request, and waits until the server may serve it.
@@ -138,7 +136,11 @@ impl Dispatcher {
             require_consistent: body.flag("RequireConsistent"),
         };
         let mut call = self.new_call(origin, body.text("Token"), options, bytes.clone());
-        let datacenter = body.text("Datacenter");
+        let datacenter = body.text(if name == "FederationState.Get" {
+            "TargetDatacenter"
+        } else {
+            "Datacenter"
+        });
         if let Err(error) = call.require_datacenter(datacenter) {
             let may_be_aliased = ALIASED_METHODS.contains(&name)
                 && body.text("PeerName").is_empty()
@@ -241,7 +243,12 @@ fn common_fields<'b>(method: &str, mut bytes: &'b [u8]) -> Result<Value<'b>, Err
         // The entry's kind precedes the request.
         (Value::Bytes(mut packed), "ConfigEntry.Apply" | "ConfigEntry.Delete") => {
             read(&mut packed)?;
-            read(&mut packed)?
+            let request = read(&mut packed)?;
+            // A `proxy-defaults` entry is packed once more, and has the same limit.
+            if let Some(mut entry) = request.field("Entry").bytes() {
+                read(&mut entry)?;
+            }
+            request
         }
         (Value::Bytes(_), "AutoConfig.InitialConfiguration") => Value::Nil,
         (body @ (Value::Map(_) | Value::Nil), _) => body,

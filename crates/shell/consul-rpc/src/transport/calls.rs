@@ -38,7 +38,7 @@ pub(super) async fn serve(
 ) -> io::Result<()> {
     loop {
         let mut input = Vec::new();
-        let mut _reserved = client.reserve_stream(0)?;
+        let idle = client.reserve_stream(0)?;
         let first = poll_fn(|context| poll_append(stream, &mut input, context));
         if is_connection {
             Box::pin(timeout(IDLE_TIMEOUT, first)).await??;
@@ -53,17 +53,37 @@ pub(super) async fn serve(
         if length != input.len() {
             return Err(overlapping_call());
         }
-        _reserved = client.reserve_call(scanner.decoded_bytes())?;
+        drop(idle);
         let input = Bytes::from(input);
         let (method, sequence, body) = split_request(&input)?;
         let result = tokio::select! {
             biased;
-            result = dispatcher.call(&client.origin, method, body) => result,
+            result = run(dispatcher, client, method, body, scanner.decoded_bytes()) => result?,
             error = poll_fn(|context| poll_interruption(stream, context)) => return Err(error),
         };
         // Boxed to keep the future of a blocked query small.
         Box::pin(respond(client, stream, method, sequence, result)).await?;
     }
+}
+
+/// Runs a request's handler. The outer error ends the stream without a response.
+async fn run(
+    dispatcher: &Dispatcher,
+    client: &Client,
+    name: &str,
+    body: Bytes,
+    decoded_bytes: usize,
+) -> io::Result<Result<Reply, Error>> {
+    let unauthorized = client.reserve_call(body.len(), decoded_bytes)?;
+    // Boxed to keep the future of a blocked query small.
+    let (method, call) = match Box::pin(dispatcher.start(&client.origin, name, body)).await {
+        Ok(started) => started,
+        Err(error) => return Ok(Err(error)),
+    };
+    // The call's token may have made the connection trusted.
+    drop(unauthorized);
+    let _reserved = client.reserve_call(call.bytes.len(), decoded_bytes)?;
+    Ok((method.handler)(&call).await)
 }
 
 /// Returns the method, the sequence number and the body.

@@ -20,7 +20,7 @@ pub(super) const MAX_STREAMS: u32 = 65_536;
 /// Estimated memory of a stream with a blocked query, in bytes.
 const STREAM_BYTES: usize = 4 << 10;
 /// Maximum size of a trusted connection's request that stops counting once it is complete.
-const MAX_UNCOUNTED_BYTES: usize = 16 << 10;
+const MAX_UNCOUNTED_BYTES: usize = 64 << 10;
 
 pub(super) struct Client {
     pub(super) origin: Origin,
@@ -46,11 +46,15 @@ impl Client {
     }
 
     /// Accounts for a complete request while its handler runs.
-    pub(super) fn reserve_call(&self, bytes: usize) -> io::Result<Option<Reservation>> {
+    pub(super) fn reserve_call(
+        &self,
+        bytes: usize,
+        decoded_bytes: usize,
+    ) -> io::Result<Option<Reservation>> {
         if bytes > MAX_UNCOUNTED_BYTES {
-            self.reserve(bytes).map(Some)
+            self.reserve(decoded_bytes).map(Some)
         } else {
-            self.reserve_stream(bytes)
+            self.reserve_stream(decoded_bytes)
         }
     }
 }

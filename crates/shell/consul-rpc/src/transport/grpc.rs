@@ -68,11 +68,11 @@ async fn serve_call(
         let message = timeout(UNAUTHORIZED_TIMEOUT, read_message(client, body)).await;
         let message = message.map_err(|_| Status::deadline_exceeded("unfinished request"))??;
         let size = message.len();
-        let unauthorized = client.reserve_call(size)?;
+        let unauthorized = client.reserve_call(size, size)?;
         let handler = dispatcher.start_grpc(&client.origin, head, message).await?;
         // The call's token may have made the connection trusted.
         drop(unauthorized);
-        let reserved = client.reserve_call(size)?;
+        let reserved = client.reserve_call(size, size)?;
         Ok::<_, Status>((handler.await?, reserved))
     });
     let started = tokio::select! {

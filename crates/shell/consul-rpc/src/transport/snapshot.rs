@@ -33,7 +33,7 @@ pub(super) async fn serve(
     let mut input = Vec::new();
     let mut scanner = Scanner::new(1);
     let length = read_rest(client, &mut (&mut io).compat(), &mut input, &mut scanner).await?;
-    let _reserved = client.reserve_call(scanner.decoded_bytes())?;
+    let _reserved = client.reserve_call(length, scanner.decoded_bytes())?;
     let mut received = Bytes::from(input);
     let run = async {
         let call = dispatcher.admit(&client.origin, "", received.split_to(length)).await?;
