@@ -3,8 +3,10 @@ mod fleet;
 
 mod aliases;
 mod auto_config;
+mod check;
 mod client_swap;
 mod consul_agent_mesh;
+mod export;
 mod rpc;
 mod settings;
 mod standby;

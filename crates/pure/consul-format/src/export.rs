@@ -12,6 +12,8 @@ mod catalog;
 mod config;
 mod intentions;
 mod mesh;
+#[cfg(test)]
+mod tests;
 mod version;
 mod writer;
 

@@ -286,3 +286,43 @@ impl From<&Value<'_>> for GoValue {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    fn to_json(value: &GoValue) -> Json {
+        Value::read(&mut &value.to_bytes()[..]).unwrap().json().unwrap()
+    }
+
+    #[test]
+    fn converts_durations_outside_user_defined_maps() {
+        let entry = GoValue::of(&json!({"Routes": [{"TTL": "2s"}], "Meta": {"TTL": "2s"}}));
+        let expected = json!({"Routes": [{"TTL": 2_000_000_000}], "Meta": {"TTL": "2s"}});
+        assert_eq!(to_json(&entry.with_durations(&["TTL"])), expected);
+    }
+
+    #[test]
+    fn only_free_form_numbers_become_floats() {
+        let proxy = GoValue::of(&json!({"Port": 80, "Config": {"ms": 5}})).with_float_settings();
+        assert_eq!(proxy, go! { "Port": 80_u16, "Config": go! { "ms": 5.0 } });
+    }
+
+    proptest! {
+        #[test]
+        fn times_round_trip(nanos in 0..i64::MAX) {
+            prop_assert_eq!(to_json(&Timestamp(nanos).into()), json!(Timestamp(nanos)));
+        }
+
+        #[test]
+        fn decoded_input_encodes_to_the_same_json(bytes in prop::collection::vec(0..0xc4_u8, 0..60)) {
+            if let Ok(value) = Value::read(&mut &bytes[..]) {
+                let encoded = GoValue::from(&value).to_bytes();
+                prop_assert_eq!(Value::read(&mut &encoded[..]).unwrap().json(), value.json());
+            }
+        }
+    }
+}

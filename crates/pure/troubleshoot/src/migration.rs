@@ -8,6 +8,8 @@ mod data;
 mod facts;
 mod mesh_rules;
 mod settings;
+#[cfg(test)]
+mod tests;
 
 use serde::Serialize;
 

@@ -25,6 +25,8 @@ pub struct Facts {
     pub settings: Vec<Result<RuntimeSettings, String>>,
     /// One server's configuration files as this release reads them, if any were given.
     pub files: Option<Result<(AgentConfig, Vec<Warning>), String>>,
+    /// `true` if that server's `raft` directory was seen on another file system than its parent.
+    pub is_raft_mounted: bool,
     pub restored: Restored,
     pub state_bytes: u64,
     /// `false` if the restored CA has a key with which this release cannot sign.

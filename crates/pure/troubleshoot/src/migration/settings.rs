@@ -57,6 +57,9 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
             Finding::unknown("migration.settings-unknown", "the settings of some servers were not read; run the check there, or add -server-http-addr for each (needs agent:read)"),
             unread.chain(facts.settings.iter().filter_map(|settings| settings.as_ref().err())),
         ),
+        facts.is_raft_mounted.then(|| {
+            Finding::broken("migration.raft-mounted", "the cutover renames the raft directory, which is on its own file system; mount that at data_dir instead")
+        }),
         match &facts.files {
             None => Some(Finding::unknown("migration.files-unknown", "no configuration files were checked; run the check on a server with -config-dir")),
             Some(Err(cause)) => Some(Finding::broken("migration.config-invalid", "Proconsul would not start with these configuration files").detail(cause)),

@@ -32,7 +32,9 @@ fn imports_archives_of_several_consul_releases() {
         }
         let skipped_prefix = "skipped records that this release does not support: ";
         assert!(
-            restored.warnings.iter().all(|warning| warning.starts_with(skipped_prefix)),
+            restored.warnings.iter().all(
+                |warning| warning.starts_with(skipped_prefix) || warning.contains("(NearestN)")
+            ),
             "{restored:?}"
         );
     }

@@ -2,6 +2,8 @@
 //! in memory, so its peering secrets are never used or written.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 
 use config::{AgentArgs, AgentConfig, FileDefinitions, Format, SourceText, Warning};
 use model::Timestamp;
@@ -143,12 +145,9 @@ pub(super) async fn inspect(
         ca.vault.is_some()
             || ca.active_root().is_some_and(|root| pki::is_key_of(&ca.private_key, root))
     });
-    // Address templates need this host's interfaces, but an address may also be given as a flag.
-    let any_host = config::Environment::example();
-    let this_host = config::Environment {
-        interfaces: (call.environment.list_interfaces)(),
-        ..config::Environment::example()
-    };
+    let files = (!files.is_empty()).then(|| build_config(&files));
+    let mut data_dirs = files.iter().flatten().filter_map(|(config, _)| config.data_dir.as_deref());
+    let is_raft_mounted = data_dirs.any(is_raft_mounted);
     Ok(Readiness::evaluate(&Facts {
         now: Timestamp::from_millis(raft::rt::unix_millis()),
         datacenters,
@@ -156,8 +155,8 @@ pub(super) async fn inspect(
         health,
         members,
         settings,
-        files: (!files.is_empty())
-            .then(|| build_config(&files, &this_host).or_else(|_| build_config(&files, &any_host))),
+        files,
+        is_raft_mounted,
         restored,
         state_bytes: archive.meta().size,
         is_ca_usable,
@@ -204,10 +203,12 @@ async fn read_settings(client: &Client) -> Result<RuntimeSettings, String> {
     agent.map(|agent| agent.debug_config).map_err(|error| error.to_string())
 }
 
-fn build_config(
-    files: &[ConfigFile],
-    host: &config::Environment,
-) -> Result<(AgentConfig, Vec<Warning>), String> {
+fn is_raft_mounted(data_dir: &Path) -> bool {
+    let device = |path: &Path| path.metadata().map(|metadata| metadata.dev()).ok();
+    device(data_dir).zip(device(&data_dir.join("raft"))).is_some_and(|(outer, raft)| outer != raft)
+}
+
+fn build_config(files: &[ConfigFile]) -> Result<(AgentConfig, Vec<Warning>), String> {
     // These two settings are required, but often given as flags.
     let flags = SourceText {
         name: "flags",
@@ -217,7 +218,8 @@ fn build_config(
     let sources: Vec<_> = [flags].into_iter().chain(files.iter().map(ConfigFile::source)).collect();
     let (settings, mut warnings) =
         config::assemble(&AgentArgs::default(), &sources).map_err(|error| error.to_string())?;
-    let (agent, more) = AgentConfig::build(settings, host).map_err(|error| error.to_string())?;
+    let (agent, more) = AgentConfig::build(settings, &config::Environment::example())
+        .map_err(|error| error.to_string())?;
     warnings.extend(more);
     warnings.extend(FileDefinitions::read(&agent).map_err(|error| error.to_string())?.warnings);
     Ok((agent, warnings))
