@@ -11,7 +11,7 @@ use model::standby::{ServerPhase, ServerReport};
 /// current pledge.
 ///
 /// # Errors
-/// Returns the reason for the refusal.
+/// Returns the reason for the rejection.
 pub fn may_pledge(
     local: &ServerReport,
     pledged_to: Option<&str>,

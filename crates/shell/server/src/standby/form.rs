@@ -88,7 +88,7 @@ impl Shared {
         token: &Secret<String>,
     ) -> Result<(), RpcError> {
         let local = self.report();
-        self.pledge_to(&local).await.map_err(|error| refusal(&local, &error))?;
+        self.pledge_to(&local).await.map_err(|error| rejection(&local, &error))?;
         let others = voters.iter().filter(|voter| voter.raft_id != local.raft_id);
         let invitations: Vec<_> = others.map(|voter| self.invite(voter, token)).collect();
         try_join_all(invitations).await?;
@@ -115,7 +115,7 @@ impl Shared {
                 Err(RpcError::Unavailable(_)) if rt::now() < deadline => {
                     rt::sleep(ROUND_INTERVAL).await;
                 }
-                pledged => return pledged.map_err(|error| refusal(voter, &error)),
+                pledged => return pledged.map_err(|error| rejection(voter, &error)),
             }
         }
     }
@@ -240,6 +240,6 @@ impl Shared {
     }
 }
 
-fn refusal(voter: &ServerReport, cause: &RpcError) -> RpcError {
+fn rejection(voter: &ServerReport, cause: &RpcError) -> RpcError {
     RpcError::Conflict(format!("server {:?} cannot form the cluster: {cause}", voter.name))
 }
