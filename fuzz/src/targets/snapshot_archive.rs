@@ -44,7 +44,7 @@ pub fn run(data: &[u8]) {
         Archive::from_parts(meta.as_bytes(), data.to_vec()).expect("the declared size matches");
     let _ = archive.each_record(drop);
     match archive.to_store() {
-        Ok(Restored { store, warnings }) => {
+        Ok(Restored { store, warnings, .. }) => {
             warnings.iter().for_each(|warning| invariant::assert_one_line(warning, data));
             let bytes = store.write_snapshot().expect("every store encodes");
             Store::read_snapshot(&bytes).expect("a written snapshot decodes");

@@ -17,7 +17,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("consul-format", &["syntax", "model", "state"]),
     ("peering", &["throttle", "syntax", "model", "wire", "state"]),
     ("mesh", &["syntax", "model", "auth", "state"]),
-    ("troubleshoot", &["syntax", "model", "state", "peering", "mesh"]),
+    ("troubleshoot", &["syntax", "model", "config", "state", "consul-format", "peering", "mesh"]),
     ("migration", &["model"]),
     ("xds", &["syntax", "model", "mesh"]),
     ("dns", &["model", "config", "state"]),
