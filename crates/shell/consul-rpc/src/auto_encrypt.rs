@@ -10,6 +10,7 @@ use crate::{
     error::Error,
     method::{Method, methods},
     reply::{Meta, Reply},
+    service_mesh::ca::issued_cert,
 };
 
 pub(crate) const METHODS: &[Method] = methods! { Method:
@@ -22,24 +23,14 @@ async fn sign(call: &Call) -> Result<Reply, Error> {
     }
     let csr_pem = call.body().text("CSR").to_owned();
     // The caller has no certificate, so it must not obtain one for a service.
-    let LeafCsr::Agent(request) = LeafCsr::from_pem(&csr_pem).map_err(|it| it.to_string())? else {
+    let LeafCsr::Agent(_) = LeafCsr::from_pem(&csr_pem).map_err(|it| it.to_string())? else {
         return Err("the CSR does not identify a client agent".into());
     };
     let signed = call.operate(SignLeaf { csr_pem }).await?;
     let read = call.read_now(&CaRootsGet).await?;
     let roots = read.result.value().as_ref().ok_or("the CA is not initialized yet; retry later")?;
-    let certificate = go! {
-        "SerialNumber": signed.serial_hex,
-        "CertPEM": signed.chain_pem,
-        "Agent": &request.id.node,
-        "AgentURI": signed.uri,
-        "ValidAfter": signed.not_before,
-        "ValidBefore": signed.not_after,
-        "CreateIndex": signed.index,
-        "ModifyIndex": signed.index,
-    };
     Ok(Reply::value(go! {
-        "IssuedCert": certificate,
+        "IssuedCert": issued_cert(&signed),
         "ConnectCARoots": encode::ca_roots(roots).merged(Meta::from(&read).fields()),
         "ManualCARoots": GoValue::list(call.agent.rpc_ca_pems()),
         "VerifyServerHostname": call.agent.config().tls.verify_server_hostname,
