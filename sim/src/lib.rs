@@ -14,6 +14,7 @@
 //! | `scenario`, `runner` | the phases of one seed, and its thread |
 //! | `operator` | seeds with an operator's actions in place of faults |
 //! | `deltas` | seeds that compare patched results with full reads |
+//! | [`migration`] | a separate model of the cutover from Consul and of the rollback |
 #![allow(unexpected_cfgs, reason = "`cargo xtask sim` sets `tokio_unstable`")]
 
 mod gossip;
@@ -36,6 +37,7 @@ mod history;
 mod linearizability;
 
 mod deltas;
+pub mod migration;
 mod operator;
 mod runner;
 mod scenario;

@@ -3,10 +3,11 @@
 
 use std::{process::ExitCode, time::Instant};
 
-use sim::{Counts, IS_REPLAYABLE, PLANTED_BUGS, PlantedBug, Scenario, Settings};
+use sim::{Counts, IS_REPLAYABLE, PLANTED_BUGS, PlantedBug, Scenario, Settings, migration};
 
-const USAGE: &str = "cargo xtask sim [--operator | --deltas] [--seeds=N] [--seed=S] [--planted | --plant=BUG] [--log=FILTER]";
+const USAGE: &str = "cargo xtask sim [--operator | --deltas | --migration] [--seeds=N] [--seed=S] [--planted | --plant=BUG] [--log=FILTER]";
 const DEFAULT_SEEDS: u64 = 200;
+const DEFAULT_MIGRATION_SEEDS: u64 = 20;
 const REPLAY_LOG: &str = "info,turmoil=off,openraft=off";
 /// Number of seeds that run twice, to check that they replay. Five cover all topologies.
 const REPLAYED_SEEDS: u64 = 5;
@@ -16,12 +17,15 @@ struct Options {
     seeds: Option<u64>,
     seed: Option<u64>,
     checks_planted: bool,
+    is_migration: bool,
     settings: Settings,
 }
 
 fn main() -> ExitCode {
     let outcome = parse(std::env::args().skip(1)).and_then(|options| {
-        if options.checks_planted {
+        if options.is_migration {
+            run_migration(&options)
+        } else if options.checks_planted {
             catch_planted(options.seed.unwrap_or(1))
         } else {
             run_seeds(options)
@@ -41,6 +45,10 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Options, String> {
     while let Some(arg) = args.next() {
         if arg == "--planted" {
             options.checks_planted = true;
+            continue;
+        }
+        if arg == "--migration" {
+            options.is_migration = true;
             continue;
         }
         if arg == "--operator" || arg == "--deltas" {
@@ -73,6 +81,14 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Options, String> {
             || log.is_some())
     {
         return Err(format!("--planted can be combined only with --seed; usage: {USAGE}"));
+    }
+    if options.is_migration
+        && (*scenario != Scenario::Faults
+            || options.checks_planted
+            || planted.is_some()
+            || log.is_some())
+    {
+        return Err("--migration can be combined only with --seed and --seeds".into());
     }
     Ok(options)
 }
@@ -115,6 +131,17 @@ fn run_seeds(Options { seeds, seed, mut settings, .. }: Options) -> Result<(), S
         return Err(format!("{failures} of {count} seeds failed"));
     }
     println!("{count} of {count} seeds passed in {} s", start.elapsed().as_secs());
+    Ok(())
+}
+
+fn run_migration(Options { seeds, seed, .. }: &Options) -> Result<(), String> {
+    for bug in migration::Bug::ALL {
+        println!("{bug:?} is caught: {}", migration::catch(bug)?);
+    }
+    let count = seeds.unwrap_or_else(|| if seed.is_some() { 1 } else { DEFAULT_MIGRATION_SEEDS });
+    for seed in (0..count).map(|position| seed.unwrap_or(1).wrapping_add(position)) {
+        println!("seed {seed}: {} runs passed", migration::check(seed)?);
+    }
     Ok(())
 }
 

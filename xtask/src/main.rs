@@ -57,6 +57,8 @@ Usage: cargo xtask <command>
   sim [--operator | --deltas] [--seeds=200] [--seed=S] [--planted | --plant=BUG] [--log=FILTER]
                Simulate clusters under faults in virtual time (docs/internals/testing.md). --seed alone
                replays one seed with its log. --planted checks that the planted bugs are caught
+  sim --migration [--seeds=20] [--seed=S]
+               Inject each fault at each step of a cutover from Consul and of its rollback
   soak [--minutes=60] [--seed=N] [--binary=PATH | --debug]
                Run two peered clusters under churn and check for leaks
   chaos [--minutes=30] [--seed=N] [--binary=PATH]

@@ -7,8 +7,11 @@
 mod cutover;
 pub mod pledge;
 mod progress;
+mod rollback;
+pub mod seal;
 mod status;
 
 pub use cutover::{Action, ConsulServer, Cutover, Event, Observation, Voter};
 pub use progress::{FENCE_FILE, Phase, Progress, Step, progress};
+pub use rollback::RollbackStep;
 pub use status::{PREPARE_PATH, STATUS_PATH, ServerStatus, Standby, State, Status};

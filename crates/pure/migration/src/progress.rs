@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::status::{ServerStatus, Standby, State};
+use crate::status::{ServerStatus, Standby, State, names};
 
 /// The configuration file that stops the writes of a single Consul server. It must be read last.
 pub const FENCE_FILE: &str = "zz-migrate-fence.json";
@@ -190,8 +190,7 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Restart(servers) => {
-                let names: Vec<_> = servers.iter().map(|server| &*server.node).collect();
-                write!(f, "restart {} as Proconsul", names.join(" and "))
+                write!(f, "restart {} as Proconsul", names(servers))
             }
             Self::Prepare(server) => write!(f, "prepare {} with `consul migrate run`", server.node),
             Self::ReplaceSingle(server) => {

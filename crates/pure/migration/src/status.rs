@@ -3,10 +3,7 @@
 use std::{collections::BTreeMap, fmt, net::SocketAddr};
 
 pub use model::standby::Readiness as Standby;
-use model::{
-    member::{Member, MemberStatus},
-    standby::{ServerPhase, ServerReport},
-};
+use model::standby::{ServerPhase, ServerReport};
 use serde::{Deserialize, Serialize};
 
 use crate::cutover::ConsulServer;
@@ -57,10 +54,11 @@ pub enum State {
 }
 
 impl Status {
-    /// Combines the responses of both programs' servers with the gossip members, by RPC address.
+    /// Combines the responses of both programs' servers with the gossip members, each given by
+    /// its RPC address, its name and whether it has left.
     pub fn new<'m>(
         node: &str,
-        members: impl IntoIterator<Item = (SocketAddr, &'m Member)>,
+        members: impl IntoIterator<Item = (SocketAddr, &'m str, bool)>,
         reports: &[ServerReport],
         consul: &[ConsulServer],
     ) -> Self {
@@ -70,10 +68,9 @@ impl Status {
         let peers = newest.filter(|_| !is_committed).map(|server| &server.peers);
         let mut names: BTreeMap<_, _> =
             peers.into_iter().flatten().map(|peer| (*peer, peer.to_string())).collect();
-        for (address, member) in members {
-            let is_present = member.status != MemberStatus::Left;
-            if peers.map_or(is_present, |peers| peers.contains(&address)) {
-                names.insert(address, member.name.to_string());
+        for (address, name, has_left) in members {
+            if peers.map_or(!has_left, |peers| peers.contains(&address)) {
+                names.insert(address, name.to_owned());
             }
         }
         names.extend(reports.iter().map(|report| (report.address, report.name.to_string())));
@@ -88,6 +85,10 @@ impl Status {
         });
         Self { node: node.into(), servers: servers.collect() }
     }
+}
+
+pub(crate) fn names(servers: &[ServerStatus]) -> String {
+    servers.iter().map(|server| &*server.node).collect::<Vec<_>>().join(" and ")
 }
 
 impl State {

@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use migration::Status;
-use model::{Secret, standby::ServerPhase};
+use model::{Secret, member::MemberStatus, standby::ServerPhase};
 use parking_lot::Mutex;
 use server::{ClusterLinks, ConsulAuthority, RpcError, Server, Standby};
 use tokio::sync::Mutex as AsyncMutex;
@@ -61,7 +61,9 @@ impl Coordinator {
             let (reports, consul) =
                 tokio::join!(self.standby.survey(), self.consul.probe(&mut connections));
             let members = Arc::clone(&self.consul.members.borrow());
-            let servers = members.values().filter_map(|it| Some((rpc_address(it)?, &**it)));
+            let servers = members.values().filter_map(|it| {
+                Some((rpc_address(it)?, &*it.name, it.status == MemberStatus::Left))
+            });
             Status::new(&self.consul.rpc.hello().node_name, servers, &reports, &consul)
         })
     }

@@ -6,10 +6,11 @@
 
 use consul_format::export::{ConsulVersion, Export, ExportOptions};
 use futures_util::future::BoxFuture;
+use migration::seal::{SealStep, StagedExport};
 use model::{
     Str, Timestamp,
     member::{MemberStatus, tag},
-    standby::{Rollback, RollbackServer, RollbackStatus, ServerPhase, ServerReport},
+    standby::{Rollback, RollbackServer, RollbackStatus, ServerReport},
 };
 use raft::rt;
 use serde::{Deserialize, Serialize};
@@ -167,23 +168,26 @@ impl Shared {
             return self.stage(store, freeze.rollback.clone()).await.map(|()| true);
         };
         let freeze = frozen(&store).filter(|freeze| freeze.rollback.id == rollback.id);
-        if freeze.is_none() && store.index() > index {
-            self.on_disk(Directories::discard_export).await?;
-            self.facts.lock().layout.export = None;
-            tracing::info!("the rollback was cancelled; deleted its export");
-            return Ok(true);
+        let staged = StagedExport { id: &rollback.id, index, servers: rollback.servers.len() };
+        let mut step = staged.step_from_log(freeze.map(|freeze| freeze.is_sealed), store.index());
+        if self.replica.gate().is_retired() {
+            step = Some(SealStep::Install);
+        } else if step.is_none() {
+            let reports = self.survey().await;
+            let reports = rollback.servers.iter().filter_map(|it| report_of(it, &reports));
+            step = staged.step_from_reports(reports, self.replica.is_leader());
         }
-        if freeze.is_some_and(|freeze| freeze.is_sealed) || self.replica.gate().is_retired() {
-            return self.retire().await.map(|()| true);
-        }
-        let mut reports = self.survey().await;
-        reports.retain(|report| report.export.as_ref() == Some(&rollback.id));
-        let ready: Vec<_> =
-            rollback.servers.iter().filter_map(|it| report_of(it, &reports)).collect();
-        if ready.iter().any(|report| report.phase == ServerPhase::Exported) {
-            self.retire().await?;
-        } else if ready.len() == rollback.servers.len() && self.replica.is_leader() {
-            self.replica.command(Command::Freeze(FreezeStep::Seal(rollback.id))).await?;
+        match step {
+            None => {}
+            Some(SealStep::Discard) => {
+                self.on_disk(Directories::discard_export).await?;
+                self.facts.lock().layout.export = None;
+                tracing::info!("the rollback was cancelled; deleted its export");
+            }
+            Some(SealStep::Seal) => {
+                self.replica.command(Command::Freeze(FreezeStep::Seal(rollback.id))).await?;
+            }
+            Some(SealStep::Install) => self.retire().await?,
         }
         Ok(true)
     }

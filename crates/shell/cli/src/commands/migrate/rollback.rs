@@ -1,10 +1,11 @@
 //! `consul migrate rollback`.
 
+use migration::RollbackStep;
 use model::member::tag;
 use serde_json::Value;
 
 use super::driver::{Driver, DriverFlags};
-use super::rollback_step::{ROLLBACK_PATH, RollbackStep};
+use super::rollback_step::{self, ROLLBACK_PATH};
 use super::status::append_status;
 use super::view::{Member, Program};
 use crate::client::Client;
@@ -81,7 +82,7 @@ impl Rollback {
         let mut has_begun = false;
         loop {
             driver.refresh().await?;
-            let step = RollbackStep::next(&driver.view).explain(&driver.client).await;
+            let step = rollback_step::next(&driver.client, &driver.view).await;
             let text = format!("Next: {step}");
             match step {
                 RollbackStep::Done => {

@@ -92,7 +92,8 @@ async fn copy_and_restart(
     }
     require_fence(&driver.client).await?;
     driver.print("Phase: fenced. Next: copy Consul's state");
-    super::import::install(data_dir, &final_snapshot(&driver.client).await?)?;
+    // The check has printed the warnings of the import.
+    let _report = super::import::install(data_dir, &final_snapshot(&driver.client).await?)?;
     sync_parent(&data_dir.join(IMPORT_FILE)).map_err(|it| file_error("syncing", data_dir, &it))?;
     let step = format!("Phase: fenced. Next: restart {} as Proconsul", server.node);
     while is_single_consul(&driver.view) {

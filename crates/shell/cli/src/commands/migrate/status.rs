@@ -4,7 +4,7 @@ use migration::{Phase, Progress, Step, progress};
 use model::member::tag;
 use serde_json::json;
 
-use super::rollback_step::{self, RollbackStep};
+use super::rollback_step;
 use super::view::{Member, View};
 use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
@@ -109,7 +109,7 @@ impl Advice {
         let Progress { phase, next } = progress(&view.servers);
         let next = match (phase, next) {
             (Phase::RollingBack, _) => {
-                let step = RollbackStep::next(view).explain(client).await;
+                let step = rollback_step::next(client, view).await;
                 format!("{step}; `consul migrate rollback` continues")
             }
             (Phase::NotStarted, Step::Restart(_)) => {

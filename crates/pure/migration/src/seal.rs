@@ -1,0 +1,49 @@
+//! The rules by which a server that has staged the export of a rollback installs or discards it.
+
+use model::standby::{ServerPhase, ServerReport};
+
+#[derive(Clone, Copy, Debug)]
+pub struct StagedExport<'a> {
+    /// ID of the rollback.
+    pub id: &'a str,
+    /// The store's index at the freeze.
+    pub index: u64,
+    /// Number of servers that take part.
+    pub servers: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SealStep {
+    /// Delete the export, because the rollback was cancelled.
+    Discard,
+    /// Commit the seal, after which the rollback cannot be cancelled.
+    Seal,
+    /// Stop Raft and replace its log with the export.
+    Install,
+}
+
+impl StagedExport<'_> {
+    /// Decides from the local store. `is_sealed` is `None` unless this rollback has frozen it.
+    pub fn step_from_log(&self, is_sealed: Option<bool>, applied: u64) -> Option<SealStep> {
+        match is_sealed {
+            Some(is_sealed) => is_sealed.then_some(SealStep::Install),
+            // After a restart, the store may not have reached the freeze again.
+            None => (applied > self.index).then_some(SealStep::Discard),
+        }
+    }
+
+    /// Decides from the reports of the servers that take part. The seal may never arrive through
+    /// the log, because the servers that apply it stop Raft.
+    pub fn step_from_reports<'r>(
+        &self,
+        reports: impl IntoIterator<Item = &'r ServerReport>,
+        is_leader: bool,
+    ) -> Option<SealStep> {
+        let ready = reports.into_iter().filter(|it| it.export.as_deref() == Some(self.id));
+        let phases: Vec<_> = ready.map(|report| report.phase).collect();
+        if phases.contains(&ServerPhase::Exported) {
+            return Some(SealStep::Install);
+        }
+        (is_leader && phases.len() == self.servers).then_some(SealStep::Seal)
+    }
+}
