@@ -1,5 +1,6 @@
 //! Sends the same requests through Consul's client agents on Consul's servers and on Proconsul's,
-//! and compares the responses. `tests/data/golden/consul-clients/differences.md` lists what differs.
+//! and compares the responses. The known differences are in
+//! `tests/data/golden/consul-clients/differences.md`.
 
 mod comparison;
 mod permissions;

@@ -3,7 +3,7 @@
 use consul_format::{GoValue, encode, go};
 use http_api::catalog_logic::{SERVICE_NODE, catalog_counters, count_lookup, tags_by_name};
 use model::{
-    CheckServiceNode, ServiceNode, Str, Tenancy,
+    CheckServiceNode, ServiceNode, Str,
     catalog::selectors::{NODE, NODE_SERVICE},
     tenancy::default_name,
 };
@@ -149,20 +149,4 @@ async fn read_node(call: &Call) -> Result<(Meta, Option<NodeWithServices>), Erro
     let (node, services) = read.result.into_value().unzip();
     let services = call.filter(services.unwrap_or_default(), NODE_SERVICE).await?;
     Ok((meta, node.map(|node| (node, services))))
-}
-
-pub(super) async fn gateway_services(call: &Call) -> Result<Reply, Error> {
-    let gateway = param(call, "ServiceName")?;
-    let read = call.read(&query::GatewayServices { tenancy: Tenancy::default(), gateway }).await?;
-    Ok(Reply::cached(&read, "Services", "consul-links", GoValue::of))
-}
-
-pub(super) async fn virtual_ip(call: &Call) -> Result<Reply, Error> {
-    let query = query::VirtualAddressGet {
-        scope: Selection::of(call)?.scope,
-        namespace: default_name(),
-        service: param(call, "ServiceName")?,
-    };
-    let found = call.read_now(&query).await?.result.into_value();
-    Ok(Reply::value(found.map(|row| row.address().to_string()).unwrap_or_default()))
 }

@@ -22,7 +22,7 @@ pub(super) async fn update(call: &Call) -> Result<Reply, Error> {
     Ok(Reply::empty())
 }
 
-/// Lists the living servers. There is no WAN pool to measure in, so each has the initial coordinate.
+/// Lists the living servers. Without a WAN pool, each has the initial coordinate.
 pub(super) async fn list_datacenters(call: &Call) -> Result<Reply, Error> {
     let members = call.agent.pool().members();
     let servers = members

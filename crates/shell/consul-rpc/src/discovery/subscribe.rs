@@ -132,7 +132,7 @@ struct Subscription {
     cluster: ClusterClient,
     caller: Caller,
     query: ServiceInstances,
-    /// What the agent has been sent.
+    /// The version that the agent has been sent.
     view: View,
 }
 
