@@ -3,4 +3,5 @@
 mod acl;
 mod client;
 mod replay;
+mod service_mesh;
 mod transport;
