@@ -114,7 +114,10 @@ pub(super) fn kv_entry(sent: &Value<'_>) -> Result<KvEntry, Error> {
         lock_index: 0,
         key: text(sent, "Key")?.into(),
         flags: sent.unsigned("Flags"),
-        value: sent.field("Value").bytes().unwrap_or_default().to_vec(),
+        value: match sent.field("Value") {
+            Value::Nil => Vec::new(),
+            value => value.bytes().ok_or("invalid request: Value must be bytes")?.to_vec(),
+        },
         session: text(sent, "Session")?.into(),
         partition: default_name(),
         namespace: default_name(),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use consul_format::{GoValue, Value, decode, encode, go};
 use http_api::catalog_logic::SESSION;
 use model::{Session, Tenancy, sanitize_name, session::Behavior, tenancy::default_name};
+use serde::de::DeserializeOwned;
 use server::{CreateSession, RenewSession};
 use state::{Command, query};
 
@@ -33,7 +34,6 @@ pub(super) async fn apply(call: &Call) -> Result<Reply, Error> {
 pub(super) fn new_session(sent: &Value<'_>) -> Result<Session, Error> {
     let behavior = request::text(sent, "Behavior")?;
     let invalid = || format!("Invalid Behavior setting '{}'", sanitize_name(behavior));
-    let service_checks = Some(sent.field("ServiceChecks")).filter(|checks| !checks.is_nil());
     Ok(Session {
         id: "".into(),
         name: sent.text("Name").into(),
@@ -41,14 +41,20 @@ pub(super) fn new_session(sent: &Value<'_>) -> Result<Session, Error> {
         lock_delay: sent.unsigned("LockDelay"),
         behavior: Behavior::parse(behavior).ok_or_else(invalid)?,
         ttl: request::text(sent, "TTL")?.into(),
-        node_checks: sent.strings("NodeChecks"),
-        service_checks: service_checks.map(decode::row).transpose()?.unwrap_or_default(),
-        checks: sent.strings("Checks"),
+        node_checks: checks(sent, "NodeChecks")?,
+        service_checks: checks(sent, "ServiceChecks")?,
+        checks: checks(sent, "Checks")?,
         partition: default_name(),
         namespace: default_name(),
         create_index: 0,
         modify_index: 0,
     })
+}
+
+/// Decodes a list strictly, because a session without its checks would outlive their failure.
+fn checks<T: DeserializeOwned + Default>(session: &Value<'_>, name: &str) -> Result<T, Error> {
+    let list = session.field(name);
+    Ok(if list.is_nil() { T::default() } else { decode::row(list)? })
 }
 
 pub(super) async fn renew(call: &Call) -> Result<Reply, Error> {

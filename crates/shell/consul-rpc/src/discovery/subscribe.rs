@@ -177,6 +177,8 @@ struct View {
 impl View {
     /// Returns the first messages for an agent whose view has `known_index`.
     fn opening(&self, known_index: u64) -> Vec<Bytes> {
+        // The index also covers the token's permissions. Resuming spares the agent the moment
+        // before a new snapshot, in which its view is empty.
         if known_index > 0 && known_index == self.index {
             return self.changes_from(self);
         }

@@ -89,8 +89,10 @@ async fn view_follows_the_tokens_permissions() {
         for node in ["m", "n"] {
             let rule = format!("node {node:?} read");
             let rules = [r#"service "web" read"#, &rule];
+            let before = view.index;
             let (seen, ()) = tokio::join!(view.next(&mut events), server.grant(&rules));
             assert_eq!(seen.unwrap(), format!("{{{node}/a: passing}}"));
+            assert!(view.index > before);
         }
         server.http("DELETE", &format!("/v1/acl/token/{USER_ACCESSOR}"), json!(null)).await;
         assert_eq!(view.next(&mut events).await, Err(tonic::Code::Aborted));
