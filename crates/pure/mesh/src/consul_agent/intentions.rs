@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::{
     PeerName, Scope, ServiceName, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
-    config_entry::{Action, EntryTenancy, HttpPermission, IntentionPermission, Source},
+    config_entry::{Action, Entries, EntryTenancy, HttpPermission, IntentionPermission, Source},
     intention::{Caller, Service},
     tenancy::DEFAULT,
 };
@@ -45,7 +45,7 @@ impl EnforcedIntentions {
         let policy = InboundPolicy::read(reader, &service);
         let peers = policy.trust.map(|trust| trust.callers).unwrap_or_default();
         let clusters = [PeerName::local()].into_iter().chain(peers.iter().cloned());
-        if policy.jwt_problem.is_some() {
+        if policy.jwt_problem.is_some() || self.skips_extension(reader) {
             return clusters.map(deny_all).collect();
         }
         let verifies_jwt = policy.requires_jwt && self.verifies_jwt(reader);
@@ -80,6 +80,15 @@ impl EnforcedIntentions {
         }
         rules.extend(clusters.filter(|peer| self.states_denial(peer)).map(deny_all));
         rules
+    }
+
+    /// Returns `true` if the agent would leave out an Envoy extension that may guard the service.
+    fn skips_extension(&self, reader: &Reader<'_>) -> bool {
+        let Enforcer::Envoy(agent) = self.enforcer else { return false };
+        let global = reader.proxy_defaults(DEFAULT).map(|it| &it.envoy_extensions);
+        let own = reader.service_defaults(&Tenancy::default(), &self.service);
+        let lists = global.into_iter().chain(own.map(|it| &it.envoy_extensions));
+        lists.flatten().any(|extension| agent.skips_protective(extension))
     }
 
     /// Returns `true` if the default denies a cluster's callers, and the agent's own might not.

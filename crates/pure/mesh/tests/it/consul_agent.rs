@@ -203,3 +203,30 @@ fn central_config_has_the_protocol_of_the_service_and_of_each_upstream() {
     assert_eq!(config.proxy_config["protocol"], "http");
     assert_eq!(json!(config.upstreams), json!([["", "db", {"protocol": "tcp"}]]));
 }
+
+#[test]
+fn a_required_extension_that_the_agent_would_skip_denies_every_caller() {
+    let mut cluster = with_sources(&json!([{"Name": "a", "Action": "allow"}]));
+    let arguments = json!({"ProxyType": "connect-proxy", "Listener": "inbound", "Script": "--"});
+    cluster.write_config_entry(&json!({
+        "Kind": "service-defaults", "Name": "web",
+        "EnvoyExtensions": [{"Name": "builtin/lua", "Required": true, "Arguments": arguments}],
+    }));
+    assert_eq!(enforced(&cluster, Explicit(true), envoy("1.15.0")), "/a+");
+    assert_eq!(enforced(&cluster, Explicit(true), envoy("1.14.11")), "/*- east/*-");
+}
+
+#[test]
+fn restrictions_that_the_agent_would_drop_from_an_entry_are_named() {
+    let dropped = |version, kind: &str, mut entry: Value| {
+        entry["Kind"] = json!(kind);
+        entry["Name"] = json!("web");
+        Capabilities::of_version(version)
+            .dropped_field(&model::ConfigEntry::decode(&entry).unwrap())
+    };
+    let linked = json!({"Services": [{"Name": "db", "Namespace": "team"}]});
+    assert_eq!(dropped("1.22.0", "terminating-gateway", linked).unwrap(), "Namespace");
+    assert_eq!(dropped("1.22.0", "terminating-gateway", json!({"Meta": {"Namespace": "a"}})), None);
+    assert_eq!(dropped("1.15.0", "service-intentions", jwt("sso", &[])).unwrap(), "JWT");
+    assert_eq!(dropped("1.22.0", "service-intentions", jwt("sso", &[])), None);
+}

@@ -1,5 +1,7 @@
 //! Reads and writes config entries. Each message starts with the kind, which selects the Go type.
 
+use std::sync::Arc;
+
 use consul_format::{GoValue, decode, encode, go};
 use http_api::catalog_logic::SERVICE_DEFAULTS;
 use mesh::consul_agent::BoundGateways;
@@ -9,7 +11,7 @@ use model::{
 };
 use state::{Command, query};
 
-use super::request::{capabilities, require_default};
+use super::request::{capabilities, is_from_cache, require_default};
 use crate::{
     call::Call,
     error::Error,
@@ -27,7 +29,7 @@ pub(super) async fn get(call: &Call) -> Result<Reply, Error> {
     } else {
         let query = query::ConfigEntryGet { tenancy: Tenancy::default(), kind: kind.into(), name };
         let read = call.read(&query).await?;
-        (Meta::from(&read), read.result.value().as_deref().map(encode_entry).transpose()?)
+        (Meta::from(&read), encode_entries(call, read.result.value().as_slice())?.pop())
     };
     let kind = GoValue::new(if entry.is_some() { kind } else { "" });
     Ok(Reply::value(GoValue::packed([kind].into_iter().chain(entry).chain([meta.fields()]))))
@@ -44,8 +46,7 @@ pub(super) async fn list(call: &Call) -> Result<Reply, Error> {
         let query = query::ConfigEntryList { tenancy: Tenancy::default(), kind: kind.into() };
         let read = call.read(&query).await?;
         let entries = call.filter(read.result.value().clone(), SERVICE_DEFAULTS).await?;
-        let entries = entries.iter().map(|entry| encode_entry(entry));
-        (Meta::from(&read), entries.collect::<Result<Vec<_>, _>>()?)
+        (Meta::from(&read), encode_entries(call, &entries)?)
     };
     let count = GoValue::new(entries.len());
     let fields = meta.fields().with("Kind", kind).with("Entries", entries);
@@ -58,20 +59,19 @@ async fn bound_gateways(call: &Call, name: Option<Str>) -> Result<(Meta, Vec<GoV
     Ok((Meta::from(&read), entries.collect()))
 }
 
-/// Fails for an entry that grants access outside the default tenancy. The agent would drop those
-/// fields, and writing the entry back would then grant the access to other services.
-fn encode_entry(entry: &ConfigEntry) -> Result<GoValue, String> {
-    match entry {
-        ConfigEntry::ServiceIntentions(entry) => entry.sources.iter().try_for_each(|source| {
-            require_default("partition", &source.partition)?;
-            require_default("namespace", &source.namespace)
-        })?,
-        ConfigEntry::ExportedServices(entry) => {
-            entry.services.iter().try_for_each(|it| require_default("namespace", &it.namespace))?;
-        }
-        _ => {}
-    }
-    Ok(encode::config_entry(entry))
+/// Fails if a user would get an entry without a restriction, because writing it back, as `consul
+/// connect expose` does, would widen access. Proxies get their restrictions from other calls.
+fn encode_entries(call: &Call, entries: &[Arc<ConfigEntry>]) -> Result<Vec<GoValue>, String> {
+    let agent = (!is_from_cache(call)).then(|| capabilities(call));
+    let encode = |entry: &Arc<ConfigEntry>| match agent.and_then(|it| it.dropped_field(entry)) {
+        Some(field) => Err(format!(
+            "this Consul agent would drop {field} from {}/{}; send the request to a server",
+            entry.kind(),
+            entry.name()
+        )),
+        None => Ok(encode::config_entry(entry)),
+    };
+    entries.iter().map(encode).collect()
 }
 
 pub(super) async fn apply(call: &Call) -> Result<Reply, Error> {

@@ -1,6 +1,6 @@
 //! `Intention.*`
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use consul_format::{GoValue, Value, go};
 use http_api::{
@@ -22,11 +22,8 @@ use server::{ChangeIntention, MAX_BATCH_QUERIES};
 use state::query::{self, IntentionGet, IntentionLookup};
 use uuid::Uuid;
 
-use super::request::{capabilities, default_policy, read_struct, require_default};
+use super::request::{capabilities, default_policy, is_from_cache, read_struct, require_default};
 use crate::{call::Call, error::Error, reply::Reply};
-
-/// The `MaxQueryTime` of every request from an agent's cache.
-const CACHE_WAIT: Duration = Duration::from_secs(600);
 
 pub(super) async fn list(call: &Call) -> Result<Reply, Error> {
     require_connect(&call.agent)?;
@@ -95,11 +92,10 @@ pub(super) async fn matches(call: &Call) -> Result<Reply, Error> {
 /// Returns `None` if the agent only passes the intentions on to an HTTP client. It enforces them
 /// from its cache, and omits the datacenter only in the requests for Envoy.
 fn enforcer(call: &Call) -> Option<Enforcer> {
-    let body = call.body();
-    if body.text("Datacenter").is_empty() {
+    if call.body().text("Datacenter").is_empty() {
         return Some(Enforcer::Envoy(capabilities(call)));
     }
-    (body.duration("MaxQueryTime") == CACHE_WAIT).then_some(Enforcer::Authorize)
+    is_from_cache(call).then_some(Enforcer::Authorize)
 }
 
 pub(super) async fn of_gateway(call: &Call) -> Result<Reply, Error> {

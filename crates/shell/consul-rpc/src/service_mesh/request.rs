@@ -1,6 +1,6 @@
 //! The parts of a request that several mesh methods read.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use consul_format::{Message, Value};
 use mesh::{DefaultPolicy, consul_agent::Capabilities};
@@ -12,6 +12,13 @@ use syntax::decoder::{self, Fields};
 use tonic::Status;
 
 use crate::{call::Call, error::Error};
+
+/// The `MaxQueryTime` of every request from an agent's cache.
+const CACHE_WAIT: Duration = Duration::from_secs(600);
+
+pub(super) fn is_from_cache(call: &Call) -> bool {
+    call.body().duration("MaxQueryTime") == CACHE_WAIT
+}
 
 pub(super) fn default_policy(call: &Call) -> DefaultPolicy {
     call.agent.proxy_configs().default_policy()
