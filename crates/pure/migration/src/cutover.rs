@@ -243,3 +243,6 @@ impl Cutover {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -63,9 +63,8 @@ pub fn progress(servers: &[ServerStatus]) -> Progress {
     } else if any(|state| matches!(state, State::Active { is_voter: true, .. })) {
         let next = after_commit(servers);
         (if next == Step::Done { Phase::Complete } else { Phase::Committed }, next)
-    } else if any(|state| *state == State::Sealed) {
-        let wait = || Step::Wait("the standbys to commit".into());
-        (Phase::Committing, unreachable(servers).unwrap_or_else(wait))
+    } else if any(|state| matches!(state, State::Pledged { .. })) {
+        (Phase::Committing, unreachable(servers).unwrap_or_else(|| while_committing(servers)))
     } else if standbys.len() > servers.len() / 2 {
         (Phase::Fenced, while_fenced(&standbys))
     } else {
@@ -102,12 +101,12 @@ fn before_fence(servers: &[ServerStatus], standbys: &[(&ServerStatus, &Standby)]
             servers.len()
         ));
     }
+    if let Some(blocked) = abort(standbys) {
+        return blocked;
+    }
     if let Some((server, standby)) = standbys.iter().min_by_key(|(_, it)| !it.is_prepared) {
         if standby.source != Some(leader.address) {
-            return match &standby.problem {
-                Some(problem) => abort(server, problem),
-                None => Step::Wait(format!("{} to confirm Consul's leader", server.node)),
-            };
+            return Step::Wait(format!("{} to confirm Consul's leader", server.node));
         }
         if !standby.is_prepared {
             return Step::Prepare((*server).clone());
@@ -122,25 +121,39 @@ fn before_fence(servers: &[ServerStatus], standbys: &[(&ServerStatus, &Standby)]
 fn while_fenced(standbys: &[(&ServerStatus, &Standby)]) -> Step {
     let able = standbys.iter().filter(|(_, standby)| standby.source.is_some());
     let coordinator = able.min_by_key(|(_, standby)| !standby.is_prepared);
-    let problem = standbys.iter().find_map(|(server, it)| Some((server, it.problem.as_ref()?)));
-    match (coordinator, problem) {
+    match (coordinator, abort(standbys)) {
         (Some((server, standby)), _) if !standby.is_prepared => Step::Prepare((*server).clone()),
-        (_, Some((server, problem))) => abort(server, problem),
+        (_, Some(blocked)) => blocked,
         (Some((server, _)), None) => Step::Wait(format!("{} to copy Consul's state", server.node)),
         (None, None) => Step::Blocked(
-            "no standby knows Consul's last leader; start Consul again on one standby, which \
-             loses nothing, then run `consul migrate run`"
+            "no standby knows Consul's last leader; start Consul again on one standby after \
+             another until it has a leader, which loses nothing, then run `consul migrate run`"
                 .into(),
         ),
     }
 }
 
-fn abort(server: &ServerStatus, problem: &str) -> Step {
-    Step::Blocked(format!(
+fn while_committing(servers: &[ServerStatus]) -> Step {
+    for ServerStatus { node, state, .. } in servers {
+        if let State::Pledged { problem: Some(problem) } = state {
+            return Step::Blocked(format!("{node}: {problem}"));
+        }
+    }
+    if servers.iter().any(|server| matches!(server.state, State::Consul { .. })) {
+        return Step::Wait("the standbys to commit".into());
+    }
+    Step::Wait("the import; if no server has a snapshot, run `consul migrate import`".into())
+}
+
+/// Describes the first problem of a standby, and the way back.
+fn abort(standbys: &[(&ServerStatus, &Standby)]) -> Option<Step> {
+    let (server, problem) =
+        standbys.iter().find_map(|(server, it)| Some((server, it.problem.as_ref()?)))?;
+    Some(Step::Blocked(format!(
         "{node}: {problem}; unless you can fix that, start Consul again on {node}, which loses \
          nothing, then run `consul migrate run`",
         node = server.node
-    ))
+    )))
 }
 
 fn after_commit(servers: &[ServerStatus]) -> Step {
@@ -204,6 +217,68 @@ impl fmt::Display for Step {
             Self::Wait(event) => write!(f, "wait for {event}"),
             Self::Blocked(fix) => f.write_str(fix),
             Self::Done => f.write_str("none; all servers run Proconsul"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Describes the progress of servers that are given as one letter each.
+    fn describe(states: &str) -> String {
+        let address =
+            |position: usize| std::net::SocketAddr::from(([10, 0, 0, 1], position as u16));
+        let source = Some(address(0));
+        let problem = || Some("the disk is full".to_owned());
+        let servers = states.chars().enumerate().map(|(position, letter)| {
+            let state = match letter {
+                'L' | 'f' => State::Consul { is_leader: letter == 'L' },
+                'n' => State::Standby(Standby::default()),
+                's' | 'P' => {
+                    State::Standby(Standby { is_prepared: letter == 'P', source, problem: None })
+                }
+                'x' => State::Standby(Standby { is_prepared: false, source, problem: problem() }),
+                'c' => State::Pledged { problem: None },
+                'y' => State::Pledged { problem: problem() },
+                'A' | 'e' => State::Active { has_leader: letter == 'A', is_voter: letter == 'A' },
+                'z' => State::Frozen,
+                _ => State::Unreachable,
+            };
+            ServerStatus { node: format!("s{position}"), address: address(position), state }
+        });
+        let Progress { phase, next } = progress(&servers.collect::<Vec<_>>());
+        format!("{phase}: {next}")
+    }
+
+    #[test]
+    fn names_the_next_step() {
+        for (states, expected) in [
+            ("L", "not started: run `consul migrate run -config-dir DIR` on s0"),
+            ("Lff", "not started: restart s1 "),
+            ("Lf?", "not started: server s2 does not respond"),
+            ("Lfff", "not started: Consul has 4 servers"),
+            ("Lfe", "not started: server s2 runs Proconsul without Consul's data"),
+            ("Lnf", "standby: wait for s1 to confirm"),
+            ("Lsf", "standby: prepare s1"),
+            ("LPf", "standby: restart s2 "),
+            ("fPf", "standby: wait for Consul to elect"),
+            ("LsPff", "standby: restart s3 "),
+            ("LPxff", "standby: s2: the disk is full"),
+            ("fsn", "fenced: prepare s1"),
+            ("fPn", "fenced: wait for s1 to copy"),
+            ("nnn", "fenced: no standby knows"),
+            ("fcy", "committing: s2: the disk is full"),
+            ("ccc", "committing: wait for the import"),
+            ("fAAAf", "committed: restart s0 and s4 "),
+            ("LAA", "committed: Consul's server s0 leads another cluster"),
+            ("eAA", "committed: wait for s0 to join"),
+            ("?AA", "committed: server s0 does not respond"),
+            ("AAA", "complete: none"),
+            ("AzA", "rolling back"),
+        ] {
+            let actual = describe(states);
+            assert!(actual.starts_with(expected), "{states}: {actual}");
         }
     }
 }

@@ -40,9 +40,11 @@ pub enum State {
     },
     /// Proconsul runs beside Consul's untouched data.
     Standby(Standby),
-    /// A standby that has set Consul's data aside for a coordinator.
-    Sealed,
-    /// Proconsul runs on its own data.
+    /// A standby that has set Consul's data aside, and waits for the imported state.
+    Pledged {
+        problem: Option<String>,
+    },
+    /// Proconsul runs on its own data. A read replica counts as a voter once it has joined.
     Active {
         has_leader: bool,
         is_voter: bool,
@@ -62,7 +64,7 @@ impl Status {
         reports: &[ServerReport],
         consul: &[ConsulServer],
     ) -> Self {
-        let is_committed = reports.iter().any(|report| report.phase.is_serving());
+        let is_committed = reports.iter().any(|it| it.phase.is_serving() && it.has_log);
         // Until the commit, Consul's configuration says which servers count.
         let newest = consul.iter().max_by_key(|it| (it.term, it.is_leader));
         let peers = newest.filter(|_| !is_committed).map(|server| &server.peers);
@@ -100,7 +102,9 @@ impl State {
                 let problem = own.or_else(|| report.problem.clone());
                 Self::Standby(Standby { problem, ..report.cutover.clone() })
             }
-            ServerPhase::Joining if !is_committed => Self::Sealed,
+            ServerPhase::Joining if !is_committed => {
+                Self::Pledged { problem: report.problem.clone() }
+            }
             ServerPhase::Joining => Self::Active { has_leader, is_voter: false },
             ServerPhase::Active => Self::Active { has_leader, is_voter },
             ServerPhase::Frozen => Self::Frozen,
@@ -117,7 +121,7 @@ impl fmt::Display for State {
             Self::Consul { is_leader: false } => "follower",
             Self::Standby(Standby { is_prepared: true, .. }) => "standby, prepared",
             Self::Standby(_) => "standby",
-            Self::Sealed => "committing",
+            Self::Pledged { .. } => "committing",
             Self::Active { is_voter: false, .. } => "joining",
             Self::Active { has_leader: false, .. } => "active, no leader",
             Self::Active { .. } => "active",

@@ -4,7 +4,11 @@ use std::{net::SocketAddr, sync::Arc};
 
 use futures_util::future::BoxFuture;
 use migration::Status;
-use model::{Secret, member::MemberStatus, standby::ServerPhase};
+use model::{
+    Secret,
+    member::{MemberStatus, tag},
+    standby::ServerPhase,
+};
 use parking_lot::Mutex;
 use server::{ClusterLinks, ConsulAuthority, RpcError, Server, Standby};
 use tokio::sync::Mutex as AsyncMutex;
@@ -58,9 +62,13 @@ impl Coordinator {
         Box::pin(async move {
             let _permit = self.shared.probe.lock().await;
             let mut connections = Connections::new();
-            let (reports, consul) =
+            let (mut reports, consul) =
                 tokio::join!(self.standby.survey(), self.consul.probe(&mut connections));
             let members = Arc::clone(&self.consul.members.borrow());
+            for report in reports.iter_mut().filter(|report| report.has_leader) {
+                report.is_voter |=
+                    members.get(&report.name).is_some_and(|it| it.tag(tag::READ_REPLICA).is_some());
+            }
             let servers = members.values().filter_map(|it| {
                 Some((rpc_address(it)?, &*it.name, it.status == MemberStatus::Left))
             });
