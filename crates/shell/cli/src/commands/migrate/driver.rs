@@ -118,7 +118,7 @@ impl<'a, 'b> Driver<'a, 'b> {
     /// Prints a line of progress, unless it repeats the previous one.
     pub(super) fn print(&mut self, text: &str) {
         if self.printed != text {
-            let elapsed = self.started.elapsed().as_secs_f64();
+            let elapsed = (Instant::now() - self.started).as_secs_f64();
             self.call.print(&Report::line(format!("{elapsed:6.1}s  {text}")));
             text.clone_into(&mut self.printed);
         }
@@ -163,14 +163,15 @@ impl<'a, 'b> Driver<'a, 'b> {
 
     /// Like [`Self::wait`], but prints only a problem that lasts.
     pub(super) async fn wait_for_fix(&mut self, problem: &str) -> Result<(), Failure> {
-        if self.problem_since.get_or_insert_with(Instant::now).elapsed() >= PROBLEM_DELAY {
+        let now = Instant::now();
+        if now - *self.problem_since.get_or_insert(now) >= PROBLEM_DELAY {
             self.print(problem);
         }
         self.pause(problem).await
     }
 
     async fn pause(&self, reason: &str) -> Result<(), Failure> {
-        if self.timeout.is_some_and(|timeout| self.last_restart.elapsed() >= timeout) {
+        if self.timeout.is_some_and(|timeout| Instant::now() - self.last_restart >= timeout) {
             return Err(Failure::new(format!("Timed out. {reason}")));
         }
         sleep(POLL_INTERVAL).await;
