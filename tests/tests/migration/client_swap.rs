@@ -37,8 +37,7 @@ fn checks_have_the_catalogs_status_until_their_first_result_after_consul() {
     cluster.kill("client");
     let serf = cluster.data_dir("client").join("serf");
     fs::create_dir_all(&serf).unwrap();
-    let snapshot = fs::File::create(serf.join("local.snapshot")).unwrap();
-    snapshot.set_modified(std::time::SystemTime::now() + Duration::from_secs(1)).unwrap();
+    fs::File::create(serf.join("local.snapshot")).unwrap();
     cluster.launch("client");
     wait_for(cluster.agent("client"), "/v1/agent/checks", |checks| {
         checks["service:web"]["Status"] == "warning"

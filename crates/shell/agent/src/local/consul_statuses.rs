@@ -8,12 +8,18 @@ use std::{fs, path::Path};
 use checks::Outcome;
 use model::agent::ScopedId;
 
-use super::{Catalog, Local, registry::CheckEntry, restart_state};
+use super::{Catalog, Local, registry::CheckEntry};
 
-/// Returns `true` if Consul has used the data directory since this program last did.
-pub(super) fn follows_consul(data_dir: &Path) -> bool {
-    let modified = |name| fs::metadata(data_dir.join(name)).and_then(|file| file.modified()).ok();
-    modified("serf/local.snapshot") > modified(restart_state::FILE_NAME)
+/// Returns `true` at the first start after Consul has used the data directory. Later starts must
+/// not repeat the adoption, or an agent that restarts in a loop would keep an instance passing.
+pub(super) fn take_over(data_dir: &Path) -> bool {
+    let modified = |path: &Path| fs::metadata(path).and_then(|file| file.modified()).ok();
+    let marker = data_dir.join("serf/local.snapshot.seen");
+    let unseen = modified(&data_dir.join("serf/local.snapshot"))
+        .filter(|time| modified(&marker) != Some(*time));
+    unseen.is_some_and(|time| {
+        fs::File::create(&marker).and_then(|file| file.set_modified(time)).is_ok()
+    })
 }
 
 /// A status from `restart_state` is never critical, so this excludes ordinary restarts.
@@ -42,4 +48,22 @@ pub(super) async fn adopt(local: &Local, catalog: &impl Catalog) -> Result<(), S
         }
     });
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::local::test_dir::TestDir;
+
+    #[test]
+    fn takes_over_once_after_each_run_of_consul() {
+        let dir = TestDir::new();
+        assert!(!take_over(dir.path()));
+        fs::create_dir(dir.path().join("serf")).unwrap();
+        let snapshot = fs::File::create(dir.path().join("serf/local.snapshot")).unwrap();
+        assert!(take_over(dir.path()));
+        assert!(!take_over(dir.path()));
+        snapshot.set_modified(std::time::UNIX_EPOCH).unwrap();
+        assert!(take_over(dir.path()));
+    }
 }

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use model::{CheckStatus, agent::ScopedId};
 
 use super::{
-    Local, Settings, StoreError,
-    consul_statuses::follows_consul,
+    Local, Settings, StoreError, consul_statuses,
     registry::{NewCheck, ServiceEntry},
     registry_files::{LoadedRegistry, RegistryFiles},
     report::unix_now,
@@ -42,7 +41,7 @@ impl Local {
         if let Some(data_dir) = &shared.settings.data_dir {
             let saved = RestartState::load(data_dir, unix_now());
             shared.with_registry(|state| saved.restore(state, &mut disk));
-            disk.follows_consul = follows_consul(data_dir);
+            disk.follows_consul = consul_statuses::take_over(data_dir);
             if disk.follows_consul {
                 disk.last_statuses.clear();
             }

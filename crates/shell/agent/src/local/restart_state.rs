@@ -33,7 +33,7 @@ use super::{
     shared::Disk,
 };
 
-pub(super) const FILE_NAME: &str = "mesh-state.json";
+const FILE_NAME: &str = "mesh-state.json";
 /// Maximum age of the file at which check statuses are restored, in seconds.
 const MAX_AGE_SECONDS: i64 = 120;
 /// Interval at which the file is rewritten, which keeps its age close to that of the agent's stop

@@ -56,13 +56,13 @@ fn status<'a>(
     (check.status.as_str(), &check.output)
 }
 
-/// Replays the requests of the recorded Consul walkthrough and compares the sidecar's
-/// `/v1/agent/checks` output.
 fn stored_path(dir: &TestDir, kind: &str, namespace: &str, id: &str) -> std::path::PathBuf {
     let id = model::agent::ScopedId::new(namespace, id);
     dir.path().join(kind).join(crate::local::registry_files::file_name(&id))
 }
 
+/// Replays the requests of the recorded Consul walkthrough and compares the sidecar's
+/// `/v1/agent/checks` output.
 #[tokio::test]
 async fn matches_consul_walkthrough() {
     let local = open_in_memory();

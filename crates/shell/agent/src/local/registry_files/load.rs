@@ -9,8 +9,8 @@ use std::{
 use model::agent::ScopedId;
 
 use super::{
-    NAMESPACES_DIR, RegistryFiles, StoreError, TEMP_EXTENSION, file_name, map_encode_error,
-    remove_if_exists, replace_file, store_error,
+    Change, NAMESPACES_DIR, RegistryFiles, StoreError, TEMP_EXTENSION, file_name, remove_if_exists,
+    store_error,
 };
 use crate::local::stored::{DecodeError, StoredCheck, StoredService, StoredState};
 
@@ -46,51 +46,53 @@ impl RegistryFiles {
     /// # Errors
     /// Fails if a directory cannot be listed or cleaned up.
     pub(in crate::local) fn load(&self, now: i64) -> Result<LoadedRegistry, StoreError> {
-        let mut loaded = LoadedRegistry::default();
         let mut damaged = Vec::new();
-        for (path, service) in read_all(&self.services, StoredService::decode, &mut damaged)? {
-            if self.normalize_name(
-                &path,
-                &self.services.join(file_name(&ScopedId::from_service(&service.row))),
-            )? {
-                loaded.services.push(service);
-            }
-        }
-        for (path, check) in read_all(&self.checks, StoredCheck::decode, &mut damaged)? {
-            let canonical = self.checks.join(file_name(&ScopedId::from_check(&check.row)));
-            if path != canonical {
-                // Those releases also wrote fields that Consul rejects.
-                replace_file(&path, &map_encode_error(&path, check.encode())?)?;
-            }
-            if self.normalize_name(&path, &canonical)? {
-                loaded.checks.push(check);
+        let services = read_all(&self.services, StoredService::decode, &mut damaged)?;
+        let services =
+            normalize_names(&self.services, services, |it| ScopedId::from_service(&it.row))?;
+        let checks = read_all(&self.checks, StoredCheck::decode, &mut damaged)?;
+        let has_old_checks =
+            checks.iter().any(|(path, _)| path.extension().is_some_and(|it| it == "json"));
+        let checks = normalize_names(&self.checks, checks, |it| ScopedId::from_check(&it.row))?;
+        if has_old_checks {
+            // Those releases also wrote fields that Consul rejects.
+            let rewrites: Vec<_> =
+                checks.values().map(|it| Change::PutCheck(Box::new(it.clone()))).collect();
+            if let Err(error) = self.commit(&rewrites) {
+                tracing::warn!(%error, "Consul could not read these checks; register them again before a rollback");
             }
         }
         let decode = |bytes: &[u8]| Ok(serde_json::from_slice::<StoredState>(bytes)?);
-        for (path, state) in read_all(&self.states, decode, &mut damaged)? {
-            if state.expires <= now {
-                remove_if_exists(&path)?;
-            } else if self.normalize_name(&path, &self.states.join(file_name(&state.id())))? {
-                loaded.states.insert(state.id(), state);
-            }
+        let states = read_all(&self.states, decode, &mut damaged)?;
+        let mut states = normalize_names(&self.states, states, StoredState::id)?;
+        for (id, _) in states.extract_if(.., |_, state| state.expires <= now) {
+            remove_if_exists(&self.states.join(file_name(&id)))?;
         }
-        loaded.damaged = damaged;
-        Ok(loaded)
+        let (services, checks) = (services.into_values().collect(), checks.into_values().collect());
+        Ok(LoadedRegistry { services, checks, states, damaged })
     }
+}
 
-    /// Renames the file at `path` to `canonical` and returns `true`. If `canonical` already exists,
-    /// that file is newer, so this removes `path` instead and returns `false`.
-    fn normalize_name(&self, path: &Path, canonical: &Path) -> Result<bool, StoreError> {
-        if path == canonical {
-            return Ok(true);
+/// Gives each file the name of its ID. Of several files with one ID, only the newest remains.
+fn normalize_names<T>(
+    directory: &Path,
+    mut files: Vec<(PathBuf, T)>,
+    id: impl Fn(&T) -> ScopedId,
+) -> Result<BTreeMap<ScopedId, T>, StoreError> {
+    files.sort_by_cached_key(|(path, _)| fs::metadata(path).and_then(|file| file.modified()).ok());
+    let mut newest = BTreeMap::new();
+    for (path, value) in files {
+        if let Some((older, _)) = newest.insert(id(&value), (path, value)) {
+            remove_if_exists(&older)?;
         }
-        if canonical.exists() {
-            remove_if_exists(path)?;
-            return Ok(false);
-        }
-        fs::rename(path, canonical).map_err(|reason| store_error("rename", path, reason))?;
-        Ok(true)
     }
+    for (id, (path, _)) in &newest {
+        let canonical = directory.join(file_name(id));
+        if *path != canonical {
+            fs::rename(path, canonical).map_err(|reason| store_error("rename", path, reason))?;
+        }
+    }
+    Ok(newest.into_iter().map(|(id, (_, value))| (id, value)).collect())
 }
 
 fn read_all<T>(

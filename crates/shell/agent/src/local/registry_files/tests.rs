@@ -123,6 +123,26 @@ fn migrates_released_file_names_once() {
 }
 
 #[test]
+fn keeps_the_newer_of_two_files_with_one_id() {
+    for (older, port) in [("web.json".to_owned(), 0), (name("web"), 80)] {
+        let dir = TestDir::new();
+        let store = RegistryFiles::open(dir.path()).unwrap();
+        store.commit(&[Change::PutService(service("web"))]).unwrap();
+        let mut released = service("web");
+        released.row.port = 80;
+        fs::write(store.services.join("web.json"), released.encode().unwrap()).unwrap();
+        File::open(store.services.join(older))
+            .unwrap()
+            .set_modified(std::time::UNIX_EPOCH)
+            .unwrap();
+        for _ in 0..2 {
+            let services = store.load(0).unwrap().services;
+            assert_eq!(services.iter().map(|it| it.row.port).collect::<Vec<_>>(), [port]);
+        }
+    }
+}
+
+#[test]
 fn failed_commit_changes_nothing() {
     let dir = TestDir::new();
     let store = RegistryFiles::open(dir.path()).unwrap();
