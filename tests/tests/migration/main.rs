@@ -6,6 +6,7 @@ mod auto_config;
 mod check;
 mod client_swap;
 mod consul_agent_mesh;
+mod cutover;
 mod export;
 mod rpc;
 mod settings;

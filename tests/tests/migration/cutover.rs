@@ -1,0 +1,193 @@
+//! The cutover of three servers from a mock of Consul's leader, and the fence of a single server.
+
+use std::{
+    fs,
+    io::{Read, Write},
+    net::{TcpListener, TcpStream, UdpSocket},
+    sync::{Arc, Mutex},
+    thread,
+};
+
+use product_tests::{
+    agent::{Agent, AgentSpec},
+    binary::{self, Build},
+    cluster::Datacenter,
+    http,
+    project::root,
+    scratch::Scratch,
+};
+use rmpv::Value as Packed;
+use serde_json::{Value, json};
+
+const TOKEN: &str = "aaaaaaaa-0000-4000-8000-00000000000a";
+const STATUS: &str = "/v1/operator/migration";
+const SERVERS: [&str; 3] = ["amber-s1", "amber-s2", "amber-s3"];
+const RECORDED: &str = "crates/pure/state/tests/archives/1.22-accepts.snap";
+/// The last one is that of the server in the recorded snapshot.
+const NODE_IDS: [&str; 3] = [
+    "00000000-0000-4000-8000-000000000001",
+    "00000000-0000-4000-8000-000000000002",
+    "5a7c3114-ad42-fa31-162b-92c0b04d8f07",
+];
+
+/// The RPC port of the third server.
+#[derive(Default)]
+struct MockLeader {
+    peers: Vec<String>,
+    has_stepped_down: bool,
+    has_revoked_token: bool,
+    is_stopped: bool,
+    snapshots: usize,
+}
+
+impl MockLeader {
+    fn respond(&self, method: &str, request: &Value) -> Value {
+        match method {
+            "Status.Leader" => json!(if self.has_stepped_down { "" } else { &self.peers[2] }),
+            "Status.Peers" => json!(self.peers),
+            "Status.RaftStats" => json!({"LastTerm": 2}),
+            "Operator.RaftGetConfiguration" => {
+                let voter = |(address, id)| json!({"Address": address, "ID": id, "Voter": true});
+                json!({"Servers": self.peers.iter().zip(NODE_IDS).map(voter).collect::<Value>()})
+            }
+            // Any other token may write the resource of its name.
+            "ACL.Authorize" => {
+                let mut checks = request["Requests"].clone();
+                for check in checks.as_array_mut().unwrap() {
+                    let is_management = request["Token"] == TOKEN && !self.has_revoked_token;
+                    check["Allow"] = json!(is_management || request["Token"] == check["Resource"]);
+                }
+                checks
+            }
+            _ => json!({}),
+        }
+    }
+}
+
+fn serve(mock: &Mutex<MockLeader>, mut stream: &TcpStream) -> Option<()> {
+    let read = |stream: &TcpStream| rmp_serde::from_read::<_, Value>(stream).ok();
+    let header = pack(&json!({"Error": "", "Index": 151}));
+    let mut protocol = [0];
+    stream.read_exact(&mut protocol).ok()?;
+    if protocol == [5] {
+        read(stream).filter(|it| it["Token"] == TOKEN && it["AllowStale"] == true)?;
+        mock.lock().unwrap().snapshots += 1;
+        return stream.write_all(&[header, fs::read(root().join(RECORDED)).unwrap()].concat()).ok();
+    }
+    loop {
+        let call = read(stream)?;
+        let request = read(stream)?;
+        let body = mock.lock().unwrap().respond(call["ServiceMethod"].as_str()?, &request);
+        stream.write_all(&[header.clone(), pack(&body)].concat()).ok()?;
+    }
+}
+
+fn pack(value: &Value) -> Vec<u8> {
+    rmp_serde::to_vec(value).unwrap()
+}
+
+/// Tells `agent` through gossip that `server` is alive and runs Consul.
+fn announce(server: &AgentSpec, agent: &Agent) {
+    let port = server.server_port.to_string();
+    let tags = json!({"role": "consul", "dc": "amber", "id": NODE_IDS[2], "port": port});
+    let fields = [
+        ("Incarnation", Packed::from(1)),
+        ("Node", server.node.as_str().into()),
+        ("Addr", Packed::Binary(vec![127, 0, 0, 1])),
+        ("Port", server.serf_lan_port.into()),
+        ("Meta", Packed::Binary([vec![0xff], pack(&tags)].concat())),
+        ("Vsn", Packed::Binary(vec![1, 5, 2, 2, 5, 4])),
+    ];
+    let mut alive = vec![4];
+    let fields = Packed::Map(fields.map(|(name, value)| (name.into(), value)).into());
+    rmpv::encode::write_value(&mut alive, &fields).unwrap();
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    socket.send_to(&alive, ("127.0.0.1", agent.spec.serf_lan_port)).unwrap();
+}
+
+fn define_standbys(scratch: &Scratch) -> Datacenter {
+    // The mock responds to no gossip, and must not be declared failed.
+    let hcl = format!(
+        "performance {{ raft_multiplier = 2 }} autopilot {{ server_stabilization_time = \"1s\" }}
+         gossip_lan {{ suspicion_mult = 200 }}
+         acl {{ enabled = true default_policy = \"deny\"
+           tokens {{ initial_management = \"{TOKEN}\" }} }}\n"
+    );
+    let binary = binary::path(Build::Plain).unwrap();
+    let mut cluster = Datacenter::new(scratch, &binary, "amber", 3, &hcl);
+    cluster.set_token(TOKEN);
+    for (node, id) in SERVERS.into_iter().zip(NODE_IDS) {
+        let data = cluster.data_dir(node);
+        fs::create_dir_all(data.join("raft")).unwrap();
+        fs::write(data.join("raft/peers.info"), "").unwrap();
+        fs::write(data.join("node-id"), id).unwrap();
+    }
+    cluster
+}
+
+#[test]
+fn standbys_commit_only_with_an_authorized_token_and_after_the_leader_steps_down() {
+    let scratch = Scratch::new("cutover").unwrap();
+    let mut cluster = define_standbys(&scratch);
+    let [first, second, last] = SERVERS;
+    let peers = SERVERS.map(|node| cluster.specs[node].server_address());
+    let mock = Arc::new(Mutex::new(MockLeader { peers: peers.to_vec(), ..Default::default() }));
+    let listener = TcpListener::bind(&peers[2]).unwrap();
+    let shared = Arc::clone(&mock);
+    let acceptor = thread::spawn(move || {
+        for stream in listener.incoming().take_while(|_| !shared.lock().unwrap().is_stopped) {
+            let mock = Arc::clone(&shared);
+            thread::spawn(move || serve(&mock, &stream.unwrap()));
+        }
+    });
+    let wait_for_status = |cluster: &Datacenter, text: &str| {
+        cluster.wait(text, || {
+            announce(&cluster.specs[last], cluster.agent(first));
+            let status = cluster.agent(first).request("GET", STATUS, "")?.body;
+            status.contains(text).then_some(()).ok_or(status)
+        });
+    };
+
+    cluster.launch(first);
+    wait_for_status(&cluster, &format!("\"Source\":\"{}\"", peers[2]));
+    let prepare = format!("{STATUS}/prepare");
+    for (token, lacking) in [(None, "acl"), (Some("acl"), "operator"), (Some("operator"), "acl")] {
+        let port = cluster.specs[first].http_port;
+        let reply = http::request_with_token(token, port, "PUT", &prepare, "").unwrap();
+        assert!(reply.status == 403 && reply.body.contains(lacking), "{reply:?}");
+    }
+    cluster.agent(first).request_json("PUT", &prepare, "").unwrap();
+
+    cluster.launch(second);
+    cluster.wait("the coordinator takes a snapshot after its rehearsal", || {
+        (mock.lock().unwrap().snapshots > 1).then_some(()).ok_or_else(String::new)
+    });
+    assert!(cluster.data_dir(first).join("raft/peers.info").exists());
+    mock.lock().unwrap().has_revoked_token = true;
+    mock.lock().unwrap().has_stepped_down = true;
+    wait_for_status(&cluster, "cannot form the cluster: Permission denied");
+    assert!(cluster.data_dir(second).join("raft/peers.info").exists());
+    mock.lock().unwrap().has_revoked_token = false;
+    cluster.wait_for_voters(2);
+
+    mock.lock().unwrap().is_stopped = true;
+    drop(TcpStream::connect(&peers[2]));
+    acceptor.join().unwrap();
+    cluster.launch(last);
+    let output = cluster.agent(first).cli(&["migrate", "run", "-timeout=2m"]).unwrap();
+    assert!(output.status.success(), "{output:?}");
+    for node in SERVERS {
+        cluster.agent(node).request_json("GET", "/v1/peering/basalt?stale", "").unwrap();
+        assert!(cluster.data_dir(node).join("raft.consul/peers.info").exists());
+    }
+}
+
+#[test]
+fn fence_of_a_single_server_is_skipped_with_a_warning() {
+    let scratch = Scratch::new("fence").unwrap();
+    fs::write(scratch.path("a.hcl"), "data_dir = \"/tmp\" bind_addr = \"127.0.0.1\"").unwrap();
+    fs::write(scratch.path("zz-migrate-fence.json"), "never parsed").unwrap();
+    let mut command = product_tests::agent::consul_command(&binary::path(Build::Plain).unwrap());
+    let output = command.arg("validate").arg(scratch.dir()).output().unwrap();
+    assert!(output.status.success() && format!("{output:?}").contains("delete it"), "{output:?}");
+}
