@@ -60,9 +60,14 @@ pub(super) async fn delete_object(
     label: &str,
     command: AclCommand,
 ) -> Result<Reply, Error> {
+    // Agents ignore the response, but fail if it has the wrong type.
+    let expects_flag = matches!(
+        command,
+        AclCommand::AuthMethodDelete { .. } | AclCommand::BindingRuleDelete { .. }
+    );
     match call.cluster().command(&call.caller, Command::Acl(command)).await {
-        // Agents ignore the response, but decode it as text or as a flag. Nil is valid for both.
-        Ok(_) => Ok(Reply::value(consul_format::GoValue::Nil)),
+        Ok(_) if expects_flag => Ok(Reply::value(true)),
+        Ok(_) => Ok(Reply::value("")),
         Err(RpcError::Rejected(ApplyError::Acl(AclApplyError::NotFound))) => {
             Err(not_found(&format!("{label} does not exist")))
         }

@@ -107,7 +107,10 @@ pub(super) async fn bootstrap(call: &Call) -> Result<Reply, Error> {
     acl_tenancy(call)?;
     let secret = text(call, "BootstrapSecret");
     let secret = (!secret.is_empty()).then(|| Secret::new(secret.to_string()));
-    let token = call.cluster().operate(&Caller::ANONYMOUS, BootstrapAcl { secret }).await?;
+    let token = call.cluster().operate(&Caller::ANONYMOUS, BootstrapAcl { secret }).await;
+    // The agent adds this prefix itself.
+    let token =
+        token.map_err(|error| Error::from(error).0.replacen("Permission denied: ", "", 1))?;
     Ok(Reply::value(encode::token(&token)))
 }
 
