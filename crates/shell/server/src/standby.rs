@@ -78,6 +78,8 @@ struct Facts {
     layout: Layout,
     invited: Vec<u64>,
     import_index: Option<u64>,
+    /// Number of servers that the last decoded snapshot needs, which saves decoding it in vain.
+    import_minimum: usize,
     reported_leader: Option<String>,
     readiness: Readiness,
     authority: Option<Arc<dyn ConsulAuthority>>,

@@ -124,7 +124,8 @@ impl Shared {
             return Ok(());
         };
         let failed = |error| RpcError::Conflict(format!("{IMPORT_FILE} is not imported: {error}"));
-        self.check_servers(reports, 1).map_err(failed)?;
+        let minimum = self.facts.lock().import_minimum;
+        self.check_servers(reports, minimum).map_err(failed)?;
         let file = Box::new(ImportFile(data_dir.join(IMPORT_FILE)));
         let imported = self.decode(file, RestoreOptions::default()).await.map_err(failed)?;
         let voters = self.find_voters(&imported).await.map_err(failed)?;
@@ -142,6 +143,7 @@ impl Shared {
         let needs_majority = is_in_place || options.bootstrap == Bootstrap::Join;
         let former = if needs_majority { former_servers(&imported.store).len() } else { 0 };
         let (mut reports, members) = (self.survey().await, self.members());
+        self.facts.lock().import_minimum = former / 2 + 1;
         self.check_servers(&reports, former / 2 + 1)?;
         reports.retain(|it| {
             it.node_id == options.node_id

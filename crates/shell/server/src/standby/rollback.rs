@@ -170,7 +170,7 @@ impl Shared {
         let freeze = frozen(&store).filter(|freeze| freeze.rollback.id == rollback.id);
         let staged = StagedExport { id: &rollback.id, index, servers: rollback.servers.len() };
         let mut step = staged.step_from_log(freeze.map(|freeze| freeze.is_sealed), store.index());
-        if self.replica.gate().is_retired() {
+        if self.replica.gate().is_retired() || step.is_none() && self.is_left_behind(&rollback) {
             step = Some(SealStep::Install);
         } else if step.is_none() {
             let reports = self.survey().await;
@@ -190,6 +190,14 @@ impl Shared {
             Some(SealStep::Install) => self.retire().await?,
         }
         Ok(true)
+    }
+
+    /// Returns `true` if a majority runs Consul again, so that none may be left to report the seal.
+    fn is_left_behind(&self, rollback: &Rollback) -> bool {
+        let members = self.members();
+        let servers = rollback.servers.iter().filter_map(|server| members.get(&server.name));
+        let consul = servers.filter(|it| it.is_consul_server() && it.status == MemberStatus::Alive);
+        !self.replica.consensus().has_leader() && consul.count() > rollback.servers.len() / 2
     }
 
     async fn stage(&self, store: Store, rollback: Rollback) -> Result<(), RpcError> {
@@ -227,6 +235,9 @@ impl Shared {
     }
 }
 
+/// Matches the address too, because any member can claim a node ID in gossip.
 fn report_of<'r>(server: &RollbackServer, reports: &'r [ServerReport]) -> Option<&'r ServerReport> {
-    reports.iter().find(|report| report.name == server.name && report.node_id == server.node_id)
+    reports.iter().find(|report| {
+        report.node_id == server.node_id && report.address.to_string() == server.address
+    })
 }
