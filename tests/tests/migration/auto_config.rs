@@ -1,6 +1,8 @@
 //! `auto_config` for Proconsul's and Consul's client agents.
 
-use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, time::Duration};
+use std::{
+    fs, io::Write, net::TcpStream, os::unix::fs::PermissionsExt, path::PathBuf, time::Duration,
+};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use product_tests::{
@@ -11,6 +13,7 @@ use product_tests::{
 };
 use rcgen::{KeyPair, PKCS_ED25519, SigningKey};
 use serde_json::{Value, json};
+use tokio_rustls::rustls::{ClientConnection, StreamOwned};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const ROOT_TOKEN: &str = "0b6ad1ac-5a39-4b1c-9a38-5a1b4f0cf3a1";
@@ -96,11 +99,30 @@ impl Fixture {
     /// Restarts the client agent with new node metadata, which only its agent token can register.
     fn restart(&self, mut client: Agent, binary: PathBuf, run: &str) -> Agent {
         client.spec.binary = binary;
-        client.spec.extra_hcl += &format!("\nnode_meta {{ {run} = \"yes\" }}");
+        let base = client.spec.extra_hcl.split("\nnode_meta").next().unwrap();
+        client.spec.extra_hcl = format!("{base}\nnode_meta {{ {run} = \"yes\" }}");
         let client = client.kill_and_relaunch().unwrap();
         assert_registers(&client, run);
         assert_eq!(self.token_accessors().len(), 1);
         client
+    }
+
+    /// Makes a call as a Consul agent without a certificate does. Returns the error and the body.
+    fn call(&self, method: &str, body: &rmpv::Value) -> (String, String) {
+        let mut socket = TcpStream::connect(self.servers[0].spec.server_address()).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        socket.write_all(&[7]).unwrap();
+        let ca = fs::read_to_string(self.scratch.path("consul-agent-ca.pem")).unwrap();
+        let mut config = (*pki::https_client_config(&ca, Vec::new).unwrap()).clone();
+        config.alpn_protocols.clear();
+        let tls = ClientConnection::new(config.into(), "localhost".try_into().unwrap()).unwrap();
+        let mut stream = StreamOwned::new(tls, socket);
+        let mut request = rmp_serde::to_vec(&json!({"ServiceMethod": method, "Seq": 1})).unwrap();
+        rmpv::encode::write_value(&mut request, body).unwrap();
+        stream.write_all(&request).unwrap();
+        let [header, body] = [(); 2].map(|()| rmpv::decode::read_value(&mut stream).unwrap());
+        let body = String::from_utf8_lossy(body.as_slice().unwrap_or_default());
+        (header["Error"].as_str().unwrap().to_owned(), body.into_owned())
     }
 
     fn token_accessors(&self) -> Vec<String> {
@@ -152,6 +174,40 @@ fn intro_token_must_be_valid_for_the_node() {
     }
     assert!(fixture.token_accessors().is_empty() && !fixture.response_file().exists());
     assert!(client.request("GET", "/v1/agent/self", "").is_err());
+}
+
+#[test]
+fn consuls_request_obtains_only_the_nodes_own_certificate() {
+    let fixture = Fixture::start();
+    let jwt = sign(&fixture.issuer, "web", u32::MAX.into());
+    let request = |csr: &str| {
+        let mut message = Vec::new();
+        for (field, text) in [(2, "web"), (5, jwt.as_str()), (7, csr)] {
+            // A protobuf string with a length of two bytes.
+            message.extend([(field << 3) | 2, text.len() as u8 | 0x80, (text.len() >> 7) as u8]);
+            message.extend(text.bytes());
+        }
+        fixture.call("AutoConfig.InitialConfiguration", &rmpv::Value::Binary(message))
+    };
+    let csr = |partition: &str, node: &str| {
+        let id = pki::AgentId {
+            partition: partition.into(),
+            datacenter: "dc1".into(),
+            node: node.into(),
+        };
+        id.generate_csr(&[], &[]).unwrap().csr_pem
+    };
+    let uri = "spiffe://cccccccc-cccc-cccc-cccc-cccccccccccc.consul/ns/default/dc/dc1/svc/web";
+    let of_service = pki::generate_service_csr(uri).unwrap().csr_pem;
+    for other in [csr("default", "db"), csr("team", "web"), of_service] {
+        let (error, _) = request(&other);
+        assert!(error.contains("does not identify"), "{error}");
+    }
+    let (error, response) = request(&csr("default", "web"));
+    assert!(response.contains("/agent/client/dc/dc1/id/web"), "{error}");
+    assert_eq!(fixture.token_accessors().len(), 1);
+    let (error, _) = fixture.call("AutoEncrypt.Sign", &rmpv::Value::Map(Vec::new()));
+    assert!(error.contains("set auto_encrypt.allow_tls"), "{error}");
 }
 
 #[test]

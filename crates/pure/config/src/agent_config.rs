@@ -263,6 +263,7 @@ impl AgentConfig {
             node,
             settings,
         };
+        warnings.extend(auto_config::unbound_token_warning(&config.settings));
         warnings.extend(connect::unused_vault_settings(&config.settings));
         warnings.extend(config.lacks_server_credential().then_some(Warning::NoServerCredential));
         Ok((config, warnings))

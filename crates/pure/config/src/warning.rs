@@ -84,6 +84,8 @@ pub enum Warning {
         /// The keys that configure those addresses.
         keys: Vec<&'static str>,
     },
+    /// No claim assertion of `auto_config` mentions the node.
+    UnboundIntroToken,
     /// `audit.enabled` is set, but there is no sink.
     AuditWithoutSink,
     /// `enable_script_checks = true`, which lets any client that can register a check run programs
@@ -116,6 +118,8 @@ const NO_SERVER_CREDENTIAL: &str = "with ACLs, a new server with this configurat
     cluster only if its agent token has operator:write, or after `consul operator raft \
     approve-peer`; set a server certificate, encrypt or acl.tokens.initial_management, or else \
     disable_server_admission";
+const UNBOUND_INTRO_TOKEN: &str = "auto_config: any valid intro token obtains the credentials of \
+    any node; compare a claim with ${node} in authorization.static.claim_assertions";
 const REMOTE_SCRIPTS: &str = "using enable-script-checks without ACLs and without \
     allow_write_http_from is DANGEROUS, use enable-local-script-checks instead";
 
@@ -221,6 +225,7 @@ impl fmt::Display for Warning {
                 "tls.internal_rpc.{missing} is not set, so a client agent could act as a server; \
                  set it once all agents use TLS"
             ),
+            Self::UnboundIntroToken => f.write_str(UNBOUND_INTRO_TOKEN),
             Self::RemoteScripts => f.write_str(REMOTE_SCRIPTS),
             Self::DeprecatedTlsVersion { old, new } => write!(
                 f,

@@ -10,6 +10,7 @@ use super::{join::JoinTarget, tls::TlsConfig};
 use crate::error::ConfigError;
 use crate::read::is_enabled;
 use crate::settings::Settings;
+use crate::warning::Warning;
 
 const RULES_PREFIX: &str = "auto_config.authorization.static.";
 
@@ -61,6 +62,14 @@ impl AutoConfig {
             rules: rules.transpose().map_err(ConfigError::AutoConfig)?,
         })
     }
+}
+
+/// Warns if no assertion restricts the node whose credentials an intro token obtains.
+pub(super) fn unbound_token_warning(settings: &Settings) -> Option<Warning> {
+    let assertions = settings.strings(&format!("{RULES_PREFIX}claim_assertions"));
+    let is_bound = assertions.iter().any(|it| it.replace(' ', "").contains("${node}"));
+    let is_served = is_enabled(settings, "auto_config.authorization.enabled");
+    (is_served && !is_bound).then_some(Warning::UnboundIntroToken)
 }
 
 fn require(condition: bool, message: &str) -> Result<(), String> {

@@ -37,3 +37,18 @@ fn authorization_does_not_enable_auto_encrypt() {
     let settings = build(&[], &server(r#"jwks_url = "u""#)).unwrap().0.tls.auto_encrypt;
     assert!(settings.issues_certificates && !settings.allow_tls);
 }
+
+#[test]
+fn warns_unless_an_assertion_names_the_node() {
+    for (operand, warns) in [("web", true), ("${node}", false)] {
+        let rules = format!(r#"jwks_url = "u" claim_assertions = ["value.a == `{operand}`"]"#);
+        let warnings = build(&[], &server(&rules)).unwrap().1;
+        assert_eq!(warnings.iter().any(|it| it.contains("any valid intro token")), warns);
+    }
+}
+
+#[test]
+fn client_always_verifies_the_server() {
+    let hcl = format!("{CLIENT} tls {{ defaults {{ verify_outgoing = false }} }}");
+    assert!(build(&[], &hcl).unwrap().0.tls.verify_outgoing);
+}
