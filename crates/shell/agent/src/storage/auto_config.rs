@@ -11,7 +11,7 @@ use server::{AutoConfigured, SignedLeaf};
 use crate::{StartError, storage::small_file};
 
 /// The fields under `Config`, with the settings for which they are defaults.
-const SETTINGS: [(&str, &str); 17] = [
+const SETTINGS: [(&str, &str); 16] = [
     ("/Datacenter", "datacenter"),
     ("/PrimaryDatacenter", "primary_datacenter"),
     ("/NodeName", "node_name"),
@@ -28,7 +28,6 @@ const SETTINGS: [(&str, &str); 17] = [
     ("/Gossip/Encryption/VerifyOutgoing", "encrypt_verify_outgoing"),
     ("/TLS/VerifyServerHostname", "tls.defaults.verify_server_hostname"),
     ("/TLS/CipherSuites", "tls.defaults.tls_cipher_suites"),
-    ("/TLS/MinVersion", "tls.defaults.tls_min_version"),
 ];
 
 /// The servers' response with the current certificate. Always a JSON object; holds secrets.
@@ -102,6 +101,10 @@ impl ResponseFile {
                 *key.split('.').fold(&mut settings, |at, name| &mut at[name]) = value.clone();
             }
         }
+        // Consul's servers send deprecated names, and no other version raises the default.
+        if matches!(self.0["Config"]["TLS"]["MinVersion"].as_str(), Some("tls13" | "TLSv1_3")) {
+            settings["tls"]["defaults"]["tls_min_version"] = "TLSv1_3".into();
+        }
         settings.to_string()
     }
 
@@ -154,5 +157,19 @@ impl ResponseFile {
             "Roots": rows.collect::<Vec<_>>(),
             "QueryMeta": {"Index": index},
         });
+    }
+}
+
+#[test]
+fn unset_fields_and_deprecated_names_of_consul_become_no_settings() {
+    for (version, tls) in [("tls12", json!(null)), ("tls13", json!({"tls_min_version": "TLSv1_3"}))]
+    {
+        let file = ResponseFile(json!({"Config": {
+            "ACL": {"Enabled": false, "TokenTTL": "", "Tokens": null},
+            "TLS": {"CipherSuites": "", "MinVersion": version},
+        }}));
+        let settings: Value = serde_json::from_str(&file.settings()).unwrap();
+        assert_eq!(settings["acl"], json!({"enabled": false}));
+        assert_eq!(settings["tls"]["defaults"], tls);
     }
 }
