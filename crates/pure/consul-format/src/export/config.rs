@@ -39,7 +39,6 @@ const OPTIONAL_FIELDS: &[NewerField] = &[
     (&["service-resolver"], "PrioritizeByLocality", &[]),
     (&["service-resolver"], "Failover.Policy", &[]),
     (&["service-router"], "IdleTimeout", &[(14, 2)]),
-    (&["service-router"], "CaseInsensitive", &[(17, 3)]),
     (&["terminating-gateway"], "DisableAutoHostRewrite", &[(18, 2)]),
 ];
 
@@ -56,7 +55,13 @@ const PROTECTIVE_FIELDS: &[NewerField] = &[
     (&["service-intentions"], "JWT", &[(16, 0)]),
     (&["service-intentions"], "Header.Contains", &[(20, 1)]),
     (&["service-intentions"], "Header.IgnoreCase", &[(20, 1)]),
+    (&["service-router"], "CaseInsensitive", &[(17, 3)]),
 ];
+
+/// References without which a listener would serve plain text, or requests would reach a service
+/// from which they are now routed away.
+const PROTECTIVE_REFERENCES: [&str; 5] =
+    ["Listeners.TLS.Certificates", "Redirect", "Routes.Destination", "Rules.Services", "Splits"];
 
 const fn kind_since(entry: &ConfigEntry) -> Since {
     match entry {
@@ -125,11 +130,6 @@ fn convert(writer: &mut Writer<'_>, entry: &ConfigEntry, groups: &CachedEntries)
         ConfigEntry::ExportedServices(exports) => {
             json!(ConfigEntry::ExportedServices(convert_exports(writer, exports, groups)))
         }
-        // The remaining weights would not add up.
-        ConfigEntry::ServiceSplitter(_) if has_foreign_reference(&json!(entry)["Splits"]) => {
-            writer.omit(format!("{name}, which refers to another namespace or partition"));
-            return None;
-        }
         _ => json!(entry),
     };
     let mut pruner = Pruner { writer, kind, name };
@@ -168,8 +168,7 @@ impl Pruner<'_, '_> {
                 "the sameness groups, namespaces and partitions in {field} of {}",
                 self.name
             );
-            if path.ends_with(".Certificates") {
-                // A listener without certificates serves plain text.
+            if PROTECTIVE_REFERENCES.contains(&field) {
                 self.writer.refuse(name);
             } else if !path.starts_with(".Status") {
                 self.writer.omit(name);

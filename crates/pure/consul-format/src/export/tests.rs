@@ -206,10 +206,17 @@ fn restriction_that_the_target_lacks_is_never_omitted() {
         |source| json!({"Kind": "service-intentions", "Name": "db", "Sources": [source]});
     let permission = |permission| intentions(json!({"Name": "web", "Permissions": [permission]}));
     let jwt = json!({"Providers": [{"Name": "idp"}]});
+    let split = json!({"Weight": 100, "Namespace": "team"});
     let header = json!({"Header": [{"Name": "x", "Contains": "y"}]});
     let listener = json!({"Name": "l", "Port": 80, "Protocol": "http", "Override": {"JWT": jwt}});
     let lua = json!({"Name": "builtin/lua", "Arguments": {"ProxyType": "connect-proxy", "Listener": "inbound", "Script": "-- x"}});
     for (version, name, entry) in [
+        (
+            "1.22",
+            "Redirect",
+            json!({"Kind": "service-resolver", "Name": "db", "Redirect": {"Namespace": "team"}}),
+        ),
+        ("1.22", "Splits", json!({"Kind": "service-splitter", "Name": "db", "Splits": [split]})),
         (
             "1.22",
             "east/team/web",
