@@ -91,7 +91,7 @@ impl Script {
                 let output = self.perform(&mut run, step);
                 if pattern.is_match(&output) { Ok(output) } else { Err(output) }
             });
-            let output = output.unwrap_or_else(|output| panic!("{line}: {output}"));
+            let output = output.unwrap_or_else(|output| panic!("on {server:?}, {line}: {output}"));
             let groups = pattern.captures(&output).unwrap();
             let names = pattern.capture_names().flatten();
             self.variables.extend(names.map(|name| (name.to_owned(), groups[name].to_owned())));

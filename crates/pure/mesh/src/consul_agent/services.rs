@@ -8,7 +8,7 @@ use model::{
         Access::{self, Read, Write},
         Names, Permission, Required, Resource,
     },
-    config_entry::{EntryKind, ServiceDefaults},
+    config_entry::{Entries, EntryKind, ServiceDefaults},
     intention::Service,
     mesh::central_config::{ServiceConfig, ServiceConfigRequest},
     peering::TrustBundle,
@@ -71,7 +71,10 @@ impl MeshServices {
                     .flat_map(|it| with_virtual_ip(reader, it))
                     .collect();
             }
-            Self::Upstreams(..) => services = with_virtual_ip(reader, &PeerName::local()),
+            Self::Upstreams(..) => {
+                services = with_virtual_ip(reader, &PeerName::local());
+                services.retain(|(_, name)| !is_only_external(reader, name));
+            }
             Self::Destinations(..) => {
                 let kind = ServiceDefaults::KIND.into();
                 let entries =
@@ -164,6 +167,11 @@ fn with_virtual_ip(reader: &Reader<'_>, peer: &PeerName) -> Vec<(PeerName, Servi
     let rows = reader.virtual_addresses(&Scope::peer(DEFAULT, peer));
     let names = rows.iter().map(|row| &row.service.service_name);
     names.filter(|it| &*it.namespace == DEFAULT).map(|it| (peer.clone(), it.name.clone())).collect()
+}
+
+fn is_only_external(reader: &Reader<'_>, name: &str) -> bool {
+    reader.service_defaults(&Tenancy::default(), name).is_some_and(|it| it.destination.is_some())
+        && reader.mesh_registrations(&Scope::default(), DEFAULT, name).is_empty()
 }
 
 fn on_service(access: Access, name: &ServiceName) -> Required {
