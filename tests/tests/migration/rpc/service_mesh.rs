@@ -170,7 +170,7 @@ async fn relayed_calls_are_authorized() {
         ("connectca.ConnectCAService/WatchRoots", vec![], Code::Unauthenticated, vec![2], DOMAIN),
         ("connectca.ConnectCAService/Sign", sign, denied, vec![2], "-----BEGIN CERTIFICATE"),
         ("resource.ResourceService/Write", write, denied, vec![1, 1, 2], "mine"),
-        ("resource.ResourceService/Read", read, denied, vec![1, 7, 2, 1], "web"),
+        ("resource.ResourceService/Read", read, Code::NotFound, vec![1, 7, 2, 1], "web"),
     ] {
         assert_eq!(grpc(&server, method, "", &request).await.unwrap_err().code(), code, "{method}");
         let response = grpc(&server, method, "root", &request).await.unwrap();
