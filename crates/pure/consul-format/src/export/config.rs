@@ -201,7 +201,7 @@ impl Pruner<'_, '_> {
         })
     }
 
-    /// Refuses extensions that the target would skip, or direct at a service of the wrong namespace.
+    /// Refuses extensions that the target would skip, or direct at the wrong service.
     fn check_extensions(&mut self, entry: &Json) {
         for extension in entry["EnvoyExtensions"].as_array().into_iter().flatten() {
             let name = extension["Name"].as_str().unwrap_or_default();

@@ -313,12 +313,14 @@ fn templated_policy_becomes_a_policy_for_an_older_release() {
 
 #[test]
 fn values_that_would_stop_consul_are_left_out() {
-    let mut cluster = Cluster::new();
-    cluster.apply_json(json!({"Register": {
-        "scope": {"partition": "default", "peer": ""}, "checks": [],
-        "node": {"Node": "n", "ID": "not-a-uuid", "Address": "10.0.0.1"},
-        "service": {"ID": "web", "Service": "web", "Meta": {"consul-x": "1", "kept": "1"}},
-    }}));
+    // The catalog API rejects these values, so they are restored instead.
+    let node = crate::go! { "Node": "n", "ID": "not-a-uuid" };
+    let service = json!({"ID": "web", "Service": "web", "Meta": {"consul-x": "1", "kept": "1"}});
+    let parts = [crate::go! { "LastIndex": 1 }, node.clone(), node.with("Service", service)];
+    let state = parts.map(|part| part.to_bytes()).join(&kinds::REGISTER);
+    let mut packed = Vec::new();
+    state::write_consul_archive(String::new(), 1, &state, &mut packed).unwrap();
+    let mut cluster = Cluster::restore(&packed);
     cluster.write(&json!({"Kind": "file-system-certificate", "Name": "c", "Certificate": "/c", "PrivateKey": "/k"}));
     let export = cluster.export("1.18", true).unwrap();
     assert_eq!(export.omitted.len(), 3, "{:?}", export.omitted);

@@ -107,7 +107,7 @@ impl<'s> Writer<'s> {
         self.notes.unsupported.insert(ascii(name.as_ref()));
     }
 
-    /// Notes the `field` of `object` as omitted if the target lacks it. Consul ignores such a field.
+    /// Notes the `field` of `object` as omitted if the target lacks, and so ignores, it.
     pub(super) fn omit_unless(&mut self, since: Since, field: &str, object: &str) {
         if !self.version.has(since) {
             self.omit(format!("{field} of {object}"));

@@ -177,7 +177,7 @@ fn names_each_reference_to_another_datacenter() {
             &json!({"Kind": "service-resolver", "Name": name, "Redirect": {"Service": "db", "Datacenter": datacenter}}),
         )
     };
-    let query = json!({"ID": "secret-id", "Service": {"Service": "cache", "Failover": {"Datacenters": ["dc3"]}}});
+    let query = json!({"ID": "secret-id", "Session": "s", "Service": {"Service": "cache", "Failover": {"Datacenters": ["dc3"]}}});
     let upstreams = json!({"Upstreams": [{"DestinationName": "x", "Datacenter": "dc2"}]});
     let facts = cluster(&[
         resolver("far", "dc2"),
