@@ -5,7 +5,8 @@ set -eu
 cd "$FLEET_DIR"
 
 retry() {
-  for _ in $(seq 180); do
+  deadline=$(($(date +%s) + 60))
+  while [ "$(date +%s)" -lt "$deadline" ]; do
     if "$@" 2>retry.log; then return; fi
     sleep 0.5
   done
@@ -39,7 +40,7 @@ bind_addr = "$3"
 encrypt = "$gossip_key"
 retry_interval = "1s"
 disable_update_check = true
-ports { grpc = 8502 }
+ports { grpc = 8502, grpc_tls = 8503 }
 connect { enabled = true }
 peering { enabled = true }
 acl { enabled = true, default_policy = "deny", enable_token_persistence = true }
@@ -98,11 +99,11 @@ service() {
 # gateway HOST LAN_ADDRESS WAN_ADDRESS
 gateway() {
   connect "$1" wan "$3"
+  entry "$1" '{"Kind": "mesh", "Peering": {"PeerThroughMeshGateways": true}}'
   retry api "$1" PUT acl/policy '{"Name": "gateway", "Rules": "mesh = \"write\"\npeering = \"read\""}'
   secret=$(token "$1" -service-identity mesh-gateway -policy-name gateway)
   envoy "$1" gateway "$secret" \
     "-gateway mesh -register -address $2:8443 -wan-address $3:8443 -bind-address all=0.0.0.0:8443"
-  entry "$1" '{"Kind": "mesh", "Peering": {"PeerThroughMeshGateways": true}}'
 }
 
 # share HOST SERVICE PEER SOURCES
@@ -137,7 +138,7 @@ for n in $servers; do
 server = true
 bootstrap_expect = $FLEET_SERVERS
 auto_encrypt { allow_tls = true }
-ports { grpc_tls = 8503 }
+addresses { grpc_tls = "0.0.0.0" }
 $join
 $management
 $(certificate east-server)
@@ -148,7 +149,6 @@ host peer west 10.2.0.1 <<EOF
 server = true
 bootstrap = true
 client_addr = "0.0.0.0"
-ports { grpc_tls = 8503 }
 $management
 $(certificate west-server)
 EOF
