@@ -9,12 +9,15 @@ use serde_json::{Value, json};
 
 use super::client::*;
 
-fn wait_for_metric(server: &Agent, list: &str, name: &str, field: &str, expected: f64) {
-    let has_value = |metrics: &Value| {
-        let mut rows = metrics[list].as_array().into_iter().flatten();
-        rows.any(|row| row["Name"].as_str().unwrap().ends_with(name) && row[field] == expected)
+/// Waits for this number of blocked queries, plus the few that the server has itself.
+fn wait_for_blocked(server: &Agent, count: f64) {
+    let name = "rpc.queries_blocking";
+    let has_count = |metrics: &Value| {
+        let mut rows = metrics["Gauges"].as_array().into_iter().flatten();
+        let row = rows.find(|row| row["Name"].as_str().unwrap().ends_with(name));
+        row.is_some_and(|row| (count..count + 10.0).contains(&row["Value"].as_f64().unwrap()))
     };
-    server.wait_for_json("/v1/agent/metrics", WAIT_TIMEOUT, name, has_value).unwrap();
+    server.wait_for_json("/v1/agent/metrics", WAIT_TIMEOUT, name, has_count).unwrap();
 }
 
 #[test]
@@ -27,9 +30,9 @@ fn blocked_queries_are_acknowledged_cancelled_and_woken() {
     // More than the yamux library permits by default.
     let streams: Vec<u32> = (0..600).map(|_| session.open(&request("KVS.Get", &read))).collect();
     assert_eq!(session.receive(streams[0]), (ACK, Vec::new()));
-    wait_for_metric(&server, "Gauges", "rpc.queries_blocking", "Value", 600.0);
+    wait_for_blocked(&server, 600.0);
     streams[1..].iter().for_each(|stream| session.send(WINDOW_UPDATE, FIN, *stream, &[]));
-    wait_for_metric(&server, "Gauges", "rpc.queries_blocking", "Value", 1.0);
+    wait_for_blocked(&server, 1.0);
     server.request_json("PUT", "/v1/kv/k", "new").unwrap();
     assert_eq!(session.response(streams[0])[1]["Entries"][0]["Value"], "new");
 

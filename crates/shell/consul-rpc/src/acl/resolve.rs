@@ -4,12 +4,12 @@
 //! partitions or namespaces. A token whose rules it would misread is reported as not found: any
 //! other error would let `acl.down_policy` decide.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use consul_format::{GoValue, encode, go};
 use model::{
     Caller, Str, Tenancy,
-    acl::{ANONYMOUS_SECRET, Link, Policy, Rules, Token, fingerprint},
+    acl::{ANONYMOUS_SECRET, Policy, Rules, Token, fingerprint},
 };
 use server::{ReadOptions, RpcError};
 use state::query::{ExpandedToken, TokenGetExpanded, TokenGetSelf};
@@ -44,7 +44,7 @@ pub(super) async fn by_secret(call: &Call, secret: &str) -> Result<(ExpandedToke
         let reason = format!("Consul would read its policy {:?} differently", policy.name);
         return Err(unusable(token, &reason));
     }
-    Ok((link_namespace_defaults(expanded), Meta::from(&read)))
+    Ok((expanded, Meta::from(&read)))
 }
 
 fn unusable(token: &Token, reason: &str) -> Error {
@@ -65,24 +65,6 @@ fn is_misread(policy: &Policy, datacenter: &str) -> bool {
     is_stored(policy)
         && (policy.only_restricts_in(datacenter)
             || policy.applies_in(datacenter) && !has_same_rules())
-}
-
-/// Adds the default policies and roles of the namespace to the token, because they may deny access.
-fn link_namespace_defaults(expanded: ExpandedToken) -> ExpandedToken {
-    let mut token = Token::clone(&expanded.token);
-    let has = |links: &[Link], id: &Str| links.iter().any(|link| link.id == *id);
-    for role in &expanded.roles {
-        if !has(&token.roles, &role.id) {
-            token.roles.push(Link { id: role.id.clone(), name: role.name.clone() });
-        }
-    }
-    for policy in expanded.policies.iter().filter(|policy| is_stored(policy)) {
-        let is_in_role = expanded.roles.iter().any(|role| has(&role.grants.policies, &policy.id));
-        if !is_in_role && !has(&token.grants.policies, &policy.id) {
-            token.grants.policies.push(Link { id: policy.id.clone(), name: policy.name.clone() });
-        }
-    }
-    ExpandedToken { token: Arc::new(token), ..expanded }
 }
 
 pub(super) async fn policies(call: &Call) -> Result<Reply, Error> {
@@ -110,7 +92,7 @@ fn select<T>(
     id: fn(&T) -> &Str,
     encode: fn(&T) -> GoValue,
 ) -> Result<GoValue, Error> {
-    let wanted: std::collections::BTreeSet<Str> = call.body().strings(field).into_iter().collect();
+    let wanted: BTreeSet<Str> = call.body().strings(field).into_iter().collect();
     let found: Vec<_> =
         linked.iter().filter(|it| wanted.contains(id(it))).map(|it| encode(it)).collect();
     if found.len() == wanted.len() { Ok(found.into()) } else { Err("Permission denied".into()) }
