@@ -43,6 +43,9 @@ pub struct RestoreOptions {
     node: Option<NodeName>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     omits_dialers: bool,
+    /// Set if the snapshot's cluster is known to stop, so that its peerings need no warning.
+    #[serde(skip)]
+    is_cutover: bool,
 }
 
 /// The result of a restore.
@@ -61,6 +64,7 @@ impl Default for RestoreOptions {
             local_services: Vec::new(),
             node: None,
             omits_dialers: false,
+            is_cutover: false,
         }
     }
 }
@@ -85,6 +89,10 @@ impl RestoreOptions {
         Self { omits_dialers: true, ..self }
     }
 
+    pub(crate) fn for_cutover() -> Self {
+        Self { is_cutover: true, ..Self::default() }
+    }
+
     pub(crate) fn node_grace_millis(&self) -> u64 {
         u64::try_from(self.node_grace.as_millis()).unwrap_or(u64::MAX)
     }
@@ -96,7 +104,9 @@ impl RestoreOptions {
         let ca_warning = discard_unusable_ca(&mut store, Timestamp::from_millis(rt::unix_millis()));
         losses.extend(ca_warning.clone().filter(|_| store.ca_state().is_none()));
         warnings.extend(ca_warning);
-        warnings.extend(dialers_warning(&store, self.omits_dialers));
+        if !self.is_cutover {
+            warnings.extend(dialers_warning(&store, self.omits_dialers));
+        }
         if self.omits_dialers {
             state::peering::discard_dialers(&mut store);
         }

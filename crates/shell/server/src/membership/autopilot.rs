@@ -287,7 +287,7 @@ impl Autopilot {
         let members = Members::clone(&self.members.borrow());
         for member in members.values().filter(|member| member.is_consul_server()) {
             if member.status == MemberStatus::Alive && self.log.is_due(&member.name, rt::now()) {
-                tracing::warn!(member = %member.name, "not adding Raft peer: it is a Consul server, whose log is incompatible; move the data with `consul snapshot save` and `restore`");
+                tracing::warn!(member = %member.name, "not adding Raft peer: it is a Consul server, whose log is incompatible; see `consul migrate status`");
             }
         }
     }

@@ -64,7 +64,7 @@ pub(super) fn file_index(data_dir: &Path) -> Option<u64> {
 impl Standby {
     /// Decodes a snapshot archive in memory.
     pub fn import(&self, archive: Vec<u8>) -> BoxFuture<'_, Result<Imported, RpcError>> {
-        Box::pin(self.0.decode(Box::new(archive), RestoreOptions::default()))
+        Box::pin(self.0.decode(Box::new(archive), RestoreOptions::for_cutover()))
     }
 
     /// Serves `consul snapshot restore` on a standby. The caller must be authorized.
