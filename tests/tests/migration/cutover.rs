@@ -165,9 +165,14 @@ fn standbys_commit_only_with_an_authorized_token_and_after_the_leader_steps_down
     assert!(cluster.data_dir(first).join("raft/peers.info").exists());
     mock.lock().unwrap().has_revoked_token = true;
     mock.lock().unwrap().has_stepped_down = true;
-    wait_for_status(&cluster, "cannot form the cluster: Permission denied");
+    cluster.wait("the second standby refuses, and the first forgets the token", || {
+        let log = cluster.agent(first).process.log();
+        let lines = ["cannot form the cluster: Permission denied", "no longer prepared"];
+        lines.iter().all(|line| log.contains(line)).then_some(()).ok_or(log)
+    });
     assert!(cluster.data_dir(second).join("raft/peers.info").exists());
     mock.lock().unwrap().has_revoked_token = false;
+    cluster.agent(first).request_json("PUT", &prepare, "").unwrap();
     cluster.wait_for_voters(2);
 
     mock.lock().unwrap().is_stopped = true;

@@ -118,6 +118,17 @@ impl Coordinator {
         }
     }
 
+    /// Forgets a token that has expired or was revoked, so that the status asks for another.
+    pub(super) async fn recheck_token(&self) {
+        if let Some(token) = self.token()
+            && let Err(error @ (RpcError::PermissionDenied(_) | RpcError::TokenNotFound { .. })) =
+                self.consul.authorize(&token).await
+        {
+            tracing::warn!(%error, "no longer prepared for the cutover; run `consul migrate run`");
+            self.update(|session| drop(session.token.take_if(|held| *held == token)));
+        }
+    }
+
     pub(super) fn token(&self) -> Option<Secret<String>> {
         self.shared.session.lock().token.clone()
     }

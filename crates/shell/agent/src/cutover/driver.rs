@@ -83,7 +83,12 @@ impl Driver<'_> {
             Action::Observe => {}
             Action::Wait if token.is_some() => sleep(PREPARED_INTERVAL).await,
             Action::Wait => sleep(IDLE_INTERVAL).await,
-            Action::BackOff => sleep(rand::random_range(MIN_BACKOFF..MAX_BACKOFF)).await,
+            Action::BackOff => {
+                sleep(rand::random_range(MIN_BACKOFF..MAX_BACKOFF)).await;
+                if self.machine.is_fenced() {
+                    self.coordinator.recheck_token().await;
+                }
+            }
             Action::ConfirmLeader(address) => {
                 return consul.read_consistently(address).await.map(|()| Event::LeaderConfirmed);
             }
@@ -102,7 +107,8 @@ impl Driver<'_> {
         let (reports, servers) =
             tokio::join!(standby.survey(), consul.probe(&mut self.connections));
         self.reports = reports;
-        Ok(Event::Observed(Observation::new(token.is_some(), &self.reports, servers)))
+        let is_prepared = self.coordinator.token().is_some();
+        Ok(Event::Observed(Observation::new(is_prepared, &self.reports, servers)))
     }
 
     async fn commit(&mut self, source: SocketAddr, voters: &BTreeSet<Voter>) -> Result<(), String> {
