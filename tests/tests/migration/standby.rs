@@ -239,4 +239,10 @@ fn migrate_again(mut cluster: Datacenter, snapshot: &Path, session: &str) {
     cluster.kill(last);
     expect(cluster.leader(), &format!("PUT {ROLLBACK}"), 409, last);
     expect(cluster.leader(), "PUT /v1/kv/after", 200, "true");
+    let id = fs::read_to_string(cluster.data_dir(last).join("node-id")).unwrap();
+    let response = cluster.wait("the rollback begins without the last server", || {
+        cluster.leader().request("PUT", &format!("/v1/agent/force-leave/{last}"), "")?;
+        cluster.leader().request_json("PUT", ROLLBACK, "")
+    });
+    assert!(response["Warnings"].to_string().contains(id.trim()), "{response}");
 }

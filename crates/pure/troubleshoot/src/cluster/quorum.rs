@@ -86,6 +86,7 @@ pub(super) fn never_formed() -> Finding {
     Finding::broken("quorum.no-leader", "no leader: the servers have not formed a cluster")
         .detail("Start as many servers as bootstrap_expect names, with the same value on all.")
         .detail("Each needs a retry_join that names another server.")
+        .detail("If they are standbys beside Consul's data, see `consul migrate status` instead.")
 }
 
 pub(super) fn no_servers(agent: &str) -> Finding {

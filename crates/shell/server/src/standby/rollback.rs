@@ -16,7 +16,7 @@ use raft::rt;
 use serde::{Deserialize, Serialize};
 use state::{
     Command, FreezeStep, RequestId, Store,
-    migration::{frozen, frozen_store},
+    migration::{former_servers, frozen, frozen_store},
 };
 
 use super::{
@@ -74,13 +74,14 @@ impl Standby {
         self.0.on_disk(Directories::check_movable).await?;
         let trial = self.0.export(Store::clone(&replica.store()), &rollback).await?;
         self.0.check_members(&rollback).await?;
+        let absent = absent_servers_warning(former_servers(&replica.store()), &rollback.servers);
         let begun = replica.commit(request, Command::Freeze(FreezeStep::Begin(rollback))).await?;
         if !begun.is_success() {
             return Err(RpcError::Conflict("another rollback has just begun".into()));
         }
         tracing::warn!("writes are frozen for a rollback to Consul");
         let omitted = trial.omitted.iter().map(|name| format!("omitted: {name}"));
-        Ok(omitted.chain(trial.warnings).collect())
+        Ok(omitted.chain(trial.warnings).chain(absent).collect())
     }
 
     pub(crate) async fn cancel_rollback(&self, request: RequestId) -> Result<(), RpcError> {
@@ -125,7 +126,7 @@ impl Shared {
             if is_server && rollback.servers.iter().all(|server| server.name != *name) {
                 return conflict(format!(
                     "server {name:?} is not in the Raft configuration and may have outdated data; \
-                     let it join as Proconsul, or stop it for good and use force-leave"
+                     let it join as Proconsul, or stop it, delete its raft/ and use force-leave"
                 ));
             }
             if !is_server && member.is_proconsul() && member.status == MemberStatus::Alive {
@@ -233,6 +234,19 @@ impl Shared {
         tracing::warn!("the data directory is ready for Consul; this server serves nothing more");
         Ok(())
     }
+}
+
+/// Names the servers from before the cutover that get no export. Gossip may have forgotten them.
+fn absent_servers_warning(former: &[Str], servers: &[RollbackServer]) -> Option<String> {
+    let absent = former.iter().filter(|id| servers.iter().all(|server| server.node_id != **id));
+    let absent: Vec<&str> = absent.map(|id| &**id).collect();
+    (!absent.is_empty()).then(|| {
+        format!(
+            "delete raft/ on the former servers with these node IDs before they start again, or \
+             their data from before the migration can replace the cluster's: {}",
+            absent.join(", ")
+        )
+    })
 }
 
 /// Matches the address too, because any member can claim a node ID in gossip.
