@@ -112,7 +112,7 @@ with tempfile.TemporaryDirectory() as directory:
               'acl { enabled = true default_policy = "deny" tokens { agent = "root" } }')
         run_requests()
     finally:
-        for agent in agents:
+        for agent in reversed(agents):
             agent.kill()
             agent.wait()
 

@@ -1,8 +1,7 @@
 //! The `Status` methods, which need no token.
-//!
-//! `Status.RaftStats` is left out: a Consul leader would count this server as a peer.
 
 use consul_format::GoValue;
+use server::RpcError;
 
 use crate::{
     call::Call,
@@ -15,10 +14,16 @@ pub(crate) const METHODS: &[Method] = methods! { Method:
     Exempt "Status.Ping" => ping,
     Exempt "Status.Leader" => leader,
     Exempt "Status.Peers" => peers,
+    Exempt "Status.RaftStats" => raft_stats,
 };
 
 async fn ping(_: &Call) -> Result<Reply, Error> {
     Ok(Reply::empty())
+}
+
+/// Fails always. Only Consul's servers ask, and they must not count this one as a healthy peer.
+async fn raft_stats(_: &Call) -> Result<Reply, Error> {
+    Err(RpcError::NoLeader.into())
 }
 
 async fn leader(call: &Call) -> Result<Reply, Error> {
