@@ -75,7 +75,7 @@ token() {
 # envoy HOST NAME TOKEN FLAGS
 envoy() {
   admin_port=$((admin_port + 1))
-  retry ssh "$1" "consul connect envoy -token $3 -admin-bind 127.0.0.1:$admin_port $4 \
+  retry ssh "$1" "consul connect envoy -token $3 -admin-bind 0.0.0.0:$admin_port $4 \
     -grpc-addr 127.0.0.1:8502 -bootstrap >$2.json"
   ssh "$1" "exec '$FLEET_ENVOY' -c $2.json --concurrency 1 --disable-hot-restart >$2.log 2>&1" &
 }

@@ -25,9 +25,23 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
 pub(super) struct Api(pub(super) &'static str);
 
 impl Api {
-    pub(super) fn send(self, token: &str, line: &str, body: &str) -> Result<HttpReply, String> {
+    pub(super) fn send_once(
+        self,
+        token: &str,
+        line: &str,
+        body: &str,
+    ) -> Result<HttpReply, String> {
         let (method, path) = line.split_once(' ').unwrap();
         http::request_at(self.0.parse().unwrap(), TIMEOUT, Some(token), method, path, body)
+    }
+
+    /// Repeats a request that a Consul agent tried to send on a pooled stream to a server that has
+    /// restarted since. The agent finds out only then, and does not retry a write.
+    pub(super) fn send(self, token: &str, line: &str, body: &str) -> Result<HttpReply, String> {
+        poll::until(Duration::from_secs(5), || match self.send_once(token, line, body) {
+            Ok(reply) if reply.body == "rpc error making call: stream closed" => Err(reply.body),
+            outcome => Ok(outcome),
+        })?
     }
 
     /// Sends a request with the management token, and requires the status 200.

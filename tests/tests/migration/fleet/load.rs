@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use product_tests::poll;
-use serde_json::{Value, json};
+use product_tests::{mesh::MANAGEMENT_TOKEN, poll};
+use serde_json::json;
 
 use super::hosts::{Api, CLIENT, TIMEOUT};
 
@@ -59,11 +59,9 @@ impl Worker {
 
     pub(super) fn writer(client: Api) -> Self {
         Self::start(Duration::ZERO, move |number| {
-            let path = format!("kv/ledger/{}/{number}?flags={number}", client.0);
-            match client.put(&path, &json!(number))? {
-                Value::Bool(true) => Ok(()),
-                other => Err(other.to_string()),
-            }
+            let line = format!("PUT /v1/kv/ledger/{}/{number}?flags={number}", client.0);
+            let reply = client.send_once(MANAGEMENT_TOKEN, &line, "value")?;
+            if reply.json() == true { Ok(()) } else { Err(reply.body) }
         })
     }
 
@@ -109,7 +107,7 @@ impl Drop for Worker {
 
 /// Calls an upstream on a new connection, so that certificates and intentions are checked again.
 pub(super) fn call(upstream: Api, port: u16) -> Result<(), String> {
-    let body = upstream.send("", "GET /", "")?.body;
+    let body = upstream.send_once("", "GET /", "")?.body;
     if body == format!("ok from port {port}\n") { Ok(()) } else { Err(body) }
 }
 

@@ -11,12 +11,14 @@ use serde_json::{Value, json};
 use super::hosts::{Api, CLIENT, CLIENTS, Hosts, PEER, TIMEOUT};
 use super::load::{self, PRELOADED_INSTANCES, PRELOADED_KEYS, ROUTES, Worker};
 
+const WEB_ADMIN: Api = Api("10.1.0.11:19004");
+
 /// Values that no stage may change, by path and JSON pointer.
 const CONSTANTS: [(Api, &str, &str); 5] = [
     (CLIENT, "connect/ca/roots", "/ActiveRootID"),
     (CLIENT, "connect/ca/roots", "/TrustDomain"),
     (CLIENT, "peering/west", "/ID"),
-    (PEER, "peering/east", "/PeerID"),
+    (PEER, "peering/east", "/ID"),
     (CLIENT, "config/service-intentions/api", "/Sources"),
 ];
 
@@ -80,6 +82,7 @@ impl<'a> Promises<'a> {
         }
         outcomes.push(("blocking readers resume", self.verify_reader(stage)));
         outcomes.push(("the peering replicates", verify_peering(stage)));
+        outcomes.push(("Envoy receives changes", self.verify_envoy()));
         outcomes.push(("ACLs are enforced", self.verify_acls()));
         let leaf = field(CLIENT, &format!("agent/connect/ca/leaf/{stage}"), "/CertPEM");
         outcomes.push(("the CA signs", leaf.map(drop)));
@@ -152,6 +155,18 @@ impl<'a> Promises<'a> {
             index.filter(|index| *index > self.probe_index).ok_or_else(|| format!("{index:?}"))
         })?;
         Ok(())
+    }
+
+    /// Changes a setting, because calls also succeed through an Envoy whose updates have stopped.
+    fn verify_envoy(&self) -> Result<(), String> {
+        let timeout = format!("{}s", 1000 + self.hosts.started.elapsed().as_secs());
+        let entry = json!({"Kind": "service-resolver", "Name": "api", "ConnectTimeout": timeout});
+        CLIENT.put("config", &entry)?;
+        poll::until(TIMEOUT, || {
+            let clusters =
+                WEB_ADMIN.send("", "GET /config_dump?resource=dynamic_active_clusters", "");
+            equal(Ok(clusters?.body.contains(&format!("\"{timeout}\""))), true)
+        })
     }
 
     /// Checks the tokens of earlier stages, then revokes the newest and creates two.

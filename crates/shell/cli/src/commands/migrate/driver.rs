@@ -4,14 +4,14 @@
 //! again resumes it. The servers alone keep the data safe, whatever is restarted when.
 
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use migration::ServerStatus;
 use syntax::duration::GoDuration;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep};
 
 use super::view::{Program, View, names};
@@ -23,6 +23,7 @@ use crate::subcommand::Invocation;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
+const SLOW_HOOK: Duration = Duration::from_secs(10);
 /// Time for which a problem must last to be printed, because every restart causes a brief one.
 const PROBLEM_DELAY: Duration = Duration::from_secs(2);
 
@@ -210,7 +211,7 @@ impl<'a, 'b> Driver<'a, 'b> {
         // Wait for every hook, also after a failure, so that none overlaps with the next attempt.
         let mut failures = Vec::new();
         for (server, child) in servers.iter().zip(children) {
-            match async { child?.wait().await }.await {
+            match async { self.wait_for_hook(child?, &server.node).await }.await {
                 Ok(status) if status.success() => {}
                 Ok(status) => failures.push(format!("{} ({status})", server.node)),
                 Err(error) => failures.push(format!("{} ({error})", server.node)),
@@ -228,6 +229,18 @@ impl<'a, 'b> Driver<'a, 'b> {
         self.problem_since = None;
         Ok(())
     }
+
+    /// Never kills the hook, which could leave a package half installed.
+    async fn wait_for_hook(&mut self, mut hook: Child, node: &str) -> io::Result<ExitStatus> {
+        if let Ok(status) = tokio::time::timeout(SLOW_HOOK, hook.wait()).await {
+            return status;
+        }
+        self.print(&format!(
+            "The -exec command for {node} is still running, and writes may be paused; if it \
+             hangs, interrupt it and run `consul migrate status`"
+        ));
+        hook.wait().await
+    }
 }
 
 pub(super) fn run_elsewhere(cause: &str, server: &str) -> Failure {
@@ -241,7 +254,7 @@ fn lock(server: &ServerStatus) -> Result<Option<UnixDatagram>, Failure> {
     #[cfg(target_os = "linux")]
     let name = <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name);
     #[cfg(not(target_os = "linux"))]
-    let name = Err::<SocketAddr, _>(std::io::Error::other(name));
+    let name = Err::<SocketAddr, _>(io::Error::other(name));
     match name.and_then(|name| UnixDatagram::bind_addr(&name)) {
         Err(error) if error.kind() == ErrorKind::AddrInUse => Err(Failure::new(
             "Another `consul migrate` command is running on this host; follow it with `consul \

@@ -41,7 +41,10 @@ impl Subcommand for Run {
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let mut driver = Driver::start(call, &self.driver, Program::Proconsul).await?;
-        if progress(&driver.view.servers).phase == Phase::NotStarted {
+        let phase = progress(&driver.view.servers).phase;
+        if phase == Phase::Standby {
+            driver.print("Resuming without `consul migrate check`, which needs a Consul agent");
+        } else if phase == Phase::NotStarted {
             require_follower(&driver.view)?;
             driver.print("Checking the cluster");
             let readiness = check::inspect(driver.call, &self.driver.http, &self.inputs).await?;
