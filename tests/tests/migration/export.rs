@@ -32,6 +32,7 @@ fn unsupported_data_fails_by_name_unless_it_is_omitted() {
         assert!(!is_saved && message.contains(expected), "{flags}: {message}");
         assert!(!scratch.path("out.snap").exists());
     }
+    assert_eq!(agent.request("GET", "/v1/snapshot?format=consul", "").unwrap().status, 400);
     let anonymous =
         request_with_token(None, agent.spec.http_port, "GET", "/v1/snapshot?format=consul", "");
     assert_eq!(anonymous.unwrap().status, 403);

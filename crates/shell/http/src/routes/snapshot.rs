@@ -7,7 +7,7 @@ use http::{Method, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use model::tenancy::ALL_NAMESPACES;
-use server::{ArchiveUpload, ConsulFormat, RestoreOptions, SaveArchive};
+use server::{ArchiveUpload, ConsulFormat, RestoreOptions, RpcError, SaveArchive};
 use syntax::duration::GoDuration;
 
 use crate::{
@@ -34,7 +34,11 @@ async fn save(call: &Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let consul = consul_format(call)?;
     let request = SaveArchive { is_stale: call.params.has("stale"), consul };
-    let saved = call.cluster().save_archive(&call.caller, request).await?;
+    let saved = call.cluster().save_archive(&call.caller, request).await;
+    let saved = saved.map_err(|error| match error {
+        RpcError::InvalidRequest(text) if consul.is_some() => HttpError::bad_request(text),
+        other => other.into(),
+    })?;
     let download = Some(StreamBody::new(saved.chunks.map_ok(Frame::data)).boxed_unsync());
     // Consul's client requires these three headers.
     let mut reply = Reply { download, ..Reply::from_content(ARCHIVE_CONTENT_TYPE, "") }
