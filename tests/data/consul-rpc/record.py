@@ -120,6 +120,8 @@ has_registered = False
 for request, response in calls:
     header, body = decode(request)
     method = header[b"ServiceMethod"].decode()
+    if method == "Status.RaftStats":
+        continue  # The server calls itself.
     # Earlier responses depend on gossip, and blocking queries on the server's indexes.
     has_registered |= method == "Catalog.Register"
     if has_registered and not (isinstance(body, dict) and body.get(b"MinQueryIndex")):

@@ -99,6 +99,7 @@ async fn autopilot_state(call: &Call) -> Result<Reply, Error> {
                 "NodeStatus": row["NodeStatus"],
                 "Version": row["Version"],
                 "Meta": row["Meta"],
+                "RaftVersion": 3,
                 "IsLeader": row["Status"] == "leader",
                 "NodeType": row["NodeType"],
             },

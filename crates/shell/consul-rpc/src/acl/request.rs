@@ -40,6 +40,8 @@ pub(super) fn decode_object<T>(
     };
     // Go sends every field, including those that later releases have removed.
     fields.retain(|_, value| value.as_str() != Some(""));
+    // Consul 1.14 marks current rules with syntax 0. Legacy rules stay an unknown field.
+    fields.retain(|name, value| name != "Syntax" || value.as_u64() != Some(0));
     let is_foreign = |name| fields.get(name).is_some_and(|value| value != "default");
     if is_foreign("Partition") || is_foreign("Namespace") {
         return Err("Consul's agents can use only the default partition and namespace".into());
