@@ -1,6 +1,8 @@
 //! Conditions that the replay waits for before certain steps. They mirror the points at which the
 //! recording script waited for the other cluster to catch up.
 
+use std::time::Duration;
+
 use product_tests::poll::{self, WAIT_TIMEOUT};
 
 use crate::names::NameSet;
@@ -93,8 +95,17 @@ pub(crate) fn barriers_before(step: &str) -> impl Iterator<Item = &'static Barri
 impl Barrier {
     /// Waits for the condition. On timeout, the error shows the last response.
     pub(crate) fn wait(&self, pair: &ClusterPair, names: NameSet) -> Result<(), String> {
+        self.wait_at_most(WAIT_TIMEOUT, pair, names)
+    }
+
+    pub(crate) fn wait_at_most(
+        &self,
+        timeout: Duration,
+        pair: &ClusterPair,
+        names: NameSet,
+    ) -> Result<(), String> {
         let path = names.translate(self.path);
-        poll::until(WAIT_TIMEOUT, || {
+        poll::until(timeout, || {
             let json = pair.get(self.cluster, &path)?.to_string();
             if self.condition.matches(&json) {
                 Ok(())

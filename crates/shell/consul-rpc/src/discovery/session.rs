@@ -60,7 +60,8 @@ fn checks<T: DeserializeOwned + Default>(session: &Value<'_>, name: &str) -> Res
 pub(super) async fn renew(call: &Call) -> Result<Reply, Error> {
     let request = RenewSession { tenancy: Tenancy::default(), id: param(call, "SessionID")? };
     let renewed = call.operate(request).await?;
-    let sessions = GoValue::list(renewed.iter().map(|session| encode::session(session)));
+    // The agent reports an ended session only for nil. An empty list would count as a renewal.
+    let sessions = renewed.map(|session| vec![encode::session(&session)]);
     Ok(Reply::read(Meta::at(1), go! { "Sessions": sessions }))
 }
 

@@ -7,7 +7,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
 use model::{
     Caller, CheckServiceNode, Scope,
     tenancy::{DEFAULT, default_name},
@@ -82,7 +85,16 @@ struct Update {
     instance: Option<wire::service::CheckServiceNode>,
 }
 
+type Events = BoxStream<'static, Result<Bytes, Status>>;
+
 pub(super) async fn subscribe(call: Call) -> Result<GrpcReply, Status> {
+    // An error follows the response's headers. Without them the agent silently retries for several
+    // seconds, and meanwhile tells its readers that the service has no instances.
+    let messages = open(call).await.unwrap_or_else(|status| stream::iter([Err(status)]).boxed());
+    Ok(GrpcReply { meta: None, messages })
+}
+
+async fn open(call: Call) -> Result<Events, Status> {
     let request = Request::decode(&call.bytes[..])
         .map_err(|_| Status::invalid_argument("the subscription is not a valid message"))?;
     let subject = request.subject.filter(|subject| !subject.service.is_empty());
@@ -124,8 +136,7 @@ pub(super) async fn subscribe(call: Call) -> Result<GrpcReply, Status> {
         let messages = subscription.next_change().await?;
         Ok::<_, Status>(Some((stream::iter(messages).map(Ok::<_, Status>), subscription)))
     });
-    let messages = stream::iter(first).map(Ok).chain(later.try_flatten()).boxed();
-    Ok(GrpcReply { meta: None, messages })
+    Ok(stream::iter(first).map(Ok).chain(later.try_flatten()).boxed())
 }
 
 struct Subscription {

@@ -1,5 +1,7 @@
 //! A server with default-deny ACLs whose handlers tests call directly.
 
+use std::time::Duration;
+
 use agent::Agent;
 use bytes::Bytes;
 use consul_format::{GoValue, Value};
@@ -27,7 +29,11 @@ impl TestServer {
         config.cluster.rpc_bind.set_port(0);
         config.cluster.serf_lan_bind.set_port(0);
         let server = Self(Box::pin(Agent::start(args, config)).await.unwrap().0);
-        server.0.cluster().wait_ready().await.unwrap();
+        let mut ticks = tokio::time::interval(Duration::from_millis(10));
+        let started = ticks.tick().await;
+        while server.0.cluster().identify(&caller(ROOT)).is_err() {
+            assert!(ticks.tick().await - started < Duration::from_secs(60), "no management token");
+        }
         let token = json!({"AccessorID": USER_ACCESSOR, "SecretID": USER});
         server.http("PUT", "/v1/acl/token", token).await;
         server

@@ -136,7 +136,7 @@ async fn lock_has_one_holder_until_its_session_ends() {
     assert_eq!(call("KVS.Apply", lock(&first)).await, true);
     assert_eq!(call("KVS.Apply", lock(&second)).await, false);
     call("Session.Apply", json!({"Op": "destroy", "Session": {"ID": first}})).await;
-    assert_eq!(call("Session.Renew", json!({"SessionID": first})).await["Sessions"], json!([]));
+    assert_eq!(call("Session.Renew", json!({"SessionID": first})).await["Sessions"], Json::Null);
     assert_eq!(call("KVS.Apply", lock(&second)).await, true);
     let delete = json!({"Ops": [{"KV": {"Verb": "delete", "DirEnt": {"Key": "k"}}}]});
     assert_eq!(call("Txn.Read", delete).await["Errors"][0]["OpIndex"], 0);

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::stream::BoxStream;
 use serde_json::json;
 
 use super::*;
@@ -15,8 +14,6 @@ struct AgentView {
     /// The status by `NODE/ID`.
     rows: BTreeMap<String, String>,
 }
-
-type Events = BoxStream<'static, Result<Bytes, Status>>;
 
 impl AgentView {
     async fn subscribe(&mut self, server: &TestServer, token: &str, topic: i32) -> Events {
@@ -96,6 +93,8 @@ async fn view_follows_the_tokens_permissions() {
         }
         server.http("DELETE", &format!("/v1/acl/token/{USER_ACCESSOR}"), json!(null)).await;
         assert_eq!(view.next(&mut events).await, Err(tonic::Code::Aborted));
+        let mut events = AgentView::default().subscribe(&server, USER, topic).await;
+        assert_eq!(events.next().await.unwrap().unwrap_err().message(), "ACL not found");
         server.0.shutdown().await;
     }
 }
