@@ -66,8 +66,8 @@ pub fn request_at(
     let head = format!(
         "{method} {path} HTTP/1.1\r\nHost: {address}\r\n{token}Content-Length: {length}\r\nConnection: close\r\n\r\n"
     );
-    stream.write_all(head.as_bytes()).map_err(describe_error)?;
-    stream.write_all(body.as_bytes()).map_err(describe_error)?;
+    // A server that rejects the head closes the connection, and a late body would then reset it.
+    stream.write_all((head + body).as_bytes()).map_err(describe_error)?;
     let mut bytes = Vec::new();
     stream.read_to_end(&mut bytes).map_err(describe_error)?;
     parse_response(&bytes).ok_or_else(|| format!("{method} {path}: truncated response"))

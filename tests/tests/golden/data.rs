@@ -7,7 +7,7 @@ use crate::names::NameSet;
 use crate::step::Step;
 use crate::transcript;
 
-pub(crate) fn data_dir(name: &str) -> PathBuf {
+fn data_dir(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("data/golden").join(name)
 }
 

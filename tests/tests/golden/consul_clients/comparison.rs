@@ -9,7 +9,6 @@ use product_tests::poll::{self, WAIT_TIMEOUT};
 use serde_json::Value;
 
 use crate::compare::compare;
-use crate::data;
 use crate::difference::Difference;
 use crate::mask::Normalizer;
 use crate::names::NameSet;
@@ -30,7 +29,7 @@ const MAX_FAILED_RETRY_TIME: Duration = Duration::from_secs(30);
 const UNORDERED: [&str; 4] = ["/v1/acl/", "/v1/session/", "/v1/query", "/v1/agent/members"];
 
 pub(super) fn read_data(file: &str) -> String {
-    std::fs::read_to_string(data::data_dir("consul-clients").join(file)).unwrap()
+    std::fs::read_to_string(format!("data/golden/consul-clients/{file}")).unwrap()
 }
 
 /// Two clusters, each with one server and one of Consul's client agents.
