@@ -120,6 +120,11 @@ const NO_SERVER_CREDENTIAL: &str = "with ACLs, a new server with this configurat
     disable_server_admission";
 const UNBOUND_INTRO_TOKEN: &str = "auto_config: any valid intro token obtains the credentials of \
     any node; compare a claim with ${node} in authorization.static.claim_assertions";
+const BOOTSTRAP_WITH_JOIN: &str = "bootstrap and retry_join are both set: without data, this \
+    server starts a new cluster unless it finds a running one; if the cluster has other servers, \
+    replace bootstrap with bootstrap_expect";
+const READ_REPLICA_IGNORED: &str = "read_replica has no effect: it applies only to a server \
+    that joins an existing cluster; set server and retry_join, and remove bootstrap";
 const REMOTE_SCRIPTS: &str = "using enable-script-checks without ACLs and without \
     allow_write_http_from is DANGEROUS, use enable-local-script-checks instead";
 
@@ -199,15 +204,8 @@ impl fmt::Display for Warning {
                  failures than a cluster of {}; use 3 or 5 servers",
                 servers.saturating_sub(1)
             ),
-            Self::BootstrapWithJoin => f.write_str(
-                "bootstrap and retry_join are both set: without data, this server starts a new \
-                 cluster unless it finds a running one; if the cluster has other servers, replace \
-                 bootstrap with bootstrap_expect",
-            ),
-            Self::ReadReplicaIgnored => f.write_str(
-                "read_replica has no effect: it applies only to a server that joins an existing \
-                 cluster; set server and retry_join, and remove bootstrap",
-            ),
+            Self::BootstrapWithJoin => f.write_str(BOOTSTRAP_WITH_JOIN),
+            Self::ReadReplicaIgnored => f.write_str(READ_REPLICA_IGNORED),
             Self::NoServerCredential => f.write_str(NO_SERVER_CREDENTIAL),
             Self::UnprotectedApi { addresses, keys } => write!(
                 f,
