@@ -163,7 +163,9 @@ fn describe(reply: Result<HttpReply, String>) -> String {
 fn stable_dump(port: u16) -> String {
     let mut latest = (String::new(), Instant::now());
     let dump = poll::until(TIMEOUT, || {
-        let dump = http::request(port, "GET", "/config_dump?include_eds", "")?.json();
+        let mut dump = http::request(port, "GET", "/config_dump?include_eds", "")?.json();
+        // Envoy prints protobuf maps in random order.
+        dump.sort_all_objects();
         let sections =
             dump["configs"].as_array().into_iter().flatten().filter_map(Value::as_object);
         let dynamic = sections.flatten().filter(|(name, _)| name.starts_with("dynamic_"));

@@ -9,6 +9,7 @@ use model::{
     ConfigEntry, Str, Tenancy,
     config_entry::{DecodeError, EntryKind, KINDS, ServiceDefaults, UnwritableKind},
 };
+use serde_json::{Value, json};
 use state::{Command, query};
 
 use super::request::{capabilities, is_from_cache, require_default};
@@ -69,9 +70,23 @@ fn encode_entries(call: &Call, entries: &[Arc<ConfigEntry>]) -> Result<Vec<GoVal
             entry.kind(),
             entry.name()
         )),
-        None => Ok(encode::config_entry(entry)),
+        None => Ok(encode::config_entry_json(&without_null_items(json!(entry)))),
     };
     entries.iter().map(encode).collect()
+}
+
+/// Removes `null` from lists. An agent cannot decode one in a proxy's opaque config, and would then
+/// register no proxy at all.
+pub(super) fn without_null_items(value: Value) -> Value {
+    match value {
+        Value::Array(items) => {
+            items.into_iter().filter(|it| !it.is_null()).map(without_null_items).collect()
+        }
+        Value::Object(fields) => {
+            fields.into_iter().map(|(key, it)| (key, without_null_items(it))).collect()
+        }
+        scalar => scalar,
+    }
 }
 
 pub(super) async fn apply(call: &Call) -> Result<Reply, Error> {

@@ -19,7 +19,10 @@ use model::{
 use serde_json::json;
 use state::{Accepted, Command, ServiceQuery, query};
 
-use super::request::{default_policy, require_default};
+use super::{
+    config_entries::without_null_items,
+    request::{default_policy, require_default},
+};
 use crate::{
     call::Call,
     error::Error,
@@ -30,7 +33,8 @@ pub(super) async fn service_config(call: &Call) -> Result<Reply, Error> {
     let query = CentralConfig(service_config_request(&call.body()));
     let read = call.read(&query).await?;
     let config = read.result.value();
-    let opaque = |config: &serde_json::Map<String, serde_json::Value>| GoValue::of(config);
+    let opaque =
+        |config: &serde_json::Map<String, serde_json::Value>| without_null_items(json!(config));
     let mut fields = GoValue::new(json!(config.settings)).merged(go! {
         "ProxyConfig": opaque(&config.proxy_config),
         "AccessLogs": json!(config.access_logs),
