@@ -31,7 +31,8 @@ impl View {
             let response = client.get(STATUS_PATH).send().await.context(READ_ERROR)?;
             // Consul lacks the route, and our client agents reject it.
             if matches!(response.status, 400 | 404) {
-                return Self::read_from_gossip(client).await;
+                let hint = "; a server that runs Proconsul needs no leader or token for this";
+                return Self::read_from_gossip(client).await.map_err(|error| error.append(hint));
             }
             let Status { node, servers } =
                 response.require_ok().and_then(|it| it.json()).context(READ_ERROR)?;
