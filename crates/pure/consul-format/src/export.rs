@@ -12,6 +12,7 @@ mod catalog;
 mod config;
 mod intentions;
 mod mesh;
+mod regexp;
 #[cfg(test)]
 mod tests;
 mod version;

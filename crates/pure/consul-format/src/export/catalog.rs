@@ -8,7 +8,10 @@ use model::{
 };
 use state::{consul_snapshot::kinds, session_key};
 
-use super::writer::{Writer, is_default, named};
+use super::{
+    regexp,
+    writer::{Writer, is_default, named},
+};
 use crate::{encode, go, go_value::GoValue};
 
 /// Writes each node, followed by its services, checks and coordinates.
@@ -19,6 +22,10 @@ pub(super) fn write_nodes(writer: &mut Writer<'_>) {
         let parts = key.parts();
         let [partition, peer, node_key] = &parts[..] else { continue };
         if !writer.keeps("nodes", partition, DEFAULT) {
+            continue;
+        }
+        if node.node.is_empty() {
+            writer.omit("a node without a name");
             continue;
         }
         // Consul's index rejects other IDs, and takes a repeated one for a renamed node.
@@ -32,6 +39,10 @@ pub(super) fn write_nodes(writer: &mut Writer<'_>) {
         for service in writer.tables.services.below(key) {
             let id = service.id.to_lowercase();
             if !writer.keeps("instances", partition, &service.namespace) {
+                continue;
+            }
+            if id.is_empty() || service.service.is_empty() {
+                writer.omit_unless(&[], "an unnamed service", &named("node", &node.node));
                 continue;
             }
             if service.kind == ServiceKind::MeshGateway
@@ -56,7 +67,9 @@ pub(super) fn write_nodes(writer: &mut Writer<'_>) {
         for check in writer.tables.checks.below(key) {
             let has_owner =
                 check.service_id.is_empty() || instances.contains(&check.service_id.to_lowercase());
-            if writer.keeps("checks", partition, &check.namespace) && has_owner {
+            if check.check_id.is_empty() {
+                writer.omit_unless(&[], "an unnamed check", &named("node", &node.node));
+            } else if writer.keeps("checks", partition, &check.namespace) && has_owner {
                 request = request.with("Check", encode_check(writer, check, node, peer));
                 writer.record(kinds::REGISTER, &request);
             }
@@ -194,6 +207,10 @@ pub(super) fn write_sessions(writer: &mut Writer<'_>) {
                 named("node", &session.node)
             ));
         }
+        // Unnamed checks were omitted with their node's records.
+        kept.service_checks.retain(|check| !check.id.is_empty());
+        kept.node_checks.retain(|id| !id.is_empty());
+        kept.checks.retain(|id| !id.is_empty());
         writer.record(kinds::SESSION, &encode::session(&kept));
     }
 }
@@ -225,6 +242,10 @@ pub(super) fn write_prepared_queries(writer: &mut Writer<'_>) {
                 .is_empty();
         if !has_session || !is_default(&service.partition) || !is_default(&service.namespace) {
             writer.omit(format!("{name}, which refers to another namespace or partition"));
+            continue;
+        }
+        if query.is_template() && !regexp::is_portable(query.template.regexp.text()) {
+            writer.omit(format!("{name}, whose Regexp Consul may not compile"));
             continue;
         }
         let mut kept = query.clone();

@@ -115,7 +115,7 @@ fn convert(writer: &mut Writer<'_>, entry: &ConfigEntry, groups: &CachedEntries)
         }
         return None;
     }
-    if !writer.version.has(kind_since(entry)) {
+    if entry.name().is_empty() || !writer.version.has(kind_since(entry)) {
         writer.omit(name);
         return None;
     }
@@ -132,6 +132,18 @@ fn convert(writer: &mut Writer<'_>, entry: &ConfigEntry, groups: &CachedEntries)
         }
         _ => json!(entry),
     };
+    if let Some(Json::Object(config)) = json.get_mut("Config") {
+        // Consul decodes the settings of `proxy-defaults` while it restores, and exits on these.
+        config.retain(|key, value| {
+            let is_malformed = has_null_item(value)
+                || (key.eq_ignore_ascii_case("protocol")
+                    && (value.is_object() || value.is_array()));
+            if is_malformed {
+                writer.omit(format!("{} of {name}", named("malformed setting", key)));
+            }
+            !is_malformed
+        });
+    }
     let mut pruner = Pruner { writer, kind, name };
     pruner.check_extensions(&json);
     pruner.retain("", &mut json);
@@ -245,5 +257,13 @@ fn is_set(value: &Json) -> bool {
         Json::String(text) => !text.is_empty(),
         Json::Array(items) => !items.is_empty(),
         Json::Object(fields) => fields.values().any(is_set),
+    }
+}
+
+fn has_null_item(value: &Json) -> bool {
+    match value {
+        Json::Array(items) => items.iter().any(|item| item.is_null() || has_null_item(item)),
+        Json::Object(fields) => fields.values().any(has_null_item),
+        _ => false,
     }
 }

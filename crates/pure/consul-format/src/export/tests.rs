@@ -316,15 +316,18 @@ fn values_that_would_stop_consul_are_left_out() {
     // The catalog API rejects these values, so they are restored instead.
     let node = crate::go! { "Node": "n", "ID": "not-a-uuid" };
     let service = json!({"ID": "web", "Service": "web", "Meta": {"consul-x": "1", "kept": "1"}});
-    let parts = [crate::go! { "LastIndex": 1 }, node.clone(), node.with("Service", service)];
+    let check = node.clone().with("Check", json!({"Node": "n", "CheckID": ""}));
+    let parts = [crate::go! { "LastIndex": 1 }, node.clone(), node.with("Service", service), check];
     let state = parts.map(|part| part.to_bytes()).join(&kinds::REGISTER);
     let mut packed = Vec::new();
     state::write_consul_archive(String::new(), 1, &state, &mut packed).unwrap();
     let mut cluster = Cluster::restore(&packed);
     cluster.write(&json!({"Kind": "file-system-certificate", "Name": "c", "Certificate": "/c", "PrivateKey": "/k"}));
+    cluster.write(&json!({"Kind": "terminating-gateway"}));
+    cluster.write(&json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": {}, "a": [null]}}));
     let export = cluster.export("1.18", true).unwrap();
-    assert_eq!(export.omitted.len(), 3, "{:?}", export.omitted);
-    let record = records(&export, kinds::REGISTER)[1].json().unwrap();
+    assert_eq!(export.omitted.len(), 7, "{:?}", export.omitted);
+    let record = records(&export, kinds::REGISTER).pop().unwrap().json().unwrap();
     assert_eq!((&record["ID"], &record["Service"]["Meta"]), (&Json::Null, &json!({"kept": "1"})));
     assert!(entries(&export, "file-system-certificate").is_empty());
 }
