@@ -1,6 +1,7 @@
 #!/bin/sh
 # Starts the Consul fleet that tests/tests/migration/fleet.rs describes. It must run in network and
 # mount namespaces of its own, with bin/ first in the PATH.
+# shellcheck disable=SC2029 # Remote commands are meant to be expanded here.
 set -eu
 cd "$FLEET_DIR"
 
