@@ -22,12 +22,12 @@ use serde_json::{Value, json};
 const TOKEN: &str = "aaaaaaaa-0000-4000-8000-00000000000a";
 const STATUS: &str = "/v1/operator/migration";
 const SERVERS: [&str; 3] = ["amber-s1", "amber-s2", "amber-s3"];
-const RECORDED: &str = "crates/pure/state/tests/archives/1.22-accepts.snap";
+const RECORDED: &str = "crates/pure/state/tests/archives/1.16-accepts.snap";
 /// The last one is that of the server in the recorded snapshot.
 const NODE_IDS: [&str; 3] = [
     "00000000-0000-4000-8000-000000000001",
     "00000000-0000-4000-8000-000000000002",
-    "5a7c3114-ad42-fa31-162b-92c0b04d8f07",
+    "967abe7d-3f03-5a18-ca97-a7b03f2bf86d",
 ];
 
 /// The RPC port of the third server.
@@ -66,7 +66,7 @@ impl MockLeader {
 
 fn serve(mock: &Mutex<MockLeader>, mut stream: &TcpStream) -> Option<()> {
     let read = |stream: &TcpStream| rmp_serde::from_read::<_, Value>(stream).ok();
-    let header = pack(&json!({"Error": "", "Index": 151}));
+    let header = pack(&json!({"Error": "", "Index": 138}));
     let mut protocol = [0];
     stream.read_exact(&mut protocol).ok()?;
     if protocol == [5] {

@@ -4,6 +4,9 @@ use syntax::text::{self, EncodingError};
 
 use crate::warning::Warning;
 
+/// The configuration file that stops the writes of a single Consul server. It must be read last.
+pub const FENCE_FILE: &str = "zz-migrate-fence.json";
+
 /// Extensions of the other files that belong in a configuration directory.
 const EXPECTED_EXTENSIONS: [&str; 5] = [".pem", ".crt", ".cer", ".key", ".env"];
 
@@ -67,6 +70,9 @@ impl Format {
     /// Returns the format of a file found in a configuration directory. An unknown extension yields
     /// a warning rather than an error, and a certificate, key or environment file yields `None`.
     pub fn for_directory_entry(path: &str, forced: Option<Self>) -> Result<Option<Self>, Warning> {
+        if path.rsplit('/').next() == Some(FENCE_FILE) {
+            return Err(Warning::MigrationFence { path: path.to_owned() });
+        }
         let format = Self::detect(path, forced);
         if format.is_none() && !EXPECTED_EXTENSIONS.iter().any(|it| has_extension(path, it)) {
             return Err(Warning::SkippedFile { path: path.to_owned() });

@@ -73,7 +73,7 @@ pub use file_definitions::FileDefinitions;
 pub use flags::{
     AgentArgs, AgentFlag, ArgsError, SourceRef, flags, parse_args, redact_args, usage,
 };
-pub use format::{FileError, Format, decode_file};
+pub use format::{FENCE_FILE, FileError, Format, decode_file};
 pub use interface::{Interface, InterfaceFlags, suggest_addresses};
 pub use key::{Key, Kind, Support};
 pub use keys::{SECTIONS, Section, all, find};

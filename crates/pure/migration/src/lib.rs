@@ -12,6 +12,6 @@ pub mod seal;
 mod status;
 
 pub use cutover::{Action, ConsulServer, Cutover, Event, Observation, Voter};
-pub use progress::{FENCE_FILE, Phase, Progress, Step, progress};
+pub use progress::{Phase, Progress, Step, progress};
 pub use rollback::RollbackStep;
 pub use status::{PREPARE_PATH, STATUS_PATH, ServerStatus, Standby, State, Status};

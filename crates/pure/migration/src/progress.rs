@@ -6,9 +6,6 @@ use serde::Serialize;
 
 use crate::status::{ServerStatus, Standby, State, names};
 
-/// The configuration file that stops the writes of a single Consul server. It must be read last.
-pub const FENCE_FILE: &str = "zz-migrate-fence.json";
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
     pub phase: Phase,

@@ -122,9 +122,6 @@ fn read_directory(
     paths.sort();
     for path in paths {
         match Format::for_directory_entry(&path, forced) {
-            Ok(_) if Path::new(&path).ends_with(migration::FENCE_FILE) => {
-                warnings.push(Warning::MigrationFence { path });
-            }
             Ok(Some(format)) => files.push(read_file(path, format)?),
             Ok(None) => {}
             Err(warning) => warnings.push(warning),

@@ -11,7 +11,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use migration::{FENCE_FILE, ServerStatus, State};
+use config::FENCE_FILE;
+use migration::{ServerStatus, State};
 use model::standby::IMPORT_FILE;
 use serde_json::Value;
 
