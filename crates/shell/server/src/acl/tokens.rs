@@ -121,8 +121,8 @@ impl TokenWriter {
     pub(crate) async fn create_node_token(
         &self,
         request: RequestId,
-        partition: &model::Str,
-        node_name: model::Str,
+        partition: &Str,
+        node_name: Str,
     ) -> Result<Arc<Token>, RpcError> {
         let tenancy = Tenancy::of_partition(partition);
         let mut token = Token::new(&tenancy, "".into(), Secret::default());
