@@ -156,11 +156,16 @@ fn standbys_commit_only_with_an_authorized_token_and_after_the_leader_steps_down
         let reply = http::request_with_token(token, port, "PUT", &prepare, "").unwrap();
         assert!(reply.status == 403 && reply.body.contains(lacking), "{reply:?}");
     }
+    let obstacle = cluster.data_dir(first).join("import.tmp");
+    fs::create_dir(&obstacle).unwrap();
+    let reply = cluster.agent(first).request("PUT", &prepare, "").unwrap();
+    assert!(reply.body.contains("check its free space"), "{reply:?}");
+    fs::remove_dir(obstacle).unwrap();
     cluster.agent(first).request_json("PUT", &prepare, "").unwrap();
 
     cluster.launch(second);
     cluster.wait("the coordinator takes a snapshot after its rehearsal", || {
-        (mock.lock().unwrap().snapshots > 1).then_some(()).ok_or_else(String::new)
+        (mock.lock().unwrap().snapshots > 2).then_some(()).ok_or_else(String::new)
     });
     assert!(cluster.data_dir(first).join("raft/peers.info").exists());
     mock.lock().unwrap().has_revoked_token = true;

@@ -13,7 +13,7 @@ use product_tests::{
 use serde_json::{Value, json};
 
 const TOKEN: &str = "aaaaaaaa-0000-4000-8000-00000000000a";
-const ROLLBACK: &str = "/v1/operator/migrate/rollback";
+const ROLLBACK: &str = "/v1/operator/migration/rollback";
 const SERVERS: [&str; 3] = ["amber-s1", "amber-s2", "amber-s3"];
 /// An acceptor's snapshot at index 151, so the cluster dials no peer.
 const RECORDED: &str = "crates/pure/state/tests/archives/1.22-accepts.snap";
@@ -128,6 +128,26 @@ fn standby_serves_nothing_until_a_restore_with_the_management_token() {
     let entries = cluster.leader().request_json("GET", "/v1/kv/since", "").unwrap();
     assert!(entries[0]["CreateIndex"].as_u64() > Some(151), "{entries}");
     expect(cluster.leader(), "GET /v1/peering/basalt", 200, "basalt");
+}
+
+#[test]
+fn import_file_of_a_single_server_is_used_only_with_its_fence() {
+    let scratch = Scratch::new("lifted-fence").unwrap();
+    let mut cluster = define(&scratch, 1, true);
+    let node = SERVERS[0];
+    let spec = cluster.specs.get_mut(node).unwrap();
+    (spec.role, spec.join_ports) = (Role::Bootstrap, Vec::new());
+    plant_consul_data(&cluster);
+    expect_exit(import(&cluster, node, &root().join(RECORDED)), 0, "");
+    let (fence, data) = (scratch.path("fence"), cluster.data_dir(node));
+    std::os::unix::fs::symlink(&fence, data.join("import.fence")).unwrap();
+    cluster.launch(node);
+    wait_for_reports(&cluster, node, 1, |it| it["Problem"].to_string().contains("may lack writes"));
+    assert!(is_consuls(&data.join("raft")));
+    fs::write(fence, "").unwrap();
+    wait_for_phase(&cluster, node, "Active", 1);
+    let report = http::request_with_token(None, cluster.specs[node].http_port, "GET", ROLLBACK, "");
+    assert_eq!(report.unwrap().status, 403);
 }
 
 #[test]

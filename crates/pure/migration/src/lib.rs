@@ -15,3 +15,7 @@ pub use cutover::{Action, ConsulServer, Cutover, Event, Observation, Voter};
 pub use progress::{Phase, Progress, Step, progress};
 pub use rollback::RollbackStep;
 pub use status::{PREPARE_PATH, STATUS_PATH, ServerStatus, Standby, State, Status};
+
+/// A symbolic link in a data directory to the file that stops a single Consul server's writes. The
+/// import file beside it is complete only while that file exists.
+pub const FENCE_LINK: &str = "import.fence";

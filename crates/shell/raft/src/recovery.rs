@@ -71,6 +71,13 @@ pub fn has_state(data_dir: &Path) -> Result<bool, OpenError> {
     }
 }
 
+/// Returns `true` if `raft/` is on another mount than `data_dir`, so that it cannot be renamed.
+pub fn is_mounted(data_dir: &Path) -> bool {
+    // Linux compares the mounts before it looks for the file, so this detects bind mounts too.
+    std::fs::rename(data_dir.join("raft/.absent"), data_dir.join(".absent"))
+        .is_err_and(|error| error.kind() == std::io::ErrorKind::CrossesDevices)
+}
+
 /// Checks `peers` against [`stored_configuration`] and writes them to `raft/peers.json`, which
 /// takes effect at the next start. Blocks on file I/O.
 pub fn write_peers_file(data_dir: &Path, node_id: &str, peers: &[Peer]) -> Result<(), OpenError> {

@@ -58,7 +58,7 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
             unread.chain(facts.settings.iter().filter_map(|settings| settings.as_ref().err())),
         ),
         facts.is_raft_mounted.then(|| {
-            Finding::broken("migration.raft-mounted", "the cutover renames the raft directory, which is on its own file system; mount that at data_dir instead")
+            Finding::broken("migration.raft-mounted", "the cutover renames the raft directory, which is on its own mount; mount that at data_dir instead")
         }),
         match &facts.files {
             None => Some(Finding::unknown("migration.files-unknown", "no configuration files were checked; run the check on a server with -config-dir")),
@@ -74,6 +74,9 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
             Finding::warning("migration.admission", "with ACLs, servers that share no gossip key, server certificate or initial management token must be approved when they join")
                 .command("consul operator raft approve-peer")
         }),
+        config.filter(|config| facts.servers.len() > 1 && !authenticates_servers(config)).map(|_| {
+            Finding::warning("migration.unprotected", "any host that reaches the gossip and RPC ports can pose as a server, obtain your token and take over the standbys; set encrypt, or verify_incoming and verify_server_hostname, or restrict those ports")
+        }),
     ];
     found.into_iter().flatten().collect()
 }
@@ -88,4 +91,9 @@ fn needs_approval(config: &AgentConfig) -> bool {
         && !config.raft.admits_any_server
         && config.gossip_keys.initial_key.is_none()
         && !(config.tls.internal_rpc.verify_incoming && config.tls.verify_server_hostname)
+}
+
+fn authenticates_servers(config: &AgentConfig) -> bool {
+    config.gossip_keys.initial_key.is_some() && config.gossip.verify_incoming
+        || config.tls.internal_rpc.verify_incoming && config.tls.verify_server_hostname
 }

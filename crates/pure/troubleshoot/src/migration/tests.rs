@@ -52,6 +52,7 @@ fn cluster(records: &[Record]) -> Facts {
 }
 
 fn configure(facts: &mut Facts, hcl: &str) {
+    let hcl = format!("encrypt = \"AAAAAAAAAAAAAAAAAAAAAA==\"\n{hcl}");
     let text = format!("server = true\ndata_dir = \"d\"\nbind_addr = \"127.0.0.1\"\n{hcl}");
     let source = SourceText { name: "consul.hcl", text: &text, format: Format::Hcl };
     let (settings, mut warnings) = config::assemble(&AgentArgs::default(), &[source]).unwrap();
@@ -91,7 +92,7 @@ fn verdict(facts: &Facts) -> String {
 
 #[test]
 fn each_fault_of_the_servers_has_its_finding() {
-    let cases: [(&str, Fault); 19] = [
+    let cases: [(&str, Fault); 21] = [
         ("0", |_| {}),
         ("1 federated", |it| it.datacenters.push("dc2".into())),
         ("1 federated", |it| it.settings[1].as_mut().unwrap().primary_datacenter = "dc0".into()),
@@ -108,6 +109,10 @@ fn each_fault_of_the_servers_has_its_finding() {
         ("1 leave-on-terminate", |it| configure(it, "leave_on_terminate = true")),
         ("1 setting-unsupported", |it| configure(it, "ui_config { dir = \"/ui\" }")),
         ("0 setting-warning", |it| configure(it, "raft_logstore { backend = \"wal\" }")),
+        ("0 unprotected", |it| configure(it, "encrypt_verify_incoming = false")),
+        ("0 unprotected", |it| {
+            it.files.iter_mut().flatten().for_each(|it| it.0.gossip_keys.initial_key = None)
+        }),
         ("1 ca-unusable", |it| it.is_ca_usable = false),
         ("1 raft-mounted", |it| it.is_raft_mounted = true),
         ("3 health-unknown", |it| it.health = Err("denied".into())),

@@ -91,7 +91,11 @@ impl Coordinator {
             let source = self.shared.session.lock().source;
             let source = source.ok_or_else(|| conflict("Consul's leader is not confirmed"))?;
             self.consul.voters(source, &token).await.map_err(RpcError::Conflict)?;
-            let (index, _) = self.copy(source, &token, None).await.map_err(RpcError::Conflict)?;
+            let (index, imported) =
+                self.copy(source, &token, None).await.map_err(RpcError::Conflict)?;
+            if let Some(imported) = imported {
+                self.standby.check_space(&imported).await?;
+            }
             tracing::info!(%source, index, "rehearsed the import; prepared for the cutover");
             self.update(|session| session.token = Some(token));
             Ok(())

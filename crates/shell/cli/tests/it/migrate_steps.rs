@@ -7,7 +7,7 @@ use crate::server::{MockResponse, MockServer};
 
 const STATUS: &str = "/v1/operator/migration";
 const PREPARE: &str = "/v1/operator/migration/prepare";
-const ROLLBACK: &str = "/v1/operator/migrate/rollback";
+const ROLLBACK: &str = "/v1/operator/migration/rollback";
 const HOOK: &str = "-exec=echo $CONSUL_MIGRATE_NODE@$CONSUL_MIGRATE_ADDRESS >> restarts";
 
 /// Three servers, of which `s1` responds and `s3` is Consul's leader.
@@ -179,4 +179,16 @@ fn status_offers_the_cancellation_only_while_it_is_possible() {
     cluster.expect(&["status"], 0, &["Phase: rolling back", "-cancel", "Client agents: unknown"]);
     cluster.expect(&["rollback", "-cancel"], 0, &["accept writes"]);
     cluster.expect(&["status", "-format=json"], 0, &["\"Abort\": null", "restart s2 and s3"]);
+}
+
+#[test]
+fn commands_name_a_server_that_autopilot_has_removed() {
+    for (port, command, states) in [(30, "run", "aa"), (31, "rollback", "fl")] {
+        let member = |name, status| json!({"Name": name, "Status": status, "Tags": {"port": "1"}});
+        let members = json!([member("s2", 1), member("s3", 3)]);
+        let cluster =
+            Cluster::new(port, states, vec![MockResponse::get("/v1/agent/members", members)]);
+        let warnings = cluster.expect(&[command], 0, &[]).stderr;
+        assert!(warnings.starts_with("Warning: server s3 is no longer"), "{warnings}");
+    }
 }

@@ -27,7 +27,7 @@ pub(super) async fn prepare(call: Call) -> Result<Reply, HttpError> {
 }
 
 /// Returns the server's coordinator, after checking the token if this agent can.
-async fn coordinator(call: &Call, access: Access) -> Result<&Coordinator, HttpError> {
+pub(super) async fn coordinator(call: &Call, access: Access) -> Result<&Coordinator, HttpError> {
     call.require_datacenter()?;
     let coordinator = call.api.agent().coordinator();
     if coordinator.is_none_or(Coordinator::is_serving) {

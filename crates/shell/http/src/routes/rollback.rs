@@ -1,13 +1,13 @@
-//! `/v1/operator/migrate/rollback`: returns the servers' data to Consul.
+//! `/v1/operator/migration/rollback`: returns the servers' data to Consul.
 
 use http::{Method, StatusCode};
-use model::standby::ServerPhase;
+use model::{acl::Access, standby::ServerPhase};
 use server::{BeginRollback, CancelRollback, RpcError, Standby};
 
 use crate::{call::Call, error::HttpError, response::reply::Reply};
 
 /// Reports on `GET`, begins on `PUT` and cancels on `DELETE`. A server that has exported its data
-/// cannot check tokens, so the report needs none.
+/// cannot check tokens, so its report needs none.
 pub(super) async fn handle(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let standby = call.api.agent().server().map(server::Server::standby).ok_or_else(|| {
@@ -15,7 +15,10 @@ pub(super) async fn handle(call: Call) -> Result<Reply, HttpError> {
     })?;
     let is_exported = standby.phase() == ServerPhase::Exported;
     let warnings = match call.method {
-        Method::GET => return call.json(&standby.rollback_status().await),
+        Method::GET => {
+            super::cutover::coordinator(&call, Access::Read).await?;
+            return call.json(&standby.rollback_status().await);
+        }
         Method::DELETE if is_exported => return Err(to_http(Standby::sealed_error())),
         Method::DELETE => {
             call.cluster().operate(&call.caller, CancelRollback {}).await.map_err(to_http)?;

@@ -5,11 +5,12 @@
 
 use std::{
     fs::{self, DirBuilder, File},
-    io::{self, ErrorKind, Write},
+    io::{self, ErrorKind, Read, Write},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
 
+use migration::FENCE_LINK;
 use model::{
     Str,
     standby::{IMPORT_FILE, Rollback},
@@ -110,14 +111,28 @@ impl Directories {
 
     /// Checks that `raft/` can be exchanged, before any step that stops writes or is permanent.
     pub(super) fn check_movable(&self) -> io::Result<()> {
-        // Linux compares the mounts before it looks for the file, so this detects bind mounts too.
-        match fs::rename(self.0.join(RAFT).join(".absent"), self.0.join(".absent")) {
-            Err(error) if error.kind() == ErrorKind::CrossesDevices => Err(io::Error::new(
-                error.kind(),
+        if raft::recovery::is_mounted(&self.0) {
+            return Err(io::Error::new(
+                ErrorKind::CrossesDevices,
                 "raft/ is on its own mount and cannot be renamed; mount the whole data directory",
-            )),
-            _ => Ok(()),
+            ));
         }
+        Ok(())
+    }
+
+    /// Checks that a file of this size can be stored. Writing it also detects a quota.
+    pub(super) fn check_space(&self, bytes: u64) -> io::Result<()> {
+        let path = self.0.join("import.tmp");
+        let mut file = File::create(&path)?;
+        fs::remove_file(path)?;
+        io::copy(&mut io::repeat(1).take(bytes), &mut file)?;
+        file.sync_all()
+    }
+
+    /// Returns `true` if Consul may have accepted writes since the import file was taken.
+    pub(super) fn is_fence_lifted(&self) -> bool {
+        let link = self.0.join(FENCE_LINK);
+        link.is_symlink() && !link.exists()
     }
 
     /// Stores the pledge, and sets Consul's data aside if it is in place. May be repeated.
@@ -151,6 +166,9 @@ impl Directories {
         let has_file = self.has(IMPORT_FILE)?;
         if has_file {
             self.rename(IMPORT_FILE, &format!("{IMPORT_FILE}.old"))?;
+        }
+        if self.0.join(FENCE_LINK).is_symlink() {
+            fs::remove_file(self.0.join(FENCE_LINK))?;
         }
         self.remove_pledge(RAFT).map(|()| has_file)
     }

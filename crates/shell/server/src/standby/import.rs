@@ -8,6 +8,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
+use migration::FENCE_LINK;
 use model::{
     member::{MemberStatus, tag},
     standby::{IMPORT_FILE, ServerPhase, ServerReport},
@@ -25,6 +26,8 @@ use crate::{
 pub struct Imported {
     pub(super) store: Store,
     index: u64,
+    /// Size of the uncompressed state in the archive.
+    bytes: u64,
     /// The operator's token, which each voter has Consul authorize while Consul is running.
     pub token: model::Secret<String>,
     /// Notes for the operator, one line each.
@@ -67,6 +70,12 @@ impl Standby {
         Box::pin(self.0.decode(Box::new(archive), RestoreOptions::for_cutover()))
     }
 
+    /// Checks that the disk can take this state, which the commit finds out only after the fence.
+    pub fn check_space(&self, imported: &Imported) -> BoxFuture<'_, Result<(), RpcError>> {
+        let bytes = imported.bytes;
+        Box::pin(self.0.on_disk(move |directories| directories.check_space(bytes)))
+    }
+
     /// Serves `consul snapshot restore` on a standby. The caller must be authorized.
     pub(crate) async fn restore(
         &self,
@@ -98,7 +107,7 @@ impl Shared {
         let now = self.replica.consensus().log_time();
         let decoded = rt::run_blocking(move || {
             let archive = Archive::open_for_restore(source).map_err(invalid_request)?;
-            let index = archive.meta().index;
+            let (index, bytes) = (archive.meta().index, archive.meta().size);
             let state::Restored { mut store, warnings, losses } =
                 options.read(&archive).map_err(invalid_request)?;
             let own_row = store.agent_node(DEFAULT, &identity.server.name);
@@ -108,7 +117,7 @@ impl Shared {
             }
             let (version, grace) = (identity.max_apply_version, options.node_grace_millis());
             let store = state::migration::first_state(store, version, now, grace)?;
-            Ok(Imported { store, index, token: model::Secret::default(), warnings, losses })
+            Ok(Imported { store, index, bytes, token: model::Secret::default(), warnings, losses })
         });
         decoded.await.map_err(|error| RpcError::internal(&error))?
     }
@@ -124,12 +133,37 @@ impl Shared {
             return Ok(());
         };
         let failed = |error| RpcError::Conflict(format!("{IMPORT_FILE} is not imported: {error}"));
+        let file = data_dir.join(IMPORT_FILE);
+        if !self.on_disk(|it| it.0.join(IMPORT_FILE).try_exists()).await? {
+            self.facts.lock().import_index = None;
+            return Ok(());
+        }
         let minimum = self.facts.lock().import_minimum;
         self.check_servers(reports, minimum).map_err(failed)?;
-        let file = Box::new(ImportFile(data_dir.join(IMPORT_FILE)));
+        self.check_file_is_current(reports).await.map_err(failed)?;
+        let file = Box::new(ImportFile(file));
         let imported = self.decode(file, RestoreOptions::default()).await.map_err(failed)?;
         let voters = self.find_voters(&imported).await.map_err(failed)?;
+        self.check_file_is_current(&voters).await.map_err(failed)?;
         if is_chosen(&voters) { self.form(imported, &voters).await } else { Ok(()) }
+    }
+
+    /// Rejects an import file that an abandoned attempt has left behind.
+    async fn check_file_is_current(&self, reports: &[ServerReport]) -> Result<(), RpcError> {
+        if let Some(coordinator) = reports.iter().find(|it| it.cutover.is_prepared) {
+            return Err(RpcError::Conflict(format!(
+                "it may lack writes, because server {:?} is prepared for a cutover; delete the \
+                 file, or restart that server to import it regardless",
+                coordinator.name
+            )));
+        }
+        if self.on_disk(|it| Ok(it.is_fence_lifted())).await? {
+            return Err(RpcError::Conflict(format!(
+                "it may lack writes, because the file that stopped Consul's writes is gone; delete \
+                 {FENCE_LINK} only if Consul has not run without that file"
+            )));
+        }
+        Ok(())
     }
 
     /// Returns all servers, after a search for a cluster that is still running.
@@ -162,7 +196,7 @@ impl Shared {
         let silent = others.iter().find(|it| reports.iter().all(|report| report.name != it.name));
         let obstacle = if let Some(consul) = alive.find(|it| it.is_consul_server()) {
             format!(
-                "the Consul server {:?} is alive; stop all Consul servers, or use `consul migrate run`",
+                "the Consul server {:?} is alive; stop all Consul servers, or use `consul migrate run` without an {IMPORT_FILE}",
                 consul.name
             )
         } else if let Some(other) = reports.iter().find(|it| it.has_log) {

@@ -2,8 +2,6 @@
 //! in memory, so its peering secrets are never used or written.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 
 use config::{AgentArgs, AgentConfig, FileDefinitions, Format, SourceText, Warning};
 use model::Timestamp;
@@ -147,7 +145,7 @@ pub(super) async fn inspect(
     });
     let files = (!files.is_empty()).then(|| build_config(&files));
     let mut data_dirs = files.iter().flatten().filter_map(|(config, _)| config.data_dir.as_deref());
-    let is_raft_mounted = data_dirs.any(is_raft_mounted);
+    let is_raft_mounted = data_dirs.any(raft::recovery::is_mounted);
     Ok(Readiness::evaluate(&Facts {
         now: Timestamp::from_millis(raft::rt::unix_millis()),
         datacenters,
@@ -201,11 +199,6 @@ async fn read_health(client: &Client) -> Result<BTreeMap<String, bool>, ClientEr
 async fn read_settings(client: &Client) -> Result<RuntimeSettings, String> {
     let agent = client.get("/v1/agent/self").fetch::<AgentSelf>().await;
     agent.map(|agent| agent.debug_config).map_err(|error| error.to_string())
-}
-
-fn is_raft_mounted(data_dir: &Path) -> bool {
-    let device = |path: &Path| path.metadata().map(|metadata| metadata.dev()).ok();
-    device(data_dir).zip(device(&data_dir.join("raft"))).is_some_and(|(outer, raft)| outer != raft)
 }
 
 fn build_config(files: &[ConfigFile]) -> Result<(AgentConfig, Vec<Warning>), String> {

@@ -50,7 +50,10 @@ impl Subcommand for Import {
         File::open(call.environment.resolve_path(file))
             .and_then(|file| file.take(MAX_ARCHIVE_BYTES + 1).read_to_end(&mut archive))
             .context("Error reading snapshot file")?;
-        install(&call.environment.resolve_path(&self.data_dir), &archive)
+        let data_dir = call.environment.resolve_path(&self.data_dir);
+        let report = install(&data_dir, &archive)?;
+        // The link described the previous import file.
+        super::single::remove(&data_dir.join(migration::FENCE_LINK)).map(|()| report)
     }
 }
 

@@ -71,7 +71,7 @@ impl Subcommand for Rollback {
         }
         let mut driver = Driver::start(call, &self.driver, Program::Consul).await?;
         match self.drive(&mut driver).await {
-            Ok(()) => Ok(Report::text("\nAll servers run Consul.")),
+            Ok(()) => Ok(driver.view.conclude(&driver.client, "\nAll servers run Consul.").await),
             Err(failure) => Err(append_status(&driver.client, failure).await),
         }
     }

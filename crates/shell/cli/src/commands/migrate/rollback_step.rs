@@ -6,7 +6,7 @@ use model::standby::RollbackStatus;
 use super::view::View;
 use crate::client::Client;
 
-pub(super) const ROLLBACK_PATH: &str = "/v1/operator/migrate/rollback";
+pub(super) const ROLLBACK_PATH: &str = "/v1/operator/migration/rollback";
 
 /// Returns the next step, or the problem that keeps a server from writing its export.
 pub(super) async fn next(client: &Client, view: &View) -> RollbackStep {

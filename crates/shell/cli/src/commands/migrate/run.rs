@@ -56,10 +56,14 @@ impl Subcommand for Run {
             }
         }
         match self.drive(&mut driver).await {
-            Ok(()) => Ok(Report::text(
-                "\nAll servers run Proconsul.\nNext: run `consul doctor`. Client agents can be \
+            Ok(()) => Ok(driver
+                .view
+                .conclude(
+                    &driver.client,
+                    "\nAll servers run Proconsul.\nNext: run `consul doctor`. Client agents can be \
                  replaced at any time.",
-            )),
+                )
+                .await),
             Err(failure) => Err(append_status(&driver.client, failure).await),
         }
     }

@@ -3,16 +3,17 @@
 //! A configuration file, the *fence*, sets Consul's write rate to zero. The command then installs a
 //! snapshot as the import file and has the server restarted. Proconsul ignores the fence.
 //!
-//! Invariant: while Consul can run, the import file exists only together with the fence.
+//! Invariant: while Consul can run, the import file exists only together with the fence. Others can
+//! delete the fence, so the server verifies this through a link to it.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use config::FENCE_FILE;
-use migration::{ServerStatus, State};
+use migration::{FENCE_LINK, ServerStatus, State};
 use model::standby::IMPORT_FILE;
 use serde_json::Value;
 
@@ -52,6 +53,7 @@ pub(super) async fn replace(
     }
     let resume = async {
         remove(&data_dir.join(IMPORT_FILE))?;
+        remove(&data_dir.join(FENCE_LINK))?;
         remove(&fence)?;
         reload(&driver.client).await
     };
@@ -85,6 +87,10 @@ async fn copy_and_restart(
     driver
         .print(&format!("Phase: not started. Next: stop Consul's writes with {}", fence.display()));
     remove(&data_dir.join(IMPORT_FILE))?;
+    let link = data_dir.join(FENCE_LINK);
+    remove(&link)?;
+    let linked = std::path::absolute(fence).and_then(|fence| symlink(fence, &link));
+    linked.and_then(|()| sync_parent(&link)).map_err(|it| file_error("writing", &link, &it))?;
     let had_limits = read_agent(&driver.client).await?["DebugConfig"]["RequestLimitsMode"] != 0;
     write_fence(fence).map_err(|error| file_error("writing", fence, &error))?;
     reload(&driver.client).await?;
@@ -103,6 +109,12 @@ async fn copy_and_restart(
         }
         driver.restart(&step, std::slice::from_ref(&server)).await?;
         driver.refresh().await?;
+    }
+    let is_active = !driver.view.select(|it| matches!(it, State::Active { .. })).is_empty();
+    if is_active && data_dir.join("raft/peers.info").exists() {
+        return Err(Failure::new(format!(
+            "Proconsul runs without Consul's data; restart it with the data_dir {data_dir:?}"
+        )));
     }
     Ok(())
 }
@@ -127,6 +139,11 @@ async fn data_dir(client: &Client) -> Result<PathBuf, Failure> {
         return Err(Failure::new(format!(
             "This server's data is not readable at {path:?}; run the command on its host and in \
              its working directory, as root or as the agent's user"
+        )));
+    }
+    if raft::recovery::is_mounted(&path) {
+        return Err(Failure::new(format!(
+            "raft/ is on its own mount and cannot be renamed; mount the whole of {path:?}"
         )));
     }
     Ok(path)
@@ -196,7 +213,7 @@ fn write_fence(path: &Path) -> io::Result<()> {
     sync_parent(path)
 }
 
-fn remove(path: &Path) -> Result<(), Failure> {
+pub(super) fn remove(path: &Path) -> Result<(), Failure> {
     // On a read-only file system, even deleting an absent file fails.
     match fs::symlink_metadata(path).and_then(|_| fs::remove_file(path)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::client::Client;
 use crate::output::columns;
-use crate::report::{Failure, ResultExt};
+use crate::report::{Failure, Report, ResultExt};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 const READ_ERROR: &str = "Error reading the state of the servers";
@@ -29,13 +29,14 @@ impl View {
     pub(super) async fn read(client: &Client) -> Result<Self, Failure> {
         let read = async {
             let response = client.get(STATUS_PATH).send().await.context(READ_ERROR)?;
+            let hint = "; a server that runs Proconsul needs no leader for this";
             // Consul lacks the route, and our client agents reject it.
             if matches!(response.status, 400 | 404) {
-                let hint = "; a server that runs Proconsul needs no leader or token for this";
                 return Self::read_from_gossip(client).await.map_err(|error| error.append(hint));
             }
-            let Status { node, servers } =
-                response.require_ok().and_then(|it| it.json()).context(READ_ERROR)?;
+            let hint = if response.status == 500 { hint } else { "" };
+            let status = response.require_ok().and_then(|it| it.json()).context(READ_ERROR);
+            let Status { node, servers } = status.map_err(|error| error.append(hint))?;
             Ok(Self { node, servers, better_source: None })
         };
         let mut view = tokio::time::timeout(READ_TIMEOUT, read).await.context(READ_ERROR)??;
@@ -70,6 +71,23 @@ impl View {
             view.servers.push(ServerStatus { node, address, state });
         }
         Ok(view)
+    }
+
+    /// Returns the final report of a command. Autopilot removes a server that stays down, so that
+    /// only gossip shows that the command has not replaced it.
+    pub(super) async fn conclude(&self, client: &Client, text: &str) -> Report {
+        let members = client.get("/v1/agent/members").fetch::<Vec<Member>>().await;
+        let absent = members.into_iter().flatten().filter(|member| {
+            member.tags.contains_key(tag::RPC_PORT)
+                && self.servers.iter().all(|server| server.node != member.name)
+        });
+        let warnings: Vec<_> = absent.map(|Member { name, .. }| {
+            format!(
+                "server {name} is no longer in the cluster and may have outdated data; unless you \
+                 removed it, start it as Proconsul and run this command there"
+            )
+        }).collect();
+        Report::text(text).warnings(warnings.iter().map(String::as_str))
     }
 
     /// Returns the agent that responded, if it is a server.
