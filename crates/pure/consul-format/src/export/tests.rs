@@ -324,7 +324,7 @@ fn values_that_would_stop_consul_are_left_out() {
     let mut cluster = Cluster::restore(&packed);
     cluster.write(&json!({"Kind": "file-system-certificate", "Name": "c", "Certificate": "/c", "PrivateKey": "/k"}));
     cluster.write(&json!({"Kind": "terminating-gateway"}));
-    cluster.write(&json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": {}, "a": [null]}}));
+    cluster.write(&json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": {}, "a": [1, null]}}));
     let export = cluster.export("1.18", true).unwrap();
     assert_eq!(export.omitted.len(), 7, "{:?}", export.omitted);
     let record = records(&export, kinds::REGISTER).pop().unwrap().json().unwrap();
