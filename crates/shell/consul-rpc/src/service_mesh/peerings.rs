@@ -7,13 +7,14 @@ use model::{
     peering::StoredPeering,
     tenancy::{DEFAULT, default_name},
 };
-use server::{DeletePeering, Establish, GenerateToken};
+use server::{DeletePeering, Establish, GenerateToken, RpcError};
 use state::query;
 use tonic::Status;
 
 use super::request::{malformed, message, require_default};
 use crate::{
     call::Call,
+    error::Error,
     reply::{GrpcReply, Meta},
 };
 
@@ -46,8 +47,14 @@ pub(super) async fn establish(call: Call) -> Result<GrpcReply, Status> {
         peering_token: Secret::new(request.text(2).to_owned()),
         meta: request.string_map(4).map_err(malformed)?,
     };
-    call.operate(operation).await?;
-    Ok(GrpcReply::unary(None, Vec::new()))
+    match call.cluster().operate(&call.caller, operation).await {
+        // The text for a rejected secret does not tell the agent to respond with 403.
+        Err(error @ RpcError::PermissionDenied(_)) => {
+            Err(Status::permission_denied(error.to_string()))
+        }
+        Err(error) => Err(Error::from(error).into()),
+        Ok(_) => Ok(GrpcReply::unary(None, Vec::new())),
+    }
 }
 
 pub(super) async fn delete(call: Call) -> Result<GrpcReply, Status> {
