@@ -1,8 +1,8 @@
 //! Encodes rows as Consul's structures. Secrets are included, so a caller redacts a row first.
 
 use model::{
-    AutopilotConfig, CheckServiceNode, ConfigEntry, HealthCheck, KvEntry, Node, NodeCoordinate,
-    NodeService, Peering, PeeringState, PreparedQuery, ServiceNode, Session, Str,
+    AutopilotConfig, CheckServiceNode, HealthCheck, KvEntry, Node, NodeCoordinate, NodeService,
+    Peering, PeeringState, PreparedQuery, ServiceNode, Session, Str,
     acl::{AuthMethod, BindingRule, Policy, Role, Token},
     catalog::ConnectProxy,
     connect::{CaRoot, CaRoots},
@@ -163,10 +163,6 @@ pub fn ca_roots(roots: &CaRoots) -> GoValue {
         "TrustDomain": &roots.trust_domain,
         "Roots": GoValue::list(roots.roots.iter().map(ca_root)),
     }
-}
-
-pub fn config_entry(entry: &ConfigEntry) -> GoValue {
-    config_entry_json(&serde_json::json!(entry))
 }
 
 /// Encodes a config entry from its JSON in the HTTP API.
