@@ -74,8 +74,8 @@ pub fn has_state(data_dir: &Path) -> Result<bool, OpenError> {
 /// Returns `true` if `raft/` is on another mount than `data_dir`, so that it cannot be renamed.
 pub fn is_mounted(data_dir: &Path) -> bool {
     // Linux compares the mounts before it looks for the file, so this detects bind mounts too.
-    std::fs::rename(data_dir.join("raft/.absent"), data_dir.join(".absent"))
-        .is_err_and(|error| error.kind() == std::io::ErrorKind::CrossesDevices)
+    fs::rename(data_dir.join("raft/.absent"), data_dir.join(".absent"))
+        .is_err_and(|error| error.kind() == io::ErrorKind::CrossesDevices)
 }
 
 /// Checks `peers` against [`stored_configuration`] and writes them to `raft/peers.json`, which
