@@ -1,7 +1,7 @@
 //! Consul's RPC protocol, tested without Consul.
 
 mod acl;
-mod client;
+pub(crate) mod client;
 mod replay;
 mod service_mesh;
 mod transport;

@@ -225,6 +225,10 @@ fn rollback_is_cancelled_resumed_after_a_crash_and_followed_by_another_import() 
     cluster.launch(crashed);
     wait_for_phase(&cluster, crashed, "Exported", 3);
     expect(cluster.agent(leader), cancel, 409, "cannot be cancelled");
+    let mut consul = crate::rpc::client::Session::new(cluster.agent(leader));
+    let request = json!({"Datacenter": "amber"});
+    assert_eq!(consul.call("Status.Peers", &request).unwrap().as_array().map(Vec::len), Some(3));
+    assert!(consul.call("Status.Leader", &request).unwrap_err().contains("No cluster leader"));
     expect(cluster.agent(leader), "GET /v1/kv/lock?stale", 500, "No cluster leader");
     let exports = SERVERS.map(|node| {
         let mut snapshots = fs::read_dir(cluster.data_dir(node).join("raft/snapshots")).unwrap();

@@ -121,7 +121,9 @@ impl Dispatcher {
         name: &str,
         bytes: Bytes,
     ) -> Result<Call, Error> {
-        self.standby.admit().await?;
+        if name != "Status.Peers" || !status::is_rolled_back(&self.agent) {
+            self.standby.admit().await?;
+        }
         let call = self.decode(origin, name, &bytes)?;
         self.prepare(origin, &call).await;
         Ok(call)

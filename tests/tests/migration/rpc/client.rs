@@ -68,13 +68,13 @@ pub(super) fn to_json(value: &Packed) -> Value {
 }
 
 /// A yamux connection.
-pub(super) struct Session {
+pub(crate) struct Session {
     pub(super) socket: TcpStream,
     last_stream: u32,
 }
 
 impl Session {
-    pub(super) fn new(server: &Agent) -> Self {
+    pub(crate) fn new(server: &Agent) -> Self {
         Self { socket: connect(server, 4), last_stream: 1 }
     }
 
@@ -121,7 +121,7 @@ impl Session {
         }
     }
 
-    pub(super) fn call(&mut self, method: &str, body: &Value) -> Result<Value, String> {
+    pub(crate) fn call(&mut self, method: &str, body: &Value) -> Result<Value, String> {
         let stream = self.open(&request(method, body));
         let [header, body] = self.response(stream);
         match header["Error"].as_str().unwrap() {
