@@ -10,6 +10,9 @@ const TABLE: &str = include_str!("../../../../crates/shell/http/tests/data/right
 const FIRST_EXTENSION: &str = "GET /v1/operator/import-quota";
 /// Requests that stream, describe the agent's process, or dial a fixed port.
 const SKIPPED: [&str; 4] = ["/agent/monitor", "/agent/metrics", "/agent/host", "/agent/join"];
+/// Reads over gRPC, whose denial an agent retries for several seconds. They get fewer tokens.
+const RETRIED: [&str; 3] = ["GET /v1/peering", "GET /v1/exported-services", "GET /api/"];
+const RETRIED_TOKENS: [&str; 3] = ["management", "read-only", "nobody"];
 
 pub(super) fn run(comparison: &mut Comparison) {
     let created = create_tokens(comparison);
@@ -24,8 +27,11 @@ pub(super) fn run(comparison: &mut Comparison) {
         }
         let setup = row.iter().find_map(|line| line.strip_prefix("    first: "));
         // A row without outcomes creates test data.
-        let tokens = if row.len() == 1 { &tokens[..1] } else { &tokens[..] };
-        comparison.run_line("acl", row[0], tokens, setup);
+        let mut tokens = if row.len() == 1 { &tokens[..1] } else { &tokens[..] }.to_vec();
+        if RETRIED.iter().any(|start| row[0].starts_with(start)) {
+            tokens.retain(|(name, _)| RETRIED_TOKENS.contains(name));
+        }
+        comparison.run_line("acl", row[0], &tokens, setup);
     }
 }
 
