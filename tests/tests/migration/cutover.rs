@@ -13,7 +13,6 @@ use product_tests::{
     binary::{self, Build},
     cluster::Datacenter,
     http,
-    project::root,
     scratch::Scratch,
 };
 use rmpv::Value as Packed;
@@ -22,18 +21,17 @@ use serde_json::{Value, json};
 const TOKEN: &str = "aaaaaaaa-0000-4000-8000-00000000000a";
 const STATUS: &str = "/v1/operator/migration";
 const SERVERS: [&str; 3] = ["amber-s1", "amber-s2", "amber-s3"];
-const RECORDED: &str = "crates/pure/state/tests/archives/1.16-accepts.snap";
-/// The last one is that of the server in the recorded snapshot.
 const NODE_IDS: [&str; 3] = [
     "00000000-0000-4000-8000-000000000001",
     "00000000-0000-4000-8000-000000000002",
-    "967abe7d-3f03-5a18-ca97-a7b03f2bf86d",
+    "00000000-0000-4000-8000-000000000003",
 ];
 
 /// The RPC port of the third server.
 #[derive(Default)]
 struct MockLeader {
     peers: Vec<String>,
+    archive: Vec<u8>,
     has_stepped_down: bool,
     has_revoked_token: bool,
     is_stopped: bool,
@@ -72,7 +70,8 @@ fn serve(mock: &Mutex<MockLeader>, mut stream: &TcpStream) -> Option<()> {
     if protocol == [5] {
         read(stream).filter(|it| it["Token"] == TOKEN && it["AllowStale"] == true)?;
         mock.lock().unwrap().snapshots += 1;
-        return stream.write_all(&[header, fs::read(root().join(RECORDED)).unwrap()].concat()).ok();
+        let archive = mock.lock().unwrap().archive.clone();
+        return stream.write_all(&[header, archive].concat()).ok();
     }
     loop {
         let call = read(stream)?;
@@ -105,7 +104,8 @@ fn announce(server: &AgentSpec, agent: &Agent) {
     socket.send_to(&alive, ("127.0.0.1", agent.spec.serf_lan_port)).unwrap();
 }
 
-fn define_standbys(scratch: &Scratch) -> Datacenter {
+/// Returns stopped servers that appear to have Consul's data, and a snapshot that lists them.
+fn define_standbys(scratch: &Scratch) -> (Datacenter, Vec<u8>) {
     // The mock responds to no gossip, and must not be declared failed.
     let hcl = format!(
         "performance {{ raft_multiplier = 2 }} autopilot {{ server_stabilization_time = \"1s\" }}
@@ -117,21 +117,38 @@ fn define_standbys(scratch: &Scratch) -> Datacenter {
     let mut cluster = Datacenter::new(scratch, &binary, "amber", 3, &hcl);
     cluster.set_token(TOKEN);
     for (node, id) in SERVERS.into_iter().zip(NODE_IDS) {
+        cluster.specs.get_mut(node).unwrap().extra_hcl += &format!("node_id = \"{id}\"\n");
+    }
+    cluster.launch_all();
+    cluster.wait("all servers are in the catalog", || {
+        let servers = cluster.leader().request_json("GET", "/v1/catalog/service/consul", "")?;
+        servers.get(2).map(drop).ok_or_else(|| servers.to_string())
+    });
+    cluster.leader().request_json("PUT", "/v1/kv/before", "").unwrap();
+    let file = scratch.path("consul.snap");
+    let saved = cluster
+        .leader()
+        .cli(&["snapshot", "save", "-format=consul", file.to_str().unwrap()])
+        .unwrap();
+    assert!(saved.status.success(), "{saved:?}");
+    for node in SERVERS {
+        cluster.kill(node);
         let data = cluster.data_dir(node);
+        fs::remove_dir_all(&data).unwrap();
         fs::create_dir_all(data.join("raft")).unwrap();
         fs::write(data.join("raft/peers.info"), "").unwrap();
-        fs::write(data.join("node-id"), id).unwrap();
     }
-    cluster
+    (cluster, fs::read(file).unwrap())
 }
 
 #[test]
 fn standbys_commit_only_with_an_authorized_token_and_after_the_leader_steps_down() {
     let scratch = Scratch::new("cutover").unwrap();
-    let mut cluster = define_standbys(&scratch);
+    let (mut cluster, archive) = define_standbys(&scratch);
     let [first, second, last] = SERVERS;
     let peers = SERVERS.map(|node| cluster.specs[node].server_address());
-    let mock = Arc::new(Mutex::new(MockLeader { peers: peers.to_vec(), ..Default::default() }));
+    let mock =
+        Arc::new(Mutex::new(MockLeader { peers: peers.to_vec(), archive, ..Default::default() }));
     let listener = TcpListener::bind(&peers[2]).unwrap();
     let shared = Arc::clone(&mock);
     let acceptor = thread::spawn(move || {
@@ -187,7 +204,7 @@ fn standbys_commit_only_with_an_authorized_token_and_after_the_leader_steps_down
     let output = cluster.agent(first).cli(&["migrate", "run", "-timeout=2m"]).unwrap();
     assert!(output.status.success(), "{output:?}");
     for node in SERVERS {
-        cluster.agent(node).request_json("GET", "/v1/peering/basalt?stale", "").unwrap();
+        cluster.agent(node).request_json("GET", "/v1/kv/before?stale", "").unwrap();
         assert!(cluster.data_dir(node).join("raft.consul/peers.info").exists());
     }
 }

@@ -178,6 +178,12 @@ fn after_commit(servers: &[ServerStatus]) -> Step {
         State::Standby(Standby { problem: Some(problem), .. }) => {
             Step::Blocked(format!("{} joins once this is fixed: {problem}", server.node))
         }
+        // Only the servers in Consul's catalog join by themselves.
+        State::Standby(_) => Step::Blocked(format!(
+            "{} is still a standby; if that lasts, stop it, rename raft/ in its data_dir to \
+             raft.consul/, and start it as Proconsul",
+            server.node
+        )),
         _ => Step::Wait(format!("{} to become a voter", server.node)),
     })
 }
@@ -270,6 +276,7 @@ mod tests {
             ("fAAAf", "committed: restart s0 and s4 "),
             ("LAA", "committed: Consul's server s0 leads another cluster"),
             ("eAA", "committed: wait for s0 to join"),
+            ("nAA", "committed: s0 is still a standby"),
             ("?AA", "committed: server s0 does not respond"),
             ("AAA", "complete: none"),
             ("AzA", "rolling back"),
