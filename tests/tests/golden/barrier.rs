@@ -26,7 +26,7 @@ enum Condition {
 const ACTIVE: Condition = Condition::Contains(r#""State":"ACTIVE""#);
 const IMPORTED_SERVICE_PATH: &str = "/v1/health/service/backend-service?peer=cluster-01";
 
-const BARRIERS: [Barrier; 9] = [
+const BARRIERS: [Barrier; 10] = [
     barrier(
         "01 alpha GET /v1/status/leader",
         Cluster::Alpha,
@@ -63,6 +63,12 @@ const BARRIERS: [Barrier; 9] = [
         Cluster::Beta,
         IMPORTED_SERVICE_PATH,
         Condition::Contains("\"Checks\""),
+    ),
+    barrier(
+        "08 beta POST /v1/peering/establish (2)",
+        Cluster::Beta,
+        "/v1/peerings",
+        Condition::Lacks("DeletedAt", "["),
     ),
     barrier(LAST_STEP, Cluster::Alpha, "/v1/peering/cluster-02", ACTIVE),
     barrier(LAST_STEP, Cluster::Beta, "/v1/peering/cluster-01", ACTIVE),
