@@ -89,12 +89,16 @@ fn pack(value: &Value) -> Vec<u8> {
 fn announce(server: &AgentSpec, agent: &Agent) {
     let port = server.server_port.to_string();
     let tags = json!({"role": "consul", "dc": "amber", "id": NODE_IDS[2], "port": port});
+    announce_member(&server.node, server.serf_lan_port, &tags, agent);
+}
+
+pub(crate) fn announce_member(node: &str, port: u16, tags: &Value, agent: &Agent) {
     let fields = [
         ("Incarnation", Packed::from(1)),
-        ("Node", server.node.as_str().into()),
+        ("Node", node.into()),
         ("Addr", Packed::Binary(vec![127, 0, 0, 1])),
-        ("Port", server.serf_lan_port.into()),
-        ("Meta", Packed::Binary([vec![0xff], pack(&tags)].concat())),
+        ("Port", port.into()),
+        ("Meta", Packed::Binary([vec![0xff], pack(tags)].concat())),
         ("Vsn", Packed::Binary(vec![1, 5, 2, 2, 5, 4])),
     ];
     let mut alive = vec![4];

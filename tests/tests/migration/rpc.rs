@@ -5,3 +5,4 @@ pub(crate) mod client;
 mod replay;
 mod service_mesh;
 mod transport;
+mod versions;

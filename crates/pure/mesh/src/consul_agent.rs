@@ -37,10 +37,12 @@ macro_rules! agent_query {
 
 mod bound_gateway;
 mod capabilities;
+mod default_dependent;
 mod intentions;
 mod services;
 
 pub use bound_gateway::{BoundGateway, BoundGateways, BoundListener};
 pub use capabilities::Capabilities;
+pub use default_dependent::DefaultDependentRules;
 pub use intentions::{EnforcedIntentions, Enforcer};
 pub use services::{CentralConfig, MeshServices, TrustBundles};

@@ -25,7 +25,7 @@ use crate::{
     error::Error,
     keyring,
     method::{GrpcMethod, Kind, Method},
-    operator,
+    operator, redirect,
     reply::GrpcReply,
     service_mesh, status,
 };
@@ -74,7 +74,7 @@ pub(crate) struct Origin {
 }
 
 pub(crate) struct Dispatcher {
-    agent: Agent,
+    pub(crate) agent: Agent,
     pub(crate) standby: Standby,
     methods: HashMap<&'static str, &'static Method>,
     warnings: KeyedLogThrottle,
@@ -172,7 +172,11 @@ impl Dispatcher {
             RateLimited::Read => Status::resource_exhausted(error.to_string()),
             RateLimited::Write => Status::unavailable(error.to_string()),
         })?;
-        self.standby.admit().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        // While a subscription is held, the agent reports that the service has no instances.
+        if path == SUBSCRIBE && !self.standby.is_serving() {
+            return Err(redirect::retry_elsewhere());
+        }
+        self.standby.admit().await.map_err(|_| redirect::retry_elsewhere())?;
         let text = |name: &str| {
             let value = head.headers.get(name).map_or(Ok(""), http::HeaderValue::to_str);
             value.map_err(|_| Status::invalid_argument(format!("{name} is not ASCII")))

@@ -14,6 +14,7 @@
 #![recursion_limit = "256"]
 
 mod dispatch;
+mod redirect;
 mod transport;
 
 // The interface of handlers.

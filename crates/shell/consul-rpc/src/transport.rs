@@ -17,7 +17,10 @@ use rpc::{ConsulConnection, ConsulHandler, ConsulProtocol};
 use tokio_util::compat::TokioAsyncReadCompatExt;
 
 use self::client::Client;
-use crate::dispatch::{Dispatcher, Origin};
+use crate::{
+    dispatch::{Dispatcher, Origin},
+    redirect,
+};
 
 /// Starts to serve Consul's client agents on the RPC port, if `agent` is a server.
 pub fn serve(agent: &Agent) {
@@ -54,6 +57,8 @@ impl ConsulHandler for Transport {
             // A rollback closes the connections, so that blocked readers move to another server.
             // Later ones stay open, because an agent retries a rejected write but not a broken one.
             let was_retired = dispatcher.standby.retired().now_or_never().is_some();
+            let must_close =
+                redirect::must_close(&dispatcher.agent, &dispatcher.standby, remote.ip());
             tokio::select! {
                 biased;
                 () = client.revoked.cancelled() => dispatcher.warn(
@@ -61,6 +66,7 @@ impl ConsulHandler for Transport {
                     &remote,
                 ),
                 () = dispatcher.standby.retired(), if !was_retired => {}
+                () = must_close, if protocol == ConsulProtocol::Grpc => {}
                 result = served => {
                     if let Err(error) = result {
                         tracing::debug!(%remote, %error, "a Consul agent's connection failed");

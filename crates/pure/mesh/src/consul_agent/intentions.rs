@@ -16,6 +16,9 @@ use state::Reader;
 use super::capabilities::Capabilities;
 use crate::{authorize::DefaultPolicy, callers::InboundPolicy, plan::Protocol, rule::Rule};
 
+/// A precedence that no stored intention has.
+pub(super) const BELOW_WILDCARDS: u8 = 0;
+
 /// The part of Consul's agent that evaluates the intentions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Enforcer {
@@ -24,7 +27,7 @@ pub enum Enforcer {
     Authorize,
 }
 
-/// Query for the intentions that Consul's agent must enforce for a service, in precedence order.
+/// Query for the intentions that Consul's agent enforces for a service, in the servers' order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct EnforcedIntentions {
     pub service: ServiceName,
@@ -40,7 +43,7 @@ impl EnforcedIntentions {
         Permission::named(Resource::Intention, Read, &Tenancy::default(), self.service.as_shared())
     }
 
-    fn read(&self, reader: &Reader<'_>) -> Vec<Rule> {
+    pub(super) fn read(&self, reader: &Reader<'_>) -> Vec<Rule> {
         let service = Service::in_default_tenancy(&self.service);
         let policy = InboundPolicy::read(reader, &service);
         let peers = policy.trust.map(|trust| trust.callers).unwrap_or_default();
@@ -79,6 +82,7 @@ impl EnforcedIntentions {
             rules.extend(spellings);
         }
         rules.extend(clusters.filter(|peer| self.states_denial(peer)).map(deny_all));
+        rank_jwt_rules_last(&mut rules);
         rules
     }
 
@@ -132,6 +136,23 @@ impl EnforcedIntentions {
             let http = Some(HttpPermission::default());
             let action = Some(Action::Deny);
             rule.source.permissions.push(IntentionPermission { action, http, jwt: None });
+        }
+    }
+}
+
+/// Ranks the rules that require a JWT below a wildcard that denies. An agent that denies by default
+/// discards the wildcard and verifies the JWT. One that allows by default ignores the requirement,
+/// but no longer exempts the source from the wildcard.
+fn rank_jwt_rules_last(rules: &mut [Rule]) {
+    let mut wildcards = BTreeMap::new();
+    for Rule { source, .. } in rules.iter().filter(|rule| rule.source.name.is_wildcard()) {
+        wildcards.entry(source.peer.clone()).or_insert(source.action);
+    }
+    for rule in rules {
+        if rule.jwt_requirements().next().is_some()
+            && wildcards.get(&rule.source.peer) == Some(&Some(Action::Deny))
+        {
+            rule.source.precedence = BELOW_WILDCARDS;
         }
     }
 }

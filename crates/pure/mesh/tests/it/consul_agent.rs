@@ -230,3 +230,56 @@ fn restrictions_that_the_agent_would_drop_from_an_entry_are_named() {
     assert_eq!(dropped("1.15.0", "service-intentions", jwt("sso", &[])).unwrap(), "JWT");
     assert_eq!(dropped("1.22.0", "service-intentions", jwt("sso", &[])), None);
 }
+
+fn require_jwt(cluster: &mut Cluster, source: &str) {
+    cluster.write_config_entry(&json!({
+        "Kind": "service-intentions", "Name": "web", "JWT": jwt("sso", &[])["JWT"],
+        "Sources": [{"Name": source, "Action": "allow"}],
+    }));
+}
+
+#[test]
+fn a_jwt_rule_ranks_below_a_wildcard_only_if_that_denies() {
+    let mut cluster = gateway(&[json!({})]);
+    require_jwt(&mut cluster, "a");
+    let query = EnforcedIntentions {
+        service: "web".into(),
+        default: Implied(false),
+        enforcer: envoy("1.22.0"),
+    };
+    let is_below = |rules: Vec<Rule>| rules[0].source.precedence < rules[1].source.precedence;
+    assert!(is_below(run(&cluster, &query)));
+    cluster.write_config_entry(
+        &json!({"Kind": "service-intentions", "Name": "*", "Sources": [{"Name": "*", "Action": "allow"}]}),
+    );
+    assert!(!is_below(run(&cluster, &query)));
+}
+
+#[test]
+fn rules_that_depend_on_the_agents_default_are_named_to_their_readers() {
+    let mut cluster = with_sources(&json!([
+        {"Name": "a", "Namespace": "team", "Action": "deny"},
+        {"Name": "b", "Namespace": "team", "Action": "allow"},
+        {"Name": "c", "Action": "deny"},
+        {"Name": "d", "Partition": "other", "Action": "deny"},
+        {"Name": "*", "Namespace": "*", "Action": "deny"},
+    ]));
+    let query = DefaultDependentRules {
+        agents: [("old".to_owned(), Capabilities::of_version("1.22.0"))].into(),
+    };
+    let rules = |cluster: &Cluster| Vec::from_iter(run(cluster, &query).into_keys());
+    cluster.register("node-2", &sidecar("web", 21_000), "passing");
+    assert!(rules(&cluster).is_empty());
+    cluster.register("Old", &sidecar("web", 21_000), "passing");
+    assert_eq!(
+        rules(&cluster),
+        ["default/*/* => web", "default/team/a => web", "other/default/d => web"]
+    );
+    let only_nodes = authorizer(&[r#"node_prefix "" { policy = "read" }"#]);
+    let reader = Reader::with_authorizer(&cluster.store, &only_nodes);
+    assert!(query.run(&reader, &DenyingServer).is_empty() && reader.filtered_by_acls());
+    require_jwt(&mut cluster, "a");
+    assert!(rules(&cluster).is_empty());
+    require_jwt(&mut cluster, "*");
+    assert_eq!(rules(&cluster), ["default/default/* => web"]);
+}

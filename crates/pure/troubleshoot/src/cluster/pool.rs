@@ -1,5 +1,7 @@
 //! Evaluates the members of the LAN gossip pool and their keys. The facts hold no key material.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use syntax::shell::quote_arguments;
 
 use super::{MAX_LISTED, agents::Probe, list_names, partition_flag};
@@ -19,6 +21,15 @@ pub struct PoolFacts {
     /// `true` if ACLs may hide members from the caller.
     pub is_filtered: bool,
     pub keys: Keys,
+    pub dependent_rules: DependentRules,
+}
+
+/// The intentions that Consul's client agents enforce only if they deny by default.
+#[derive(Clone, Debug, Default)]
+pub struct DependentRules {
+    pub nodes_by_rule: BTreeMap<String, BTreeSet<String>>,
+    /// The reason that some may be missing.
+    pub error: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -89,6 +100,7 @@ pub(super) fn findings(pool: &PoolFacts, servers: &[&Probe]) -> Vec<Finding> {
                 .detail("Run Proconsul, or Consul 1.14 to 1.22, on those nodes."),
         );
     }
+    findings.extend(rule_findings(&pool.dependent_rules));
     if pool.is_filtered {
         let subject = "the state of the other agents";
         findings.push(Finding::needs("member.not-checked", subject, "node:read on all nodes"));
@@ -102,6 +114,31 @@ pub(super) fn findings(pool: &PoolFacts, servers: &[&Probe]) -> Vec<Finding> {
         Keys::Failed(cause) => findings
             .push(Finding::unknown("gossip.not-checked", format!("{subject} is unknown: {cause}"))),
         Keys::Listed(survey) => findings.extend(key_findings(survey, &unreachable)),
+    }
+    findings
+}
+
+fn rule_findings(rules: &DependentRules) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if !rules.nodes_by_rule.is_empty() {
+        let nodes: BTreeSet<&String> = rules.nodes_by_rule.values().flatten().collect();
+        let summary = "some intentions are enforced only if Consul's client agents deny by default";
+        findings.push(
+            Finding::warning("intention.consul-agent", summary)
+                .detail(format!(
+                    "Intentions: {}",
+                    list_names(&Vec::from_iter(rules.nodes_by_rule.keys()))
+                ))
+                .detail(format!("Agents: {}", list_names(&Vec::from_iter(nodes))))
+                .detail(
+                    "The servers cannot read their settings. Check that acl.default_policy or \
+                     default_intention_policy denies there, or replace them with Proconsul.",
+                ),
+        );
+    }
+    if let Some(cause) = &rules.error {
+        let summary = format!("the intentions on Consul's client agents were not checked: {cause}");
+        findings.push(Finding::unknown("intention.not-checked", summary));
     }
     findings
 }

@@ -210,6 +210,7 @@ rpc_queries! {
     ServiceCallers: mesh::CallersQuery,
     BoundGateways: mesh::consul_agent::BoundGateways,
     CentralConfig: mesh::consul_agent::CentralConfig,
+    DefaultDependentRules: mesh::consul_agent::DefaultDependentRules,
     EnforcedIntentions: mesh::consul_agent::EnforcedIntentions,
     MeshServices: mesh::consul_agent::MeshServices,
     TrustBundles: mesh::consul_agent::TrustBundles,

@@ -1,22 +1,26 @@
 //! Gathers the state of the gossip pool's members and keys.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
+use mesh::consul_agent::{Capabilities, DefaultDependentRules};
 use model::{
     Caller, Scope, Str, Tenancy,
     acl::{Access, Names, Permission, Resource},
     member::{MemberStatus, tag},
 };
 use serf::{KeyOperation, KeyReport, KeyUsage};
-use server::Identity;
+use server::{Identity, ReadOptions};
 use tokio::{sync::Mutex, time::Instant};
-use troubleshoot::cluster::pool::{FailedMember, KeySpread, KeySurvey, Keys, PoolFacts};
+use troubleshoot::cluster::pool::{
+    DependentRules, FailedMember, KeySpread, KeySurvey, Keys, PoolFacts,
+};
 
 use super::require_read;
 use crate::Agent;
 
 /// Exceeds the time for which the query waits for a silent member of a pool of thousands.
 const KEY_TIMEOUT: Duration = Duration::from_secs(15);
+const RULES_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_CACHED_AGE: Duration = Duration::from_secs(60);
 
 /// The last survey. It is locked during a query, so that concurrent diagnoses share the next one.
@@ -37,6 +41,7 @@ pub(super) async fn facts(
     allow_cached: bool,
 ) -> PoolFacts {
     let mut facts = PoolFacts::default();
+    let mut agents = BTreeMap::new();
     for member in agent.pool().members().values() {
         let tenancy = Tenancy::of_partition(member.partition());
         let names = Names::Every;
@@ -58,13 +63,20 @@ pub(super) async fn facts(
                 facts.failed.push(FailedMember { name: name(), partition });
             }
             MemberStatus::Alive if member.is_consul_server() => facts.consul_servers.push(name()),
-            MemberStatus::Alive
-                if !member.is_proconsul() && !is_supported(member.tag(tag::BUILD)) =>
-            {
-                facts.consul_clients.push(name())
+            MemberStatus::Alive if !member.is_proconsul() => {
+                let build = member.tag(tag::BUILD);
+                agents.insert(
+                    name().to_lowercase(),
+                    Capabilities::of_version(build.unwrap_or_default()),
+                );
+                facts.consul_clients.extend((!is_supported(build)).then(name));
             }
             _ => {}
         }
+    }
+    if !agents.is_empty() {
+        facts.dependent_rules =
+            Box::pin(dependent_rules(agent, caller, &DefaultDependentRules { agents })).await;
     }
     facts.keys = if !agent.pool().serf().is_encrypted() {
         Keys::Unused
@@ -116,4 +128,23 @@ fn survey(report: &KeyReport) -> KeySurvey {
 fn is_supported(build: Option<&str>) -> bool {
     let minor = build.and_then(|it| it.strip_prefix("1.")?.split('.').next()?.parse::<u8>().ok());
     matches!(minor, Some(14..=22))
+}
+
+async fn dependent_rules(
+    agent: &Agent,
+    caller: &Caller,
+    query: &DefaultDependentRules,
+) -> DependentRules {
+    let read = agent.cluster().query(caller, query, ReadOptions::STALE);
+    let failed = |cause| DependentRules { error: Some(cause), ..DependentRules::default() };
+    match tokio::time::timeout(RULES_TIMEOUT, read).await {
+        Ok(Ok(read)) => DependentRules {
+            error: read
+                .filtered_by_acls
+                .then(|| "the token may not read all intentions".to_owned()),
+            nodes_by_rule: read.result.into_value(),
+        },
+        Ok(Err(error)) => failed(error.to_string()),
+        Err(_) => failed(format!("no result within {RULES_TIMEOUT:?}")),
+    }
 }

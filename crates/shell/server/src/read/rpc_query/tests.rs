@@ -192,6 +192,7 @@ fn check_consul_agent_mesh(checker: &mut RoundTripChecker) {
     let default = mesh::DefaultPolicy::Implied(false);
     checker.check(BoundGateways { name: None, agent });
     checker.check(CentralConfig(Default::default()));
+    checker.check(DefaultDependentRules { agents: [("node".to_owned(), agent)].into() });
     checker.check(EnforcedIntentions {
         service: "web".into(),
         default,
