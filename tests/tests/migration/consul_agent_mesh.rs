@@ -211,3 +211,15 @@ fn requests_get_the_same_responses_as_from_consuls_server() {
 fn envoy_denies_the_calls_that_the_servers_deny() {
     Script::load("denials", "").run(&binary::path(Build::Plain).unwrap());
 }
+
+#[test]
+#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+fn a_jwt_is_required_whatever_the_agents_default_policy_is() {
+    for (policy, status) in [("deny", "200"), ("allow", "403")] {
+        let mut script = Script::load("jwt", ACLS);
+        let [.., client] = &mut script.specs;
+        client.extra_hcl = client.extra_hcl.replace("deny", policy);
+        script.variables.insert("status-with-jwt".into(), status.into());
+        script.run(&binary::path(Build::Plain).unwrap());
+    }
+}

@@ -3,7 +3,7 @@
 use std::{fs, io::Read};
 
 use product_tests::{
-    agent::Agent,
+    agent::{Agent, AgentSpec, Role},
     binary::{self, Build},
     cluster::Datacenter,
     poll::{self, WAIT_TIMEOUT},
@@ -33,17 +33,44 @@ fn starts_http2(server: &Agent) -> bool {
     connect(server, GRPC_BYTE).read(&mut [0]).unwrap() == 1
 }
 
-#[test]
-fn standby_closes_grpc_connections_only_of_consul_1_14() {
-    let scratch = Scratch::new("standby-grpc").unwrap();
+fn start_standby(scratch: &Scratch) -> Agent {
     let binary = binary::path(Build::Plain).unwrap();
-    let mut cluster = Datacenter::new(&scratch, &binary, "dc1", 1, NO_FAILURES);
+    let mut cluster = Datacenter::new(scratch, &binary, "dc1", 1, NO_FAILURES);
     fs::create_dir_all(cluster.data_dir("dc1-s1").join("raft")).unwrap();
     for name in ["raft/peers.info", "raft/raft.db"] {
         fs::write(cluster.data_dir("dc1-s1").join(name), "Consul's").unwrap();
     }
     cluster.launch("dc1-s1");
-    let standby = cluster.agent("dc1-s1");
+    cluster.take("dc1-s1")
+}
+
+#[test]
+#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+fn streaming_query_that_reaches_only_a_standby_fails_instead_of_being_empty() {
+    let scratch = Scratch::new("standby-stream").unwrap();
+    let standby = start_standby(&scratch);
+    let spec = AgentSpec {
+        role: Role::Client,
+        join_ports: vec![standby.spec.serf_lan_port],
+        grpc_tls_port: 0,
+        extra_hcl: "disable_update_check = true".into(),
+        ..AgentSpec::new(&binary::oracle(), "client", "dc1")
+    };
+    let client = Agent::launch(&scratch, spec).unwrap();
+    let mut service = 0;
+    let failed = poll::until(WAIT_TIMEOUT, || {
+        service += 1;
+        let path = format!("/v1/health/service/s{service}?index=1&wait=500ms");
+        let body = client.request("GET", &path, "")?.body;
+        (body.contains("No cluster leader") || body.contains("preface")).then_some(()).ok_or(body)
+    });
+    failed.unwrap();
+}
+
+#[test]
+fn standby_closes_grpc_connections_only_of_consul_1_14() {
+    let scratch = Scratch::new("standby-grpc").unwrap();
+    let standby = &start_standby(&scratch);
     announce(standby, "old", "1.14.11:a");
     assert!(!starts_http2(standby));
     announce(standby, "new", "1.15.0:a");
