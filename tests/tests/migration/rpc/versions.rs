@@ -1,4 +1,4 @@
-//! What a server does with the release that a Consul agent announces in gossip.
+//! Behavior that depends on the release that a Consul agent announces in gossip.
 
 use std::{fs, io::Read};
 
