@@ -192,8 +192,11 @@ mod tests {
         roots.add(trusted.clone()).unwrap();
         let chain_verifier =
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
-        let verifier =
-            CaFileServerVerifier { inner: chain_verifier, pinned: vec![trusted.clone()] };
+        let verifier = CaFileServerVerifier {
+            inner: chain_verifier,
+            pinned: vec![trusted.clone()],
+            alias: None,
+        };
         let name = ServerName::try_from(name.to_owned()).unwrap();
         let now = UnixTime::since_unix_epoch(Duration::from_secs((year - 1970) * 31_557_600));
         let result = verifier.verify_server_cert(presented, &[], &name, &[], now);
