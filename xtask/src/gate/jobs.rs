@@ -28,6 +28,7 @@ const SLOW_SUITES: &[&str] = &[
     "tests hostile",
     "tests it",
     MESH_SUITE,
+    "tests migration",
     "sim lib",
     "bench smoke",
     "fuzz replay",

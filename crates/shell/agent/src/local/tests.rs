@@ -57,8 +57,8 @@ fn status<'a>(
 }
 
 fn stored_path(dir: &TestDir, kind: &str, namespace: &str, id: &str) -> std::path::PathBuf {
-    let id = model::agent::ScopedId::new(namespace, id);
-    dir.path().join(kind).join(crate::local::registry_files::file_name(&id))
+    let id = ScopedId::new(namespace, id);
+    dir.path().join(kind).join(registry_files::file_name(&id))
 }
 
 /// Replays the requests of the recorded Consul walkthrough and compares the sidecar's

@@ -139,7 +139,7 @@ async fn retry_is_applied_once_or_reports_an_unknown_outcome() {
 #[tokio::test(start_paused = true)]
 async fn schedule_counts_entries_and_keeps_trailing_ones() {
     fn configure(options: &crate::Options, trailing_entries: u64) {
-        let trigger = Some((10, std::time::Duration::from_millis(50)));
+        let trigger = Some((10, Duration::from_millis(50)));
         options
             .snapshot_schedule
             .send_replace(crate::SnapshotSchedule { trigger, trailing_entries });
