@@ -181,12 +181,6 @@ fn wait_for_pool(dc: &Datacenter) {
     }
 }
 
-fn wait_for_log(dc: &Datacenter, agent: &Agent, text: &str) {
-    dc.wait(&format!("{} logs {text:?}", agent.spec.node), || {
-        agent.process.log().contains(text).then_some(()).ok_or_else(|| "it has not".to_owned())
-    });
-}
-
 fn find_suspicion(agent: &Agent) -> Option<String> {
     let log = agent.process.log().to_lowercase();
     let line = log.lines().find(|line| SUSPICIONS.iter().any(|text| line.contains(text)))?;
