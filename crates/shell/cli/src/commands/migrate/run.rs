@@ -44,6 +44,10 @@ impl Subcommand for Run {
         let phase = progress(&driver.view.servers).phase;
         if phase == Phase::Standby {
             driver.print("Resuming without `consul migrate check`, which needs a Consul agent");
+        } else if single::has_fence(&driver, &self.inputs.config_dirs)
+            && single::abort_advice(&driver.client, &driver.view).await.is_some()
+        {
+            driver.print("Resuming without `consul migrate check`, because Consul rejects reads");
         } else if phase == Phase::NotStarted {
             require_follower(&driver.view)?;
             driver.print("Checking the cluster");

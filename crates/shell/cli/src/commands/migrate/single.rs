@@ -1,6 +1,6 @@
 //! The migration of a single server, which has no quorum to lose.
 //!
-//! A configuration file, the *fence*, sets Consul's write rate to zero. The command then installs a
+//! A configuration file, the *fence*, sets Consul's rate limits to 0. The command then installs a
 //! snapshot as the import file and has the server restarted. Proconsul ignores the fence.
 //!
 //! Invariant: while Consul can run, the import file exists only together with the fence. Others can
@@ -22,9 +22,10 @@ use super::view::View;
 use crate::client::Client;
 use crate::report::{Failure, ResultExt};
 
-/// JSON, which is valid under either `-config-format`.
+/// JSON, which is valid under either `-config-format`. It also stops reads, because Consul counts
+/// token clones and the ACL bootstrap among them.
 const FENCE: &str =
-    r#"{"limits": {"request_limits": {"mode": "enforcing", "read_rate": -1, "write_rate": 0}}}"#;
+    r#"{"limits": {"request_limits": {"mode": "enforcing", "read_rate": 0, "write_rate": 0}}}"#;
 /// A request that Consul counts as a write, and that changes nothing.
 const PROBE_PATH: &str = "/v1/session/renew/00000000-0000-0000-0000-000000000000";
 /// Consul replaces a limiter that is in use once a second. Until then, the old rate applies.
@@ -68,11 +69,16 @@ pub(super) fn clean_up(driver: &Driver<'_, '_>, config_dirs: &[String]) -> Resul
     fence_path(driver, config_dirs).map_or(Ok(()), |fence| remove(&fence))
 }
 
+/// Returns `true` if an earlier command has passed the check and left its fence.
+pub(super) fn has_fence(driver: &Driver<'_, '_>, config_dirs: &[String]) -> bool {
+    fence_path(driver, config_dirs).is_some_and(|fence| fence.exists())
+}
+
 /// Returns the way to abort, if an interrupted command has left Consul without writes.
 pub(super) async fn abort_advice(client: &Client, view: &View) -> Option<String> {
     (is_single_consul(view) && is_fenced(client).await.unwrap_or(false)).then(|| {
         format!(
-            "Consul rejects writes; to resume them, first delete {IMPORT_FILE} in its data_dir, \
+            "Consul rejects requests; to resume them, first delete {IMPORT_FILE} in its data_dir, \
              then {FENCE_FILE} in its configuration directory, and run `consul reload`"
         )
     })
@@ -84,8 +90,10 @@ async fn copy_and_restart(
     fence: &Path,
     data_dir: &Path,
 ) -> Result<(), Failure> {
-    driver
-        .print(&format!("Phase: not started. Next: stop Consul's writes with {}", fence.display()));
+    driver.print(&format!(
+        "Phase: not started. Next: stop reads and writes with {}",
+        fence.display()
+    ));
     remove(&data_dir.join(IMPORT_FILE))?;
     let link = data_dir.join(FENCE_LINK);
     remove(&link)?;
