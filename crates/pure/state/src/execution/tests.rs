@@ -47,7 +47,7 @@ fn execution(name: &str) -> ExecuteRequest {
         address: None,
         seed: 1,
         tracks_all_targets: false,
-        aliases: model::peering::DatacenterAliases::default(),
+        aliases: DatacenterAliases::default(),
     }
 }
 
