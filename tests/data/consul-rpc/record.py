@@ -84,7 +84,7 @@ def start(binary, name, host, ready, *flags):
 
 
 def run_requests():
-    names, token = {}, "root"
+    names, token, text = {}, "root", ""
     for line in (HERE / "requests.txt").read_text().splitlines():
         for name, value in names.items():
             line = line.replace(name, value)

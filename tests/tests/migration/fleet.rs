@@ -87,6 +87,7 @@ fn follow_guide(hosts: &Hosts, promises: &mut Promises<'_>) -> Result<(), String
     hosts.follow_guide(RETURN_CLIENT, "client3")?;
     sync_client("returned")?;
     hosts.follow_guide(ROLL_BACK, operator)?;
+    promises.wait_for_unrenewed_sessions();
     promises.verify("rollback", &binary::oracle());
     Ok(())
 }

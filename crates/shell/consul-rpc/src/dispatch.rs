@@ -7,10 +7,10 @@ use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use agent::{Agent, RateLimited, Rpc};
+use agent::{Agent, RateLimited, Rpc, Successor};
 use bytes::Bytes;
 use consul_format::{GoValue, Message, Value};
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, future::BoxFuture};
 use model::acl::DefaultPolicy;
 use server::Standby;
 use syntax::duration::GoDuration;
@@ -26,8 +26,8 @@ use crate::{
     keyring,
     method::{GrpcMethod, Kind, Method},
     operator, redirect,
-    reply::GrpcReply,
-    service_mesh, status,
+    reply::{GrpcReply, Reply},
+    rollback, service_mesh, status,
 };
 
 /// Maximum number of msgpack values in a request, at any depth.
@@ -77,13 +77,14 @@ pub(crate) struct Dispatcher {
     pub(crate) agent: Agent,
     pub(crate) standby: Standby,
     methods: HashMap<&'static str, &'static Method>,
+    successor: Successor,
     warnings: KeyedLogThrottle,
 }
 
 impl Dispatcher {
-    pub(crate) fn new(agent: Agent, standby: Standby) -> Self {
+    pub(crate) fn new(agent: Agent, standby: Standby, successor: Successor) -> Self {
         let methods = METHODS.iter().copied().flatten().map(|it| (it.name, it)).collect();
-        Self { agent, standby, methods, warnings: KeyedLogThrottle::default() }
+        Self { agent, standby, methods, successor, warnings: KeyedLogThrottle::default() }
     }
 
     pub(crate) fn needs_no_token(&self) -> bool {
@@ -111,7 +112,29 @@ impl Dispatcher {
             );
         };
         self.check_rate(method.name, method.kind).map_err(|error| error.to_string())?;
+        if self.is_held(method) {
+            return Ok((method, self.decode(origin, name, &body)?));
+        }
         Ok((method, self.admit(origin, name, body).await?))
+    }
+
+    /// Runs a call that [`Self::start`] has returned.
+    pub(crate) fn run<'c>(
+        &'c self,
+        method: &Method,
+        call: &'c Call,
+    ) -> BoxFuture<'c, Result<Reply, Error>> {
+        if self.is_held(method) {
+            return Box::pin(rollback::hold(&self.successor, method.name, call));
+        }
+        (method.handler)(call)
+    }
+
+    /// Once this is `true`, it stays so until the process ends.
+    fn is_held(&self, method: &Method) -> bool {
+        !self.standby.is_serving()
+            && !method.name.starts_with("Status.")
+            && self.standby.retired().now_or_never().is_some()
     }
 
     /// Reads the common fields of a msgpack request, and waits until the server may serve it.

@@ -9,12 +9,13 @@
 //!
 //! - The crate has no rules of its own: validation, defaults and authorization happen below it.
 //! - A certificate admits a connection and grants no permission. Only the token does.
-//! - A server that is not active answers every call with `No cluster leader`, or holds it.
+//! - A server that is not active answers no call from its store.
 
 #![recursion_limit = "256"]
 
 mod dispatch;
 mod redirect;
+mod rollback;
 mod transport;
 
 // The interface of handlers.

@@ -32,7 +32,11 @@ pub fn serve(agent: &Agent) {
 /// Returns the server of Consul's protocols; `None` on a client agent.
 pub fn handler(agent: &Agent) -> Option<Arc<dyn ConsulHandler>> {
     let standby = agent.server()?.standby().clone();
-    Some(Arc::new(Transport(Dispatcher::new(agent.clone(), standby))))
+    Some(Arc::new(Transport(Dispatcher::new(
+        agent.clone(),
+        standby,
+        agent.coordinator()?.successor(),
+    ))))
 }
 
 struct Transport(Dispatcher);

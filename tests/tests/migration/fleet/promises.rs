@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use product_tests::process::Process;
 use product_tests::{log, poll};
@@ -11,6 +11,8 @@ use serde_json::{Value, json};
 use super::hosts::{Api, CLIENT, CLIENTS, Hosts, PEER, TIMEOUT};
 use super::load::{self, PRELOADED_INSTANCES, PRELOADED_KEYS, ROUTES, Worker};
 
+/// Consul ends a session after twice its TTL, which is 15 s for `consul lock`.
+const SESSION_EXPIRY: Duration = Duration::from_secs(30);
 const WEB_ADMIN: Api = Api("10.1.0.11:19004");
 
 /// Values that no stage may change, by path and JSON pointer.
@@ -72,6 +74,15 @@ impl<'a> Promises<'a> {
             self.hosts.report(&format!("VIOLATED {promise}: {error}"));
             self.violations.push(format!("{promise}: {error}"));
         }
+    }
+
+    /// Waits until a lock job ends, for at most the time after which an unrenewed session expires.
+    pub(super) fn wait_for_unrenewed_sessions(&mut self) {
+        let expiry = Instant::now() + SESSION_EXPIRY;
+        poll::repeat_while(|| {
+            Instant::now() < expiry
+                && self.jobs.iter_mut().all(|(job, _)| job.exit_status().is_none())
+        });
     }
 
     /// Checks all promises at the end of a stage, after which the servers must run `binary`.

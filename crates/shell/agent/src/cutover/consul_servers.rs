@@ -180,7 +180,7 @@ impl ConsulServers {
         go! { "Datacenter": &self.rpc.hello().datacenter, "Token": token.expose(), "AllowStale": true }
     }
 
-    async fn call<T>(
+    pub(super) async fn call<T>(
         &self,
         address: SocketAddr,
         method: &'static str,

@@ -14,6 +14,7 @@ use server::{ClusterLinks, ConsulAuthority, RpcError, Server, Standby};
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::consul_servers::{Connections, ConsulServers, rpc_address};
+use super::successor::Successor;
 
 /// A server's part in the cutover. Clones share state.
 #[derive(Clone, Debug)]
@@ -50,6 +51,11 @@ impl Coordinator {
         let standby = server.standby().clone();
         standby.set_authority(Arc::new(consul.clone()));
         Self { standby, consul, shared: Arc::default() }
+    }
+
+    /// Creates a client of the cluster that follows a rollback.
+    pub fn successor(&self) -> Successor {
+        Successor::new(self.consul.clone())
     }
 
     /// Returns `true` if this server has a state in which to look up tokens.

@@ -83,7 +83,7 @@ async fn run(
     // The call's token may have made the connection trusted.
     drop(unauthorized);
     let _reserved = client.reserve_call(call.bytes.len(), decoded_bytes)?;
-    Ok((method.handler)(&call).await)
+    Ok(dispatcher.run(method, &call).await)
 }
 
 /// Returns the method, the sequence number and the body.

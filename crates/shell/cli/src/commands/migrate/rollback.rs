@@ -1,5 +1,7 @@
 //! `consul migrate rollback`.
 
+use std::time::Duration;
+
 use migration::RollbackStep;
 use model::member::tag;
 use serde_json::Value;
@@ -13,6 +15,9 @@ use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
+
+/// Time for the last Proconsul server to relay the session renewals that it has held.
+const RELAY_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(crate) struct Rollback {
@@ -80,6 +85,7 @@ impl Subcommand for Rollback {
 impl Rollback {
     async fn drive(&self, driver: &mut Driver<'_, '_>) -> Result<(), Failure> {
         let mut has_begun = false;
+        let mut has_restarted = false;
         loop {
             driver.refresh().await?;
             let step = rollback_step::next(&driver.client, &driver.view).await;
@@ -95,7 +101,12 @@ impl Rollback {
                     driver.wait_for_fix(problem).await?;
                 }
                 RollbackStep::Freeze => self.freeze(driver).await?,
-                RollbackStep::Restart(servers) => driver.restart(&text, &servers).await?,
+                RollbackStep::Restart(servers) => {
+                    if std::mem::replace(&mut has_restarted, true) {
+                        tokio::time::sleep(RELAY_TIME).await;
+                    }
+                    driver.restart(&text, &servers).await?;
+                }
                 RollbackStep::Export(_) | RollbackStep::Elect => driver.wait(&text).await?,
                 RollbackStep::Blocked(_) => driver.wait_for_fix(&text).await?,
             }
