@@ -33,7 +33,9 @@ impl Successor {
     pub fn leader(&self) -> BoxFuture<'_, SocketAddr> {
         Box::pin(async move {
             let mut known = self.leader.lock().await;
-            if let Some((address, _)) = known.filter(|(_, at)| at.elapsed() < LEADER_VALIDITY) {
+            if let Some((address, _)) =
+                known.filter(|(_, at)| Instant::now() < *at + LEADER_VALIDITY)
+            {
                 return address;
             }
             let mut connections = Connections::new();
