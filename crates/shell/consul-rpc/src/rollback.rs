@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use agent::Successor;
-use server::RpcError;
+use server::{Consistency, RpcError};
 use tokio::time::timeout;
 
 use crate::{call::Call, error::Error, reply::Reply};
@@ -21,7 +21,7 @@ pub(crate) async fn hold(
     call: &Call,
 ) -> Result<Reply, Error> {
     let is_lock_monitor = matches!(method, "KVS.Get" | "KVS.List")
-        && call.options.require_consistent
+        && call.options.consistency == Consistency::Consistent
         && call.options.min_index == 0;
     let response = timeout(MAX_HOLD, async {
         let leader = successor.leader().await;
