@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn completes_commands_flags_and_known_values() {
         for (input, expected) in [
-            ("consul m", &["maint", "members", "monitor"][..]),
+            ("consul m", &["maint", "members", "migrate", "monitor"][..]),
             ("/usr/bin/consul  tls c", &["ca", "cert"]),
             ("consul peering rea", &["read"]),
             ("consul peering read -na", &["-name"]),

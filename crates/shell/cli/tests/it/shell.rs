@@ -9,11 +9,11 @@ fn completion_prints_candidates_without_running_command() {
     let complete = |line: &str| {
         CliRunner::default().variable("COMP_LINE", line).consul(&["consul", "m", "consul"])
     };
-    assert_eq!(complete("consul m"), success("maint\nmembers\nmonitor\n"));
+    assert_eq!(complete("consul m"), success("maint\nmembers\nmigrate\nmonitor\n"));
     assert_eq!(complete("consul leave "), success(""));
     let before_the_cursor =
         CliRunner::default().variable("COMP_LINE", "consul m x").variable("COMP_POINT", "8");
-    assert_eq!(before_the_cursor.consul(&[]).stdout, "maint\nmembers\nmonitor\n");
+    assert_eq!(before_the_cursor.consul(&[]).stdout, "maint\nmembers\nmigrate\nmonitor\n");
 }
 
 #[test]

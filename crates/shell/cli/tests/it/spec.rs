@@ -238,6 +238,7 @@ const FLAG_CHECK_EXEMPTIONS: &[&str] = &[
     "connect ca",
     "intention",
     "kv",
+    "migrate",
     "namespace",
     "operator",
     "operator autopilot",
