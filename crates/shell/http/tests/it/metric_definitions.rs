@@ -42,6 +42,7 @@ const NOT_EXERCISED: &[&str] = &[
     "rpc.consistentRead",
     "rpc.request",
     "rpc.request_error",
+    "rpc.unknown_method",
     "session_ttl.invalidate",
     "xds.server.streamDrained",
     "xds.server.streamStart",

@@ -86,12 +86,16 @@ fn tables_cover_all_serialized_fields() {
     const EXCLUDED: [&str; 3] = ["CreateIndex", "ModifyIndex", "Locality"];
     let (node, service) = (sample_node(), sample_service());
     assert_covers_all_fields(&node, NODE, &EXCLUDED);
-    assert_covers_all_fields(&service, NODE_SERVICE, &[&EXCLUDED[..], &["Ports"]].concat());
+    assert_covers_all_fields(
+        &service,
+        NODE_SERVICE,
+        &[&EXCLUDED[..], &["Ports", "EncodingHints"]].concat(),
+    );
     assert_covers_all_fields(&service.proxy, PROXY, &["Config"]);
     assert_covers_all_fields(
         &HealthCheck::new("n".into(), "c".into()),
         HEALTH_CHECK,
-        &EXCLUDED[..2],
+        &["CreateIndex", "ModifyIndex", "EncodingHints"],
     );
     assert_covers_all_fields(
         &ServiceNode::new(&node, &service),
