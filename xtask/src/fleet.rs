@@ -35,6 +35,8 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     test.env("FLEET_SERVERS", options.servers);
     test.envs(options.preload.then_some(("FLEET_PRELOAD", "1")));
     for (round, dialer) in (1..=options.rounds).zip(["west", "east"].into_iter().cycle()) {
+        // Long enough for gossip to report a restarting server as failed.
+        test.env("FLEET_INSTALL_SECONDS", if round % 3 == 0 { "8" } else { "0" });
         let title = format!("round {round} of {}, {dialer} dials", options.rounds);
         step::run_timed(&title, || run_round(test.env("FLEET_DIALER", dialer)))?;
     }

@@ -30,6 +30,7 @@ pub(crate) async fn run(coordinator: &Coordinator) {
         reports: Vec::new(),
         imported: None,
         fenced_at: None,
+        leaderless_since: None,
     };
     tokio::select! {
         () = driver.run() => {}
@@ -63,6 +64,7 @@ struct Driver<'c> {
     reports: Vec<ServerReport>,
     imported: Option<server::Imported>,
     fenced_at: Option<Instant>,
+    leaderless_since: Option<Instant>,
 }
 
 impl Driver<'_> {
@@ -107,6 +109,9 @@ impl Driver<'_> {
         let (reports, servers) =
             tokio::join!(standby.survey(), consul.probe(&mut self.connections));
         self.reports = reports;
+        let is_leaderless = !servers.iter().any(|server| server.is_leader);
+        self.leaderless_since =
+            is_leaderless.then(|| self.leaderless_since.unwrap_or_else(Instant::now));
         let is_prepared = self.coordinator.token().is_some();
         Ok(Event::Observed(Observation::new(is_prepared, &self.reports, servers)))
     }
@@ -139,7 +144,10 @@ impl Driver<'_> {
         } else if !self.machine.is_fenced() && standby.phase() == ServerPhase::Standby {
             self.fenced_at = None;
         }
-        standby.hold_requests(self.fenced_at.is_some_and(|start| now < start + MAX_HOLD));
+        // Consul loses its quorum as soon as the next server stops, however long its restart takes.
+        let is_prepared = self.reports.iter().any(|it| it.cutover.is_prepared);
+        let paused_at = self.fenced_at.or(self.leaderless_since.filter(|_| is_prepared));
+        standby.hold_requests(paused_at.is_some_and(|start| now < start + MAX_HOLD));
         let source = self.machine.source();
         // A readiness probe that passes lets an orchestrator restart the next server.
         let is_ready = !self.machine.is_fenced()

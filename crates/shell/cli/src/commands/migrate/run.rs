@@ -1,6 +1,7 @@
 //! `consul migrate run`.
 
 use migration::{PREPARE_PATH, Phase, Progress, State, Step, progress};
+use serde_json::{Map, Value};
 
 use super::check;
 use super::driver::{Driver, DriverFlags, run_elsewhere};
@@ -10,7 +11,7 @@ use super::view::{Program, View, names};
 use crate::client::ClientError;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
-use crate::report::{Failure, Report};
+use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 #[derive(Default)]
@@ -58,6 +59,7 @@ impl Subcommand for Run {
                     "Nothing was changed; fix the blockers, and run this again",
                 ));
             }
+            keep_voters(&mut driver).await?;
         }
         match self.drive(&mut driver).await {
             Ok(()) => Ok(driver
@@ -106,6 +108,32 @@ fn require_follower(view: &View) -> Result<(), Failure> {
         let cause = format!("{} is Consul's leader, which must be restarted last", view.node);
         return Err(run_elsewhere(&cause, &names(&followers, " or ")));
     }
+    Ok(())
+}
+
+/// Raises autopilot's `MinQuorum`. Consul would otherwise remove a server whose restart takes more
+/// than a few seconds, and a standby cannot become a voter again.
+async fn keep_voters(driver: &mut Driver<'_, '_>) -> Result<(), Failure> {
+    const PATH: &str = "/v1/operator/autopilot/configuration";
+    const ERROR: &str = "Error raising autopilot's MinQuorum";
+    let servers = driver.view.servers.len() as u64;
+    let mut config: Map<String, Value> = driver.client.get(PATH).fetch().await.context(ERROR)?;
+    let [previous, index] = ["MinQuorum", "ModifyIndex"]
+        .map(|name| config.get(name).and_then(Value::as_u64).unwrap_or(0));
+    if servers == 1 || previous >= servers {
+        return Ok(());
+    }
+    config.insert("MinQuorum".to_owned(), servers.into());
+    let request =
+        driver.client.put(PATH).query("cas", index.to_string()).json(&Value::Object(config));
+    let is_written: bool = request.fetch().await.context(ERROR)?;
+    if !is_written {
+        return Err(Failure::new(format!("{ERROR}: its settings changed; run this again")));
+    }
+    driver.print(&format!(
+        "Raised autopilot's MinQuorum to {servers}, so that restarting servers stay voters. To undo \
+         that afterwards: consul operator autopilot set-config -min-quorum={previous}"
+    ));
     Ok(())
 }
 
