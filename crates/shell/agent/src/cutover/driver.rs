@@ -146,7 +146,7 @@ impl Driver<'_> {
         }
         // Consul loses its quorum as soon as the next server stops, however long its restart takes.
         let is_prepared = self.reports.iter().any(|it| it.cutover.is_prepared);
-        let paused_at = self.fenced_at.or(self.leaderless_since.filter(|_| is_prepared));
+        let paused_at = self.fenced_at.or_else(|| self.leaderless_since.filter(|_| is_prepared));
         standby.hold_requests(paused_at.is_some_and(|start| now < start + MAX_HOLD));
         let source = self.machine.source();
         // A readiness probe that passes lets an orchestrator restart the next server.
