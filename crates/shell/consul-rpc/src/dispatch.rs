@@ -132,9 +132,12 @@ impl Dispatcher {
 
     /// Once this is `true`, it stays so until the process ends.
     fn is_held(&self, method: &Method) -> bool {
-        !self.standby.is_serving()
-            && !method.name.starts_with("Status.")
-            && self.standby.retired().now_or_never().is_some()
+        !self.standby.is_serving() && !method.name.starts_with("Status.") && self.is_retired()
+    }
+
+    pub(crate) fn is_retired(&self) -> bool {
+        // A task that has used up its budget would otherwise see a pending future.
+        tokio::task::unconstrained(self.standby.retired()).now_or_never().is_some()
     }
 
     /// Reads the common fields of a msgpack request, and waits until the server may serve it.

@@ -12,7 +12,7 @@ mod snapshot;
 use std::{io, sync::Arc};
 
 use agent::Agent;
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::future::BoxFuture;
 use rpc::{ConsulConnection, ConsulHandler, ConsulProtocol};
 use tokio_util::compat::TokioAsyncReadCompatExt;
 
@@ -60,7 +60,7 @@ impl ConsulHandler for Transport {
             };
             // A rollback closes the connections, so that blocked readers move to another server.
             // Later ones stay open, because an agent retries a rejected write but not a broken one.
-            let was_retired = dispatcher.standby.retired().now_or_never().is_some();
+            let was_retired = dispatcher.is_retired();
             let must_close =
                 redirect::must_close(&dispatcher.agent, &dispatcher.standby, remote.ip());
             tokio::select! {

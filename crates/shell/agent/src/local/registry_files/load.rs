@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use model::agent::ScopedId;
+use model::{agent::ScopedId, tenancy::DEFAULT};
 
 use super::{
     Change, NAMESPACES_DIR, RegistryFiles, StoreError, TEMP_EXTENSION, file_name, remove_if_exists,
@@ -51,16 +51,17 @@ impl RegistryFiles {
         let services =
             normalize_names(&self.services, services, |it| ScopedId::from_service(&it.row))?;
         let checks = read_all(&self.checks, StoredCheck::decode, &mut damaged)?;
-        let has_old_checks =
-            checks.iter().any(|(path, _)| path.extension().is_some_and(|it| it == "json"));
         let checks = normalize_names(&self.checks, checks, |it| ScopedId::from_check(&it.row))?;
-        if has_old_checks {
-            // Those releases also wrote fields that Consul rejects.
-            let rewrites: Vec<_> =
-                checks.values().map(|it| Change::PutCheck(Box::new(it.clone()))).collect();
-            if let Err(error) = self.commit(&rewrites) {
-                tracing::warn!(%error, "Consul could not read these checks; register them again before a rollback");
-            }
+        // Those releases also wrote the default tenancy, which Consul rejects.
+        let outdated = checks.values().filter(|check| {
+            check
+                .definition
+                .as_ref()
+                .is_some_and(|it| [&*it.partition, &*it.namespace].contains(&DEFAULT))
+        });
+        let rewrites: Vec<_> = outdated.map(|it| Change::PutCheck(Box::new(it.clone()))).collect();
+        if let Err(error) = self.commit(&rewrites) {
+            tracing::warn!(%error, "failed to convert checks for Consul; the next start tries again");
         }
         let decode = |bytes: &[u8]| Ok(serde_json::from_slice::<StoredState>(bytes)?);
         let states = read_all(&self.states, decode, &mut damaged)?;

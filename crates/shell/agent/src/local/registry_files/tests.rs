@@ -143,6 +143,19 @@ fn keeps_the_newer_of_two_files_with_one_id() {
 }
 
 #[test]
+fn rewrites_released_checks_for_consul() {
+    let dir = TestDir::new();
+    let store = RegistryFiles::open(dir.path()).unwrap();
+    let released = serde_json::json!({
+        "Check": check("c").row, "ChkType": {"TTL": 5, "Partition": "default"}, "Source": "remote",
+    });
+    fs::write(store.checks.join("c.json"), released.to_string()).unwrap();
+    assert_eq!(loaded_ids(&store.load(0).unwrap()).1, ["c"]);
+    let text = fs::read_to_string(store.checks.join(name("c"))).unwrap();
+    assert!(text.contains("TTL") && !text.contains("Partition"), "{text}");
+}
+
+#[test]
 fn failed_commit_changes_nothing() {
     let dir = TestDir::new();
     let store = RegistryFiles::open(dir.path()).unwrap();

@@ -85,7 +85,6 @@ impl Subcommand for Rollback {
 impl Rollback {
     async fn drive(&self, driver: &mut Driver<'_, '_>) -> Result<(), Failure> {
         let mut has_begun = false;
-        let mut has_restarted = false;
         loop {
             driver.refresh().await?;
             let step = rollback_step::next(&driver.client, &driver.view).await;
@@ -102,7 +101,9 @@ impl Rollback {
                 }
                 RollbackStep::Freeze => self.freeze(driver).await?,
                 RollbackStep::Restart(servers) => {
-                    if std::mem::replace(&mut has_restarted, true) {
+                    if servers.len() < driver.view.servers.len()
+                        && servers.iter().any(|server| server.node == driver.view.node)
+                    {
                         tokio::time::sleep(RELAY_TIME).await;
                     }
                     driver.restart(&text, &servers).await?;
