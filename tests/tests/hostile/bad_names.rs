@@ -215,12 +215,17 @@ fn files_outside_data_dir(dir: &Path, data: &Path) -> Vec<String> {
         outside.map(|name| name.to_string_lossy().into_owned()).collect();
     outside.retain(|name| dir.join(name) != data);
     outside.sort();
-    let stored = |sub: &str| fs::read_dir(data.join(sub)).unwrap().count();
+    let stored = |sub: &str| {
+        fs::read_dir(data.join(sub))
+            .unwrap()
+            .filter(|entry| entry.as_ref().unwrap().path().is_file())
+            .count()
+    };
     let count = hostile_names().len();
-    // The fixture adds one service and one check, and `checks` also has a state subdirectory.
+    // The fixture adds one service and one check.
     assert_eq!(
         (stored("services"), stored("checks")),
-        (count + 1, count + 2),
+        (count + 1, count + 1),
         "service and check file counts"
     );
     outside

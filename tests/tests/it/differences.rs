@@ -56,11 +56,11 @@ fn serves_imported_data_with_failing_state_while_peer_is_down() {
 fn unimplemented_config_keys_only_warn() {
     let scratch = Scratch::new("later-keys").unwrap();
     let mut spec = AgentSpec::new(&consul_binary(), "later", "dc1");
-    spec.extra_hcl = "raft_trailing_logs = 3".to_owned();
+    spec.extra_hcl = "raft_prevote_disabled = true".to_owned();
     let agent = Agent::start(&scratch, spec).unwrap();
     let log = agent.process.log();
     assert!(
-        log.lines().any(|line| line.contains("WARN") && line.contains("raft_trailing_logs")),
+        log.lines().any(|line| line.contains("WARN") && line.contains("raft_prevote_disabled")),
         "{log}"
     );
 }

@@ -69,6 +69,10 @@ pub fn has_consul_data(data_dir: &Path) -> bool {
 impl Directories {
     /// Completes what a crash has interrupted. Raft must not be running.
     pub(super) fn recover(&self, node_id: &str) -> io::Result<Layout> {
+        if self.0.join(RAFT).is_file() {
+            // Opening the log fails next, with an error that names the file.
+            return Ok(Layout::default());
+        }
         self.install_export()?;
         if !self.has(RAFT)? && self.read::<Pledge>(STANDBY, PLEDGE_FILE)?.is_some() {
             self.rename(STANDBY, RAFT)?;
