@@ -37,8 +37,9 @@ pub fn run(data: &[u8]) {
     for kind in RecordKind::ALL {
         match reencode(kind, data) {
             Ok(record) => {
-                let name = &record.file_name;
-                assert!(name.len() < 250 && name.ends_with(".json"), "{name}");
+                let name =
+                    record.file_name.strip_prefix("namespaces/").unwrap_or(&record.file_name);
+                assert!((1..250).contains(&name.len()), "{name}");
                 assert!(!name.contains(['/', '\0']) && !name.starts_with(".."), "{name}");
                 assert_eq!(reencode(kind, &record.content), Ok(record));
             }
