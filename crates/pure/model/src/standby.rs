@@ -87,7 +87,7 @@ pub struct RollbackServer {
     pub is_voter: bool,
 }
 
-/// The response of `GET /v1/operator/migrate/rollback`.
+/// The response of `GET /v1/operator/migration/rollback`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct RollbackStatus {
