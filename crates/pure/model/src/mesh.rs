@@ -6,3 +6,4 @@ pub mod config_graph;
 pub mod discovery_chain;
 pub mod gateway_service;
 pub mod proxy_status;
+pub mod traffic;

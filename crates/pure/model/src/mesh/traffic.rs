@@ -1,0 +1,214 @@
+//! The recent calls that a proxy has observed. They are never stored, and hold no paths, headers or
+//! bodies.
+//!
+//! A call is an HTTP request, or a connection of a TCP service. Times are ages, so that no verdict
+//! depends on two clocks.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{PeerName, QualifiedName, Str};
+
+/// Time for which a call counts as recent.
+pub const WINDOW: Duration = Duration::from_secs(60);
+/// Length of the period that [`Flow::latest`] covers.
+pub const LATEST_PERIOD: Duration = Duration::from_secs(4);
+/// Age beyond which failed calls no longer prove that the next call would fail.
+pub const CURRENT_AGE: Duration = Duration::from_secs(20);
+/// Share of failed calls from which a flow is failing instead of degraded.
+const FAILING_PERCENT: u64 = 10;
+
+/// The recent calls of one proxy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Traffic {
+    pub flows: Vec<Flow>,
+    /// `true` if flows were omitted, so that a missing flow may have had calls.
+    pub is_truncated: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Direction {
+    Inbound,
+    Outbound,
+}
+
+/// A service at one end of a flow.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct FlowEnd {
+    /// For a service at a peer, the partition is the local one that has the peering.
+    pub service: QualifiedName,
+    pub peer: PeerName,
+}
+
+/// Identifies a flow among those of one proxy.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct FlowKey {
+    /// Calls through a mesh or terminating gateway are inbound, and those through an ingress or API
+    /// gateway are outbound.
+    pub direction: Direction,
+    /// The proxy's own service for outbound calls, and otherwise the authenticated caller. `None`
+    /// if the proxy did not learn it.
+    pub source: Option<FlowEnd>,
+    /// The service as the caller names it, before its discovery chain applies. `None` if the call
+    /// matched no service.
+    pub destination: Option<FlowEnd>,
+}
+
+/// The recent calls from one service to another, as one proxy saw them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Flow {
+    pub key: FlowKey,
+    /// `false` if the calls are connections.
+    pub is_http: bool,
+    /// The calls of the last `period`.
+    pub recent: Counts,
+    /// At most [`WINDOW`].
+    pub period: Duration,
+    /// The calls of the [`LATEST_PERIOD`] that ends with the last call. They decide the state, so
+    /// that both a fault and its repair show quickly.
+    pub latest: Counts,
+    pub last_call_age: Duration,
+    /// Time to the response's headers, or to an established connection.
+    pub latency: Option<Latency>,
+    pub last_error: Option<LastError>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Counts {
+    /// Includes the failed calls.
+    pub calls: u64,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub failures: BTreeMap<Reason, u64>,
+}
+
+/// Percentiles, in microseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Latency {
+    pub p50: u32,
+    pub p95: u32,
+    pub p99: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct LastError {
+    pub reason: Reason,
+    pub age: Duration,
+    pub http_status: Option<u16>,
+    /// Address of the next hop, if one was chosen. Never sent to a peer.
+    pub endpoint: Str,
+    /// The proxy's own description, without any part of the request. Never sent to a peer.
+    pub detail: Str,
+}
+
+/// The reason that a call failed. The next hop of an inbound call to a sidecar is the application.
+///
+/// The names are part of the HTTP API and of the protocol between peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Reason {
+    NoRoute,
+    NoHealthyEndpoint,
+    /// The next hop refused the connection, or is unreachable.
+    ConnectFailed,
+    ConnectTimeout,
+    /// The TLS handshake with the next hop failed.
+    Tls,
+    /// The TLS handshake with the caller failed.
+    CallerTls,
+    /// The next hop closed or reset the connection without a response.
+    Reset,
+    /// The next hop does not speak the configured protocol.
+    Protocol,
+    /// The caller does not speak the configured protocol, or its request exceeds a limit.
+    InvalidRequest,
+    RequestTimeout,
+    IdleTimeout,
+    /// The caller gave up while it waited for a response.
+    Canceled,
+    /// `MaxInboundConnections` was reached.
+    ConnectionLimit,
+    /// One of an upstream's `Limits` was reached.
+    UpstreamLimit,
+    RateLimited,
+    /// An intention, or the default policy, denied the call.
+    Denied,
+    JwtRejected,
+    /// An Envoy extension refused the call, or failed.
+    Extension,
+    /// A later proxy responded with a status that proxies use for failures: 5xx, 401, 403, 408 or
+    /// 429. Only the destination's report shows whether the application sent it.
+    ErrorResponse,
+    /// The application responded with a 5xx status, or with its gRPC equivalent.
+    Application,
+    /// Any other failure, including a reason that only a later version knows.
+    #[serde(other)]
+    Other,
+}
+
+/// The state of a flow, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FlowState {
+    Idle,
+    Succeeding,
+    /// A small share of the latest calls failed.
+    Degraded,
+    /// The mesh delivers the calls, and the application fails many of them.
+    ApplicationErrors,
+    /// The latest calls failed, but too long ago to show the present state.
+    FailedEarlier,
+    Failing,
+}
+
+impl Counts {
+    pub fn failed(&self) -> u64 {
+        self.failures.values().fold(0, |sum, count| sum.saturating_add(*count))
+    }
+
+    pub fn failed_for(&self, reason: Reason) -> u64 {
+        self.failures.get(&reason).copied().unwrap_or(0)
+    }
+
+    /// Returns the most frequent reason.
+    pub fn main_reason(&self) -> Option<Reason> {
+        self.failures.iter().max_by_key(|(_, count)| **count).map(|(reason, _)| *reason)
+    }
+
+    pub fn add(&mut self, other: &Self) {
+        self.calls = self.calls.saturating_add(other.calls);
+        for (reason, count) in &other.failures {
+            let sum = self.failures.entry(*reason).or_default();
+            *sum = sum.saturating_add(*count);
+        }
+    }
+}
+
+impl Flow {
+    pub fn state(&self) -> FlowState {
+        let Counts { calls, .. } = self.latest;
+        let is_many = |failed: u64| failed.saturating_mul(100 / FAILING_PERCENT) >= calls;
+        let failed = self.latest.failed();
+        if calls == 0 || self.last_call_age >= WINDOW {
+            FlowState::Idle
+        } else if failed == 0 {
+            FlowState::Succeeding
+        } else if !is_many(failed) {
+            FlowState::Degraded
+        } else if !is_many(failed - self.latest.failed_for(Reason::Application)) {
+            FlowState::ApplicationErrors
+        } else if self.last_call_age > CURRENT_AGE {
+            FlowState::FailedEarlier
+        } else {
+            FlowState::Failing
+        }
+    }
+}
