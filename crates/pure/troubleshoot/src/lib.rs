@@ -18,3 +18,4 @@ pub mod proxies;
 pub mod quota;
 pub mod report;
 pub mod topology;
+pub mod traffic;
