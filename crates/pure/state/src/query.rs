@@ -47,7 +47,7 @@ use model::{
     CheckServiceNode, Secret, ServiceName, Str, Timestamp,
     acl::{Authorizer, Required},
     agent::ScopedId,
-    mesh::proxy_status::ReportedStatus,
+    mesh::{proxy_status::ReportedStatus, traffic::Traffic},
     peering::StoredPeering,
 };
 
@@ -294,6 +294,17 @@ pub trait LeaderView {
         None
     }
 
+    /// Returns the recent calls of a local proxy, or `None` if it does not report them. They are
+    /// neither validated nor filtered by ACLs.
+    fn proxy_traffic(&self, _proxy: &CheckServiceNode) -> Option<Traffic> {
+        None
+    }
+
+    /// Returns a peer's recent reply to an encoded inquiry, and has the server keep it current.
+    fn peer_reply(&self, _peering_id: &Str, _inquiry: &[u8]) -> Option<Arc<[u8]>> {
+        None
+    }
+
     /// Returns the node, ID and status of each proxy that its agent now keeps out of the catalog.
     fn withdrawn_proxies(&self, _partition: &str) -> Vec<(Str, ScopedId, ReportedStatus)> {
         Vec::new()
@@ -321,6 +332,11 @@ impl Store {
 }
 
 impl Reader<'_> {
+    /// Returns `true` if the reader is unrestricted, or its permissions pass `check`.
+    pub fn is_allowed(&self, check: impl FnOnce(&Authorizer) -> bool) -> bool {
+        self.authorizer.is_none_or(check)
+    }
+
     /// Runs a query with the reader's permissions, and records its dependencies in the reader.
     ///
     /// If permissions are missing, returns [`Rows::denied`] instead of an error, because the query

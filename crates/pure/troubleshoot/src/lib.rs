@@ -13,6 +13,7 @@ mod extensions;
 mod health;
 mod maintenance;
 pub mod migration;
+pub mod observed;
 pub mod peerings;
 pub mod proxies;
 pub mod quota;

@@ -17,7 +17,7 @@ use model::{
     acl::{Access::Read, Permission, Required, Resource},
     agent::ScopedId,
     catalog::{SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX},
-    mesh::proxy_status::ProxyStatus,
+    mesh::{proxy_status::ProxyStatus, traffic::Traffic},
     tenancy::namespace_matches,
 };
 use serde::{Deserialize, Serialize};
@@ -28,7 +28,10 @@ use state::{
 use syntax::shell::quoted;
 
 pub use self::findings::Silence;
-use crate::report::{Finding, Status};
+use crate::{
+    observed::proxy_traffic,
+    report::{Finding, Status},
+};
 
 /// Prefix of the ID of the check that an agent adds while a proxy's configuration is broken.
 pub(crate) const PROXY_CHECK_PREFIX: &str = "_proxy_config:";
@@ -79,6 +82,10 @@ pub struct ProxyReport {
     /// `true` if a server, not an agent on its node, configures the proxy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub agentless: bool,
+    /// The recent calls that the caller may read. `None` if the proxy does not report them, and in
+    /// any result but that of a [`ProxyStatusQuery`] for one service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traffic: Option<Traffic>,
 }
 
 /// A [`ProxyReport`] with its findings at one moment.
@@ -137,6 +144,7 @@ impl ProxyReport {
             reported_at: reported.as_ref().map(|reported| reported.reported_at),
             last_report: reported.map(|reported| reported.status),
             silence,
+            traffic: None,
         }
     }
 
@@ -249,6 +257,7 @@ impl ProxyStatusQuery {
                 last_report: Some(reported.status),
                 reported_at: Some(reported.reported_at),
                 silence: None,
+                traffic: None,
                 agentless: false,
             })
         });
@@ -288,7 +297,10 @@ impl Query for ProxyStatusQuery {
             .iter()
             .filter(|one| !one.service.kind.is_typical())
             .filter(|one| namespace_matches(namespace, &one.service.namespace))
-            .map(|one| ProxyReport::of(one, leader))
+            .map(|one| ProxyReport {
+                traffic: self.service.as_ref().and_then(|_| proxy_traffic(reader, leader, one)),
+                ..ProxyReport::of(one, leader)
+            })
             .chain(self.withdrawn(reader, leader))
             .collect();
         proxies.sort_by(|a, b| {
@@ -306,8 +318,9 @@ impl Query for ProxyStatusQuery {
         true
     }
 
+    /// Returns `false` if the result has traffic, whose figures change without waking readers.
     fn is_cacheable(&self) -> bool {
-        true
+        self.service.is_none()
     }
 
     fn row_count(proxies: &Self::Output) -> usize {

@@ -4,7 +4,7 @@
 //! A call is an HTTP request, or a connection of a TCP service. Times are ages, so that no verdict
 //! depends on two clocks.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,9 @@ pub const LATEST_PERIOD: Duration = Duration::from_secs(4);
 pub const CURRENT_AGE: Duration = Duration::from_secs(20);
 /// Share of failed calls from which a flow is failing instead of degraded.
 const FAILING_PERCENT: u64 = 10;
+/// Lead by which one proxy's latest calls replace another's. It exceeds the interval at which a
+/// proxy with failures is reported.
+const SUPERSEDING_AGE: Duration = Duration::from_secs(6);
 
 /// The recent calls of one proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +42,8 @@ pub enum Direction {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct FlowEnd {
-    /// For a service at a peer, the partition is the local one that has the peering.
+    /// For a service at a peer, the local partition that has the peering.
+    pub partition: Str,
     pub service: QualifiedName,
     pub peer: PeerName,
 }
@@ -169,6 +173,100 @@ pub enum FlowState {
     Failing,
 }
 
+impl Traffic {
+    pub const MAX_FLOWS: usize = 256;
+    /// Maximum length of each name and text of a report, in bytes.
+    pub const MAX_TEXT_BYTES: usize = 256;
+
+    /// Returns the traffic as it is `elapsed` later, if no further call was made.
+    #[must_use]
+    pub fn aged(mut self, elapsed: Duration) -> Self {
+        self.flows.retain_mut(|flow| {
+            flow.last_call_age = flow.last_call_age.saturating_add(elapsed);
+            if let Some(error) = &mut flow.last_error {
+                error.age = error.age.saturating_add(elapsed);
+            }
+            flow.last_call_age < WINDOW
+        });
+        self
+    }
+
+    /// Applies the limits of a report. Flows with failures are omitted last.
+    #[must_use]
+    pub fn truncated(mut self) -> Self {
+        let count = self.flows.len();
+        self.flows.retain(|flow| flow.key.names().all(|name| name.len() <= Self::MAX_TEXT_BYTES));
+        if self.flows.len() > Self::MAX_FLOWS {
+            self.flows.sort_by_key(|flow| std::cmp::Reverse(flow.state()));
+            self.flows.truncate(Self::MAX_FLOWS);
+        }
+        self.flows.shrink_to_fit();
+        self.is_truncated |= self.flows.len() < count;
+        let errors = self.flows.iter_mut().filter_map(|flow| flow.last_error.as_mut());
+        let texts = errors.flat_map(|error| [&mut error.endpoint, &mut error.detail]);
+        for text in texts.filter(|text| text.len() > Self::MAX_TEXT_BYTES) {
+            let kept = (0..=Self::MAX_TEXT_BYTES).rev().find_map(|end| text.get(..end));
+            *text = kept.unwrap_or_default().into();
+        }
+        self
+    }
+
+    /// Returns the part that decides verdicts, and must therefore reach readers at once.
+    pub fn states(&self) -> impl Iterator<Item = (&FlowKey, FlowState)> {
+        self.flows.iter().map(|flow| (&flow.key, flow.state()))
+    }
+}
+
+impl FlowEnd {
+    pub fn new(peer: &PeerName, partition: &str, namespace: &str, name: &str) -> Self {
+        let service = QualifiedName { namespace: namespace.into(), name: name.into() };
+        Self { partition: partition.into(), service, peer: peer.clone() }
+    }
+
+    /// Compares the names in any case, as the catalog does.
+    pub fn matches(&self, other: &Self) -> bool {
+        self.service.name.matches(&other.service.name)
+            && self.service.namespace == other.service.namespace
+            && self.partition == other.partition
+            && self.peer.matches(&other.peer)
+    }
+}
+
+impl fmt::Display for FlowEnd {
+    /// Formats as commands name a service: `peer:PEER/[NS/]NAME` or `[[PARTITION/]NS/]NAME`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { partition, service, peer } = self;
+        if !peer.is_local() {
+            write!(f, "peer:{peer}/{service}")
+        } else if &**partition == crate::tenancy::DEFAULT {
+            write!(f, "{service}")
+        } else {
+            write!(f, "{partition}/{}/{}", service.namespace, service.name)
+        }
+    }
+}
+
+impl FlowKey {
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let ends = self.source.iter().chain(&self.destination);
+        ends.flat_map(|it| [&*it.peer, &*it.partition, &*it.service.namespace, &*it.service.name])
+    }
+}
+
+impl fmt::Display for Reason {
+    /// Formats the name that the HTTP API uses.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+impl fmt::Display for FlowState {
+    /// Formats the name that the HTTP API uses.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
 impl Counts {
     pub fn failed(&self) -> u64 {
         self.failures.values().fold(0, |sum, count| sum.saturating_add(*count))
@@ -193,6 +291,41 @@ impl Counts {
 }
 
 impl Flow {
+    /// Returns the recent calls per second.
+    pub fn rate(&self) -> f64 {
+        let calls = u32::try_from(self.recent.calls).unwrap_or(u32::MAX);
+        f64::from(calls) / self.period.as_secs_f64().max(1.0)
+    }
+
+    /// Adds the calls that another proxy saw. Percentiles cannot be added, so each becomes the mean
+    /// of both, weighted by their calls.
+    pub fn merge(&mut self, other: &Self) {
+        let weights = [&self.recent, &other.recent].map(|it| u128::from(it.calls.max(1)));
+        let mean = |own: u32, others: u32| {
+            let sum = u128::from(own) * weights[0] + u128::from(others) * weights[1];
+            u32::try_from(sum / (weights[0] + weights[1])).unwrap_or(u32::MAX)
+        };
+        self.latency = match (self.latency, other.latency) {
+            (Some(a), Some(b)) => Some(Latency {
+                p50: mean(a.p50, b.p50),
+                p95: mean(a.p95, b.p95),
+                p99: mean(a.p99, b.p99),
+            }),
+            (a, b) => a.or(b),
+        };
+        if self.last_call_age.abs_diff(other.last_call_age) <= SUPERSEDING_AGE {
+            self.latest.add(&other.latest);
+        } else if other.last_call_age < self.last_call_age {
+            self.latest = other.latest.clone();
+        }
+        self.recent.add(&other.recent);
+        self.is_http |= other.is_http;
+        self.period = self.period.max(other.period);
+        self.last_call_age = self.last_call_age.min(other.last_call_age);
+        let errors = self.last_error.iter().chain(&other.last_error);
+        self.last_error = errors.min_by_key(|error| error.age).cloned();
+    }
+
     pub fn state(&self) -> FlowState {
         let Counts { calls, .. } = self.latest;
         let is_many = |failed: u64| failed.saturating_mul(100 / FAILING_PERCENT) >= calls;

@@ -1,0 +1,93 @@
+//! Reads the calls that proxies have reported.
+//!
+//! The servers store a report as it arrives, because it may precede the proxy's registration. Every
+//! reader therefore goes through [`proxy_traffic`], which applies the registration and the ACLs.
+
+use model::{
+    CheckServiceNode, NodeService, Scope, ServiceKind, Str, Tenancy,
+    acl::{Access::Read, Names, Permission, Required, Resource},
+    mesh::traffic::{Direction, FlowEnd, FlowKey, Traffic},
+};
+use state::{Reader, exports::terminating_gateways, query::LeaderView};
+
+/// Returns the recent calls of a proxy that the caller may read, or `None` if it does not report.
+/// A flow is listed if the caller may read both of its ends.
+pub fn proxy_traffic(
+    reader: &Reader<'_>,
+    leader: &dyn LeaderView,
+    proxy: &CheckServiceNode,
+) -> Option<Traffic> {
+    let mut traffic = leader.proxy_traffic(proxy)?;
+    traffic.flows.retain_mut(|flow| {
+        if !takes_part(reader, &proxy.service, &flow.key) {
+            return false;
+        }
+        let FlowKey { direction, source, destination } = &flow.key;
+        let is_visible = source.iter().chain(destination).all(|end| may_read(reader, end));
+        reader.mark_filtered(!is_visible);
+        // Any other next hop can be any instance or gateway, which the proxy's text may name too.
+        let ends_at_application =
+            *direction == Direction::Inbound && proxy.service.kind == ServiceKind::ConnectProxy;
+        if let Some(error) = flow.last_error.as_mut().filter(|_| !ends_at_application) {
+            let mut partitions =
+                destination.iter().map(|end| &end.partition).chain([&proxy.service.partition]);
+            if !partitions.all(|partition| may_read_catalog(reader, partition)) {
+                error.endpoint = Str::default();
+                error.detail = Str::default();
+            }
+        }
+        is_visible
+    });
+    Some(traffic)
+}
+
+pub fn may_read(reader: &Reader<'_>, FlowEnd { partition, service, peer }: &FlowEnd) -> bool {
+    reader.is_allowed(|acl| {
+        let scope = Scope { partition: partition.clone(), peer: peer.clone() };
+        acl.can_read_service(&scope, &service.namespace, &service.name)
+    })
+}
+
+fn may_read_catalog(reader: &Reader<'_>, partition: &Str) -> bool {
+    reader.missing_permission(&catalog_permissions(partition)).is_none()
+}
+
+/// Returns read access to every service and node of a partition.
+pub(crate) fn catalog_permissions(partition: &Str) -> Required {
+    let every = |resource| {
+        let tenancy = Tenancy::all_namespaces(partition);
+        Required::Permission(Permission { resource, access: Read, names: Names::Every, tenancy })
+    };
+    Required::All(vec![every(Resource::Service), every(Resource::Node)])
+}
+
+/// Returns `false` for a flow that cannot have passed through `proxy`.
+fn takes_part(reader: &Reader<'_>, proxy: &NodeService, key: &FlowKey) -> bool {
+    let is_local = |end: &FlowEnd| end.peer.is_local() && end.partition == proxy.partition;
+    let is_named = |end: &FlowEnd, name: &str| {
+        is_local(end) && end.service.namespace == proxy.namespace && end.service.name.matches(name)
+    };
+    let service = &proxy.proxy.destination_service_name;
+    match (&proxy.kind, key.direction) {
+        (ServiceKind::ConnectProxy, Direction::Outbound) => {
+            key.source.as_ref().is_some_and(|end| is_named(end, service))
+        }
+        (ServiceKind::ConnectProxy, Direction::Inbound) => {
+            key.destination.as_ref().is_none_or(|end| is_named(end, service))
+        }
+        (ServiceKind::IngressGateway | ServiceKind::ApiGateway, Direction::Outbound) => {
+            key.source.as_ref().is_some_and(|end| is_named(end, &proxy.service))
+        }
+        (ServiceKind::TerminatingGateway, Direction::Inbound) => {
+            key.destination.as_ref().is_none_or(|end| {
+                let linked = terminating_gateways(reader, &proxy.partition, &end.service);
+                let mut linked = linked.iter().map(|gateway| &gateway.service);
+                is_local(end)
+                    && linked
+                        .any(|it| it.service == proxy.service && it.namespace == proxy.namespace)
+            })
+        }
+        (ServiceKind::MeshGateway, Direction::Inbound) => true,
+        _ => false,
+    }
+}
