@@ -17,6 +17,10 @@ pub struct ProxyStatus {
     /// Time at which the latest stream received its first configuration.
     pub connected_at: Option<Timestamp>,
     pub last_acknowledged_at: Option<Timestamp>,
+    /// Set while no stream is connected, if one was recently denied. Any caller can open a stream,
+    /// so this explains a failure but never proves one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub denied_stream: Option<StreamDenial>,
     /// Remains after the proxy has recovered.
     pub last_rejection: Option<LastRejection>,
     /// The output of the proxy's configuration check, while that check exists.
@@ -41,6 +45,15 @@ pub struct ProxyStatus {
     /// stream. Such a proxy has no configuration check, so it gets calls despite a `problem`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
+}
+
+/// The reason that a request for a proxy's configuration was denied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum StreamDenial {
+    UnknownToken,
+    #[serde(other)]
+    MissingPermission,
 }
 
 /// The names of a proxy that the catalog lacks.

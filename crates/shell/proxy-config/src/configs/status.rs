@@ -3,7 +3,8 @@
 //! A TCP check passes as long as the proxy listens, whatever it does with the connections. A
 //! problem is therefore published as a check of its own. It outlasts the stream that found it, and
 //! is cleared when a proxy has applied a sound configuration. Only a token that has received the
-//! proxy's configuration can affect either the status or the check.
+//! proxy's configuration can affect either its state or the check. Another token's denied stream is
+//! only noted, as the likely reason that the proxy is not connected.
 //!
 //! A proxy of another node gets no check, because a controller owns its rows in the catalog. Its
 //! problem is only a part of its status.
@@ -22,7 +23,7 @@ use mesh::plan::{
 use model::{
     CheckStatus, Str,
     agent::ScopedId,
-    mesh::proxy_status::{ConfigState, LastRejection, ProxyStatus},
+    mesh::proxy_status::{ConfigState, LastRejection, ProxyStatus, StreamDenial},
 };
 use parking_lot::Mutex;
 use tokio::{
@@ -41,6 +42,8 @@ use crate::{registry::ProxyRegistry, wall_clock::now};
 /// Time for which a built-in proxy may reconnect with a rotated token before its check fails. It
 /// keeps serving meanwhile, unlike Envoy, which is told to deny every caller.
 const ROTATION_GRACE: Duration = Duration::from_secs(5);
+/// Time for which a denied stream is reported. Envoy retries at least every 30 s.
+const DENIAL_LIFETIME: Duration = Duration::from_secs(40);
 
 /// The proxy's response to the updates so far. Until there is one, an earlier problem remains.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,6 +83,8 @@ struct Record {
     /// Set from the rejection of the proxy's token until a stream is authorized.
     is_denied: bool,
     rotation: Option<Rotation>,
+    /// The last denial while no stream was connected, with the time until which it is reported.
+    denial: Option<(StreamDenial, Instant)>,
 }
 
 /// A rejection that is not published yet, because the proxy may have a new token.
@@ -118,8 +123,11 @@ impl Record {
         match self.streams.last_key_value() {
             Some((_, progress)) => progress.describe(&mut status, Instant::now()),
             None if self.is_denied => status.state = ConfigState::Denied,
+            None if status.connected_at.is_none() => status.state = ConfigState::NeverConnected,
             None => status.state = ConfigState::Disconnected,
         }
+        let denial = self.denial.filter(|(_, until)| Instant::now() < *until);
+        status.denied_stream = denial.map(|(reason, _)| reason);
         status
     }
 }
@@ -166,7 +174,9 @@ impl StatusBoard {
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         let records = self.records.lock();
         let streams = records.by_proxy.values().flat_map(|record| record.streams.values());
-        streams.filter_map(|progress| progress.deadline(now)).min()
+        let denials = records.by_proxy.values().filter_map(|record| Some(record.denial?.1));
+        let denials = denials.filter(|until| *until > now);
+        streams.filter_map(|progress| progress.deadline(now)).chain(denials).min()
     }
 
     /// Returns `false` if the acknowledgement belongs to no connected stream of the proxy.
@@ -186,6 +196,15 @@ impl StatusBoard {
         }
         self.changed.notify_one();
         true
+    }
+
+    /// Returns the record of `proxy`, creating it if necessary.
+    fn record<'r>(&self, records: &'r mut Records, proxy: &ProxyKey) -> &'r mut Record {
+        if records.by_proxy.len() >= records.prune_at {
+            records.by_proxy.retain(|proxy, _| !self.is_deregistered(proxy));
+            records.prune_at = 2 * records.by_proxy.len() + 16;
+        }
+        records.by_proxy.entry(proxy.clone()).or_default()
     }
 
     fn is_deregistered(&self, proxy: &ProxyKey) -> bool {
@@ -254,11 +273,7 @@ impl Reporter {
     pub(super) fn observe(&mut self, update: &Update) {
         if !std::mem::replace(&mut self.is_authorized, true) {
             let mut records = self.board.records.lock();
-            if records.by_proxy.len() >= records.prune_at {
-                records.by_proxy.retain(|proxy, _| !self.board.is_deregistered(proxy));
-                records.prune_at = 2 * records.by_proxy.len() + 16;
-            }
-            let record = records.by_proxy.entry(self.proxy.clone()).or_default();
+            let record = self.board.record(&mut records, &self.proxy);
             let progress = Progress::new(self.software.clone(), self.ack_key);
             record.streams.insert(self.stream, Box::new(progress));
             self.take_over(record);
@@ -349,7 +364,26 @@ impl Reporter {
             }
             self.board.changed.notify_one();
         }
+        self.note_denial(&mut records, error);
         self.is_authorized = false;
+    }
+
+    fn note_denial(&self, records: &mut Records, error: &StreamError) {
+        let reason = match error {
+            StreamError::Denied(_) => StreamDenial::MissingPermission,
+            StreamError::UnknownToken(_) => StreamDenial::UnknownToken,
+            StreamError::NotRegistered(_) => return,
+        };
+        // The caller chooses the name, so only a registered proxy gets a new record.
+        if matches!(&self.proxy, ProxyKey::Local(id) if self.board.local.has_proxy(id)) {
+            self.board.record(records, &self.proxy);
+        }
+        if let Some(record) = records.by_proxy.get_mut(&self.proxy)
+            && record.streams.is_empty()
+        {
+            record.denial = Some((reason, Instant::now() + DENIAL_LIFETIME));
+            self.board.changed.notify_one();
+        }
     }
 
     pub(super) fn record_acknowledgement(&self) {
@@ -431,6 +465,7 @@ impl Reporter {
         record.stream = self.stream;
         record.is_denied = false;
         record.rotation = None;
+        record.denial = None;
         record.status.software.clone_from(&self.software);
         record.status.warnings.clone_from(&self.warnings);
         (record.status.connected, record.status.connected_at) = (true, Some(now()));

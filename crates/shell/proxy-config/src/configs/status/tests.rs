@@ -141,3 +141,24 @@ async fn proxy_of_another_node_has_a_status_but_no_check() {
     assert_eq!(status(true), Some((ConfigState::Disconnected, false)));
     assert_eq!([status(false), status(true)], [None, None]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn denied_stream_of_another_token_is_noted_only_while_no_proxy_is_connected() {
+    let registry = Arc::new(OneProxy::default());
+    let board = Arc::new(StatusBoard::new(registry, TaskTracker::new(), CancellationToken::new()));
+    let deny = |stream| reconnect(&board, stream, "other").end(&rejected());
+    deny(1);
+    let denied_stream = Some(StreamDenial::UnknownToken);
+    assert_eq!(board.get(&id()), ProxyStatus { denied_stream, ..ProxyStatus::default() });
+    tokio::time::advance(board.deadline(Instant::now()).unwrap() - Instant::now()).await;
+    assert_eq!(board.get(&id()), ProxyStatus::default());
+
+    deny(2);
+    let mut stream = reconnect(&board, 3, "own");
+    stream.observe(&Update::default());
+    let working = board.get(&id());
+    deny(4);
+    assert_eq!(board.get(&id()), working);
+    drop(stream);
+    assert_eq!(board.get(&id()).denied_stream, None);
+}
