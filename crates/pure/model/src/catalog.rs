@@ -19,6 +19,7 @@ mod reserved_check;
 pub mod selectors;
 mod service;
 mod service_name;
+pub mod stale_health;
 mod view;
 mod virtual_address;
 

@@ -36,6 +36,8 @@ pub mod tag {
     /// `1` on a Proconsul server that stays out of a Consul cluster. With the server role, it
     /// serves nothing; with the client role, it belongs to a separate cluster.
     pub const STANDBY: &str = "standby";
+    /// `1` while the agent cannot sync, so that the catalog may have outdated health for its node.
+    pub const STALE: &str = "stale";
 }
 
 pub const SERVER_ROLE: &str = "consul";
