@@ -85,6 +85,7 @@ const EDITOR_SCRIPTS: &[&str] = &[
     include_str!("../assets/editor/entry.js"),
     include_str!("../assets/editor/permissions.js"),
     include_str!("../assets/editor/source.js"),
+    include_str!("../assets/editor/split.js"),
     include_str!("../assets/editor/syntax.js"),
     include_str!("../assets/editor/highlight.js"),
     include_str!("../assets/editor/main.js"),

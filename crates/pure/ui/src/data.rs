@@ -52,7 +52,8 @@ pub(crate) use search::MAX_HITS_PER_KIND;
 pub use search::{Hit, HitKind, SearchResults};
 pub use service::Service;
 pub use service_mesh::{
-    Instance, MeshData, PeerTopology, Route, Routing, ServiceTopology, Split, Target, UpstreamRow,
+    Instance, MeshData, PeerTopology, Route, Routing, ServiceTopology, Split, SplitDraft, Target,
+    UpstreamRow,
 };
 pub use service_row::ServiceRow;
 pub(crate) use service_row::external_source;

@@ -163,14 +163,11 @@ impl InstanceState {
         Self { status: Health::worst(&row.checks), gets_calls: gets_calls(row, only_passing) }
     }
 
-    /// Includes the instance's sidecars, of which one in service suffices.
-    fn behind(instance: &CheckServiceNode, sidecars: &[&CheckServiceNode]) -> Self {
-        let checks = instance.checks.iter().chain(sidecars.iter().flat_map(|it| &it.checks));
-        let is_reachable = sidecars.is_empty() || sidecars.iter().any(|it| gets_calls(it, false));
-        Self {
-            status: Health::worst(checks),
-            gets_calls: is_reachable && gets_calls(instance, false),
-        }
+    /// Includes the instance's sidecars.
+    fn behind(instance: &CheckServiceNode, sidecars: &Sidecars<'_>) -> Self {
+        let own = sidecars.for_instance(instance);
+        let checks = instance.checks.iter().chain(own.iter().flat_map(|it| &it.checks));
+        Self { status: Health::worst(checks), gets_calls: sidecars.is_healthy(instance) }
     }
 }
 
@@ -329,8 +326,7 @@ fn read(
     let endpoints = reader.query(&query);
     let instances = reader.query(&ServiceQuery { connect: false, ..query });
     let sidecars = Sidecars::from_instances(&endpoints);
-    let states: Vec<_> =
-        instances.iter().map(|it| InstanceState::behind(it, &sidecars.for_instance(it))).collect();
+    let states: Vec<_> = instances.iter().map(|it| InstanceState::behind(it, &sidecars)).collect();
     let reachable = Presence::of(&endpoints);
     let sidecars_only = Presence::of(endpoints.iter().filter(|endpoint| is_sidecar(endpoint)));
     let is_destination = || {

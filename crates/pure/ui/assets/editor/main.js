@@ -1,24 +1,27 @@
 // @ts-check
 // Entry point of `editor.js`, which only pages with an editor load. `data-` attributes control it:
 //
-// form    reviewed       `entry` or `intention`: shows a diff before it saves. A checked radio
-//                        button may have the attribute instead
+// form    reviewed       `entry`, `intention` or `split`: shows a diff before it saves. A checked
+//                        radio button may have the attribute instead
 //         index          `ModifyIndex` of the version in the form; 0 for a new config entry
 //         identity       JSON of the fields that select the config entry
 //         key-path       API path of the entry whose private key the form hides
 //         config         API path of config entry writes, for an L7 intention
 //         loaded         JSON of the peer, source and destination of the intention that the form shows
+//         splitter       JSON of the stored splitter
 // any     stored-index   the current `ModifyIndex`, which live updates maintain
 //         outdated       shown if the form has an older version
 // button  saves          sends the reviewed write
 //         edit           adds, moves or removes a permission or a header
 // field   syntax, file   the fixed syntax; the name from which it is detected
+//         split          JSON of the split whose weight the field holds
 
 import { reviewEntry } from "./entry.js";
 import { highlightField } from "./highlight.js";
 import { buildPermissions, editPermissions, syncPermissions } from "./permissions.js";
 import { closeReview, saveReviewed } from "./review.js";
 import { reviewIntention } from "./source.js";
+import { reviewSplit } from "./split.js";
 
 /** @type {WeakSet<Element>} */
 const attachedForms = new WeakSet();
@@ -69,5 +72,8 @@ export function initEditors() {
 export async function submitReviewed(form, submitter, host) {
   if (submitter?.hasAttribute("data-saves")) return saveReviewed(form);
   closeReview(form);
+  // A live update can add the first form to a page.
+  if (!attachedForms.has(form)) initEditors();
+  if (form.dataset.reviewed === "split") return reviewSplit(form, host);
   return form.dataset.reviewed === "entry" ? reviewEntry(form, host) : reviewIntention(form, host);
 }

@@ -112,6 +112,20 @@ impl Badge {
         }
     }
 
+    /// Returns the badge of a service whose worst check has `status`. It is critical only if no
+    /// instance is healthy.
+    pub(crate) const fn service(status: Health, has_healthy_instance: bool) -> Self {
+        match status {
+            Health::Critical if has_healthy_instance => Self::small(Tone::Warn, "half", "Degraded"),
+            _ => Self::health(Some(status)),
+        }
+    }
+
+    /// Returns the sort key that puts the most severe status first: Degraded precedes Warning.
+    pub(crate) const fn sort_key(self) -> (u8, &'static str) {
+        (self.tone.sort_key(), self.word)
+    }
+
     /// Returns the badge for a health status; `None` is shown as unknown.
     pub(crate) const fn health(health: Option<Health>) -> Self {
         match health {

@@ -7,23 +7,38 @@ use state::Reader;
 use troubleshoot::topology::Health;
 
 use super::catalog;
-use crate::page::{LOCAL_CLUSTER, ListOptions, Page};
+use crate::page::{ListOptions, Page};
 
 /// The number of local services and nodes in each state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overview {
     pub services: BTreeMap<Health, usize>,
     pub nodes: BTreeMap<Health, usize>,
+    /// Number of the services with a critical check that still have a healthy instance.
+    #[serde(default)]
+    pub degraded_services: usize,
+    #[serde(default)]
+    pub imported_services: usize,
+    #[serde(default)]
+    pub imported_nodes: usize,
 }
 
 impl Overview {
     pub(super) fn read(reader: &Reader<'_>, page: &Page) -> Self {
-        let mut local = page.clone();
-        local.location.peer = "".into();
-        local.list = ListOptions { peer: LOCAL_CLUSTER.into(), ..ListOptions::default() };
+        let mut all = page.clone();
+        all.location.peer = "".into();
+        all.list = ListOptions::default();
+        let (services, imported_services): (Vec<_>, Vec<_>) =
+            catalog::services(reader, &all).into_iter().partition(|row| row.peer.is_local());
+        let (nodes, imported_nodes): (Vec<_>, Vec<_>) =
+            catalog::nodes(reader, &all).into_iter().partition(|row| row.peer.is_local());
+        let critical = services.iter().filter(|row| row.status == Health::Critical);
         Self {
-            services: count(catalog::services(reader, &local).iter().map(|row| row.status)),
-            nodes: count(catalog::nodes(reader, &local).iter().map(|row| row.status)),
+            services: count(services.iter().map(|row| row.status)),
+            nodes: count(nodes.iter().map(|row| row.status)),
+            degraded_services: critical.filter(|row| row.healthy > 0).count(),
+            imported_services: imported_services.len(),
+            imported_nodes: imported_nodes.len(),
         }
     }
 }

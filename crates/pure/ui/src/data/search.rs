@@ -29,6 +29,9 @@ pub struct Hit {
     pub matched: Str,
     /// Health of a service or node.
     pub status: Option<Health>,
+    /// Always `false` for a node.
+    #[serde(default)]
+    pub has_healthy_instance: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +72,12 @@ impl SearchResults {
         results.add(catalog::services(reader, page).into_iter().filter_map(|row| {
             let others = row.tags.iter().chain(&row.matched_instance);
             let hit = find(list, HitKind::Service, row.name.as_shared(), others)?;
-            Some(Hit { peer: row.peer, status: Some(row.status), ..hit })
+            Some(Hit {
+                peer: row.peer,
+                status: Some(row.status),
+                has_healthy_instance: row.healthy > 0,
+                ..hit
+            })
         }));
         results.add(catalog::nodes(reader, page).into_iter().filter_map(|row| {
             let hit = find(list, HitKind::Node, row.name.as_shared(), [&row.address])?;
@@ -111,5 +119,12 @@ fn find<'o>(
     } else {
         others.into_iter().find(|text| list.matches_text(text))?.clone()
     };
-    Some(Hit { kind, name: name.clone(), peer: "".into(), matched, status: None })
+    Some(Hit {
+        kind,
+        name: name.clone(),
+        peer: "".into(),
+        matched,
+        status: None,
+        has_healthy_instance: false,
+    })
 }

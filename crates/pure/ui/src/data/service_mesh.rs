@@ -2,6 +2,7 @@
 
 mod instance;
 mod routing;
+mod split_draft;
 mod topology;
 
 use model::Str;
@@ -11,6 +12,7 @@ use troubleshoot::topology::ProxyRow;
 
 pub use instance::{Instance, UpstreamRow};
 pub use routing::{Route, Routing, Split, Target};
+pub use split_draft::SplitDraft;
 pub use topology::{PeerTopology, ServiceTopology};
 
 use crate::{location::PageLocation, page::MeshPage};

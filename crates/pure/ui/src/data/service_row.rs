@@ -21,8 +21,9 @@ pub struct ServiceRow {
     pub status: Health,
     /// Number of instances.
     pub instances: usize,
-    /// Number of instances with no failing check, including those of their sidecars.
-    pub passing: usize,
+    /// Number of instances that get calls.
+    #[serde(rename = "passing")]
+    pub healthy: usize,
     /// `true` if the service has a sidecar or a mesh-native instance.
     pub is_in_mesh: bool,
     /// `true` if a registered terminating gateway accepts mesh connections for the service.
@@ -56,7 +57,7 @@ impl ServiceRow {
             let service = &instance.service;
             let key = (&service.service, &service.namespace);
             let row = rows.entry(key).or_insert_with(|| Self::empty(instance));
-            row.add_instance(instance, &sidecars.for_instance(instance));
+            row.add_instance(instance, &sidecars);
         }
         let mut by_destination: BTreeMap<_, Vec<&CheckServiceNode>> = BTreeMap::new();
         for proxy in instances.iter().filter(|candidate| is_sidecar(candidate)) {
@@ -75,11 +76,11 @@ impl ServiceRow {
         rows
     }
 
-    /// Formats the instance count: `3`, or `2 of 3` if some are failing.
+    /// Formats the instance count: `3`, or `2 of 3` if some get no calls.
     pub(crate) fn count_label(&self) -> String {
-        match self.instances - self.passing {
+        match self.instances - self.healthy {
             0 => self.instances.to_string(),
-            _ => format!("{} of {}", self.passing, self.instances),
+            _ => format!("{} of {}", self.healthy, self.instances),
         }
     }
 
@@ -97,7 +98,7 @@ impl ServiceRow {
             kind: service.kind.clone(),
             status: Health::Unchecked,
             instances: 0,
-            passing: 0,
+            healthy: 0,
             is_in_mesh: false,
             is_behind_gateway: false,
             external_sources: BTreeSet::new(),
@@ -108,11 +109,9 @@ impl ServiceRow {
         }
     }
 
-    fn add_instance(&mut self, instance: &CheckServiceNode, sidecars: &[&CheckServiceNode]) {
-        let checks =
-            instance.checks.iter().chain(sidecars.iter().flat_map(|candidate| &candidate.checks));
+    fn add_instance(&mut self, instance: &CheckServiceNode, sidecars: &Sidecars<'_>) {
         self.instances += 1;
-        self.passing += usize::from(!Health::worst(checks).is_failing());
+        self.healthy += usize::from(sidecars.is_healthy(instance));
         self.is_in_mesh |= instance.service.connect.native;
         self.external_sources.extend(external_source(instance).cloned());
         self.tags.extend(instance.service.tags.iter().cloned());

@@ -1,7 +1,6 @@
 //! The label for the cluster that a row belongs to.
 
 use askama::{Template, filters::HtmlSafe};
-use troubleshoot::topology::Health;
 
 use super::note::Note;
 use crate::{
@@ -42,15 +41,15 @@ impl ClusterLabel {
 pub(super) fn health_with_note(
     context: &RenderContext<'_>,
     peer: &str,
-    status: Health,
+    mark: Badge,
     note: Note,
 ) -> (Badge, Note) {
     match context.data.peer(peer) {
         Some(row) if row.is_stale() => (Badge::health(None), Note::new("Last known state")),
         None if !peer.is_empty() && note.text.is_empty() => {
             let note = Note::new("Last known state; its age needs peering:read");
-            (Badge::health(Some(status)), note)
+            (mark, note)
         }
-        _ => (Badge::health(Some(status)), note),
+        _ => (mark, note),
     }
 }

@@ -76,6 +76,7 @@ fn row<'a>(context: &RenderContext<'_>, node: &'a NodeRow) -> Row<'a> {
         (None, 1) => Note::new("1 failing instance"),
         (None, failing) => Note::new(format!("{failing} failing instances")),
     };
-    let (mark, note) = health_with_note(context, &node.peer, node.status, note);
+    let (mark, note) =
+        health_with_note(context, &node.peer, Badge::health(Some(node.status)), note);
     Row { node, cluster: ClusterLabel::new(context, &node.peer), mark, note }
 }

@@ -36,6 +36,8 @@ struct Tile {
     title: &'static str,
     href: String,
     total: usize,
+    /// Number of further rows that the list shows, from peers.
+    imported: usize,
     /// The permission without which the counts are unknown; empty if the caller has it.
     missing_permission: &'static str,
     counts: Vec<Count>,
@@ -58,10 +60,20 @@ impl<'a> View<'a> {
         for mark in context.data.peers.iter().map(Badge::peer) {
             peers.entry(mark.word).or_insert((mark, 0)).1 += 1;
         }
-        let services = by_health(&overview.services);
+        let mut services = overview.services.clone();
+        let critical = services.entry(Health::Critical).or_default();
+        *critical = critical.saturating_sub(overview.degraded_services);
+        let mut services = by_health(&services);
+        services.push((Badge::service(Health::Critical, true), overview.degraded_services));
         let tiles = vec![
-            tile(context, "Services", &["service:read", "node:read"], services),
-            tile(context, "Nodes", &["node:read"], by_health(&overview.nodes)),
+            Tile {
+                imported: overview.imported_services,
+                ..tile(context, "Services", &["service:read", "node:read"], services)
+            },
+            Tile {
+                imported: overview.imported_nodes,
+                ..tile(context, "Nodes", &["node:read"], by_health(&overview.nodes))
+            },
             tile(context, "Peers", &["peering:read"], peers.into_values().collect()),
         ];
         Self { tiles, ..Self::without_store(context, "") }
@@ -100,7 +112,8 @@ fn tile(
     };
     let missing = &context.data.permissions.missing_reads;
     let is_missing = |permission: &&str| missing.iter().any(|name| &**name == *permission);
-    counts.sort_by_key(|(mark, _)| mark.tone.sort_key());
+    counts.retain(|(_, count)| *count > 0);
+    counts.sort_by_key(|(mark, _)| mark.sort_key());
     let total: usize = counts.iter().map(|(_, count)| count).sum();
     // One failure among thousands must still be visible.
     let shared_length = BAR_LENGTH.saturating_sub(MIN_SEGMENT_LENGTH * counts.len());
@@ -114,6 +127,7 @@ fn tile(
         title,
         href: href(""),
         total,
+        imported: 0,
         missing_permission: permissions.iter().copied().find(is_missing).unwrap_or_default(),
         counts: counts.into_iter().map(with_segment).collect(),
     }

@@ -19,7 +19,7 @@ use super::{
     peer_dialogs::delete_dialog,
     peers::menu,
     retry::RetryButton,
-    steps::{SetupStep, steps},
+    steps::{SetupStep, remaining_steps},
     trouble::PeeringProblem,
 };
 use crate::{
@@ -53,7 +53,7 @@ pub(super) struct View<'a> {
     freshness: FreshnessLabel,
     tab: Tab,
     tabs: Vec<TabLink>,
-    steps: Vec<SetupStep>,
+    steps: Vec<(usize, SetupStep)>,
     export: Button,
     commands: Commands,
     dialog: String,
@@ -94,7 +94,7 @@ impl<'a> View<'a> {
         };
         let mut imported: Vec<&ServiceRow> = peer.imported.iter().collect();
         let mut exported: Vec<&ExportRow> = peer.exported.iter().collect();
-        imported.sort_by_key(|service| !service.status.is_failing());
+        imported.sort_by_key(|service| imported_health(row, service).sort_key());
         let bar = filter(context, row, tab, &mut imported, &mut exported);
         let footer = match tab {
             Tab::Imported => ListFooter::paginate(context, &mut imported),
@@ -122,7 +122,7 @@ impl<'a> View<'a> {
             freshness: FreshnessLabel::new(context, row),
             tab,
             tabs,
-            steps: steps(context, row, peer),
+            steps: remaining_steps(context, row, peer),
             export: Button::link(
                 "Export services",
                 context.href(&format!("peers/{}/export", url::encode_segment(&peer.name))),
@@ -134,9 +134,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Returns a service's health badge, which is unknown while the peer is disconnected.
     fn health(&self, service: &ServiceRow) -> Badge {
-        Badge::health((!self.row.is_stale()).then_some(service.status))
+        imported_health(self.row, service)
     }
 
     /// Returns the known quotas, each with its label and a badge if it needs attention.
@@ -173,6 +172,15 @@ impl<'a> View<'a> {
     }
 }
 
+/// Returns a service's health badge, which is unknown while the peer is disconnected.
+fn imported_health(peer: &PeerRow, service: &ServiceRow) -> Badge {
+    if peer.is_stale() {
+        Badge::health(None)
+    } else {
+        Badge::service(service.status, service.healthy > 0)
+    }
+}
+
 /// Applies the page's filters to the services of the open tab, if it has many.
 fn filter(
     context: &RenderContext<'_>,
@@ -185,7 +193,7 @@ fn filter(
     let path = format!("peers/{}/{}", url::encode_segment(&peer.name), tab.path());
     match tab {
         Tab::Imported if imported.len() > MAX_PREVIEW_ROWS => {
-            let mark = |row: &ServiceRow| Badge::health((!peer.is_stale()).then_some(row.status));
+            let mark = |row: &ServiceRow| imported_health(peer, row);
             imported.retain(|row| {
                 list.matches(
                     &peer.name,

@@ -73,7 +73,8 @@ fn row<'a>(context: &RenderContext<'_>, hit: &'a Hit) -> Row<'a> {
         mark: match (hit.kind, hit.status) {
             (HitKind::Peer, _) => context.data.peer(name).map(Badge::peer),
             (_, Some(status)) => {
-                Some(health_with_note(context, &hit.peer, status, Note::default()).0)
+                let mark = Badge::service(status, hit.has_healthy_instance);
+                Some(health_with_note(context, &hit.peer, mark, Note::default()).0)
             }
             (_, None) => None,
         },

@@ -79,7 +79,7 @@ impl<'a> View<'a> {
             .map(|item| row(context, item, &sidecars.for_instance(item), is_stale))
             .collect();
         rows.sort_by(|a, b| b.status.cmp(&a.status).then_with(|| a.id.cmp(&b.id)));
-        let passing = rows.iter().filter(|row| !row.status.is_failing()).count();
+        let healthy = service.instances.iter().filter(|it| sidecars.is_healthy(it)).count();
         let sidecar_health = Health::worst(service.sidecars.iter().flat_map(|item| &item.checks));
         let worst = rows.iter().map(|row| row.status.max(sidecar_health)).max();
         let is_typical = |item: &CheckServiceNode| item.service.kind.is_typical();
@@ -124,13 +124,15 @@ impl<'a> View<'a> {
                     .instances
                     .first()
                     .map_or(&ServiceKind::Typical, |instance| &instance.service.kind),
-                Badge::health(worst.filter(|_| !is_stale)),
+                worst
+                    .filter(|_| !is_stale)
+                    .map_or(Badge::health(None), |worst| Badge::service(worst, healthy > 0)),
             ),
             proxies_url: proxies_url(context, service),
             check_url: context.href("call") + &call.query(),
-            count_label: match rows.len() - passing {
+            count_label: match rows.len() - healthy {
                 0 => rows.len().to_string(),
-                _ => format!("{passing} of {} passing", rows.len()),
+                _ => format!("{healthy} of {} healthy", rows.len()),
             },
             cluster: ClusterLabel::new(context, &location.peer),
             freshness: peer.map(|peer| FreshnessLabel::new(context, peer)),

@@ -8,6 +8,7 @@ mod party;
 mod peer_topology;
 mod proxies;
 mod routing;
+mod split_form;
 mod topology;
 
 use askama::Template;

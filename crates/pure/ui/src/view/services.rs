@@ -60,7 +60,7 @@ impl<'a> View<'a> {
         let statuses: Vec<_> = rows.iter().map(|row| (row.mark.word, row.mark.tone)).collect();
         rows.retain(|row| list.matches_status(row.mark.word));
         rows.sort_by_key(|row| {
-            let urgency = if list.sort == Sort::Name { 0 } else { row.mark.tone.sort_key() };
+            let urgency = (list.sort != Sort::Name).then(|| row.mark.sort_key());
             (urgency, &row.service.name, &row.service.peer)
         });
         Self {
@@ -87,7 +87,8 @@ fn row<'a>(context: &RenderContext<'_>, service: &'a ServiceRow) -> Row<'a> {
         Some((check, node)) => Note::new(format!("{check} on {node}")),
         None => Note::default(),
     };
-    let (mark, note) = health_with_note(context, &service.peer, service.status, note);
+    let mark = Badge::service(service.status, service.healthy > 0);
+    let (mark, note) = health_with_note(context, &service.peer, mark, note);
     let exported_to = match service.exported_to.len() {
         0..=3 => joined(service.exported_to.iter().map(PeerName::as_shared)),
         count => format!("{count} peers"),

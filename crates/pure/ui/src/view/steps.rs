@@ -20,53 +20,47 @@ pub(super) struct SetupStep {
     pub(super) href: String,
 }
 
-const DONE_BADGE: Badge = Badge::small(Tone::Ok, "done", "Done");
 const NEXT_STEP_BADGE: Badge = Badge::small(Tone::None, "half", "Next");
 const WAITING_BADGE: Badge = Badge::small(Tone::None, "unknown", "Waiting");
 const FAILED_BADGE: Badge = Badge::small(Tone::Bad, "critical", "Needs attention");
 const INCOMPLETE_BADGE: Badge = Badge::small(Tone::Warn, "warning", "Needs attention");
 const UNENFORCED_BADGE: Badge = Badge::small(Tone::Warn, "warning", "Not enforced");
-const OPTIONAL_BADGE: Badge = Badge::small(Tone::None, "unknown", "Optional");
 const UNKNOWN_BADGE: Badge = Badge::small(Tone::None, "unknown", "Unknown");
 
-/// Returns the four steps: connect, stream, export and authorize.
-pub(super) fn steps(context: &RenderContext<'_>, row: &PeerRow, peer: &Peer) -> Vec<SetupStep> {
-    let step = |word, mark, text: &str, href: String| SetupStep {
-        word,
-        mark,
-        text: text.to_owned(),
-        href,
+/// Returns the steps that are not complete, with their numbers: connect, stream, export and
+/// authorize. A cluster that only imports needs neither of the last two.
+pub(super) fn remaining_steps(
+    context: &RenderContext<'_>,
+    row: &PeerRow,
+    peer: &Peer,
+) -> Vec<(usize, SetupStep)> {
+    let step = |word, mark, text: &str, href: String| {
+        Some(SetupStep { word, mark, text: text.to_owned(), href })
     };
     let is_token_used = row.state != PeeringState::Pending;
     let connect = if is_token_used {
-        step("Connect", DONE_BADGE, "The token was used", String::new())
+        None
     } else {
         step("Connect", NEXT_STEP_BADGE, "The token has not been used yet", String::new())
     };
     let stream = match row.state {
-        PeeringState::Active => {
-            step("Stream", DONE_BADGE, "The clusters are connected", String::new())
-        }
+        PeeringState::Active => None,
         PeeringState::Pending | PeeringState::Establishing => {
             step("Stream", WAITING_BADGE, "Waiting for the clusters to connect", String::new())
         }
         _ => step("Stream", FAILED_BADGE, "The clusters are not connected", String::new()),
     };
-    let exports = peer.exported.len();
-    let export_url = context.peer_url(&row.name, Tab::Exported);
-    let only_imports = exports == 0 && !peer.imported.is_empty();
-    let export = match exports {
-        0 if only_imports => {
-            step("Export", OPTIONAL_BADGE, "This cluster only imports", export_url)
-        }
-        0 => step(
+    let shares_nothing = peer.exported.is_empty() && peer.imported.is_empty();
+    let export = if shares_nothing {
+        let mark = if is_token_used { NEXT_STEP_BADGE } else { WAITING_BADGE };
+        step(
             "Export",
-            if is_token_used { NEXT_STEP_BADGE } else { WAITING_BADGE },
+            mark,
             "Choose the services to export",
-            export_url,
-        ),
-        1 => step("Export", DONE_BADGE, "1 service", export_url),
-        _ => step("Export", DONE_BADGE, &format!("{exports} services"), export_url),
+            context.peer_url(&row.name, Tab::Exported),
+        )
+    } else {
+        None
     };
     let find_export = |predicate: fn(&AllowedCallers) -> bool| {
         let mut all =
@@ -85,13 +79,7 @@ pub(super) fn steps(context: &RenderContext<'_>, row: &PeerRow, peer: &Peer) -> 
     };
     let authorize_url = context.href("intentions") + &draft.query("?");
     let authorize = match first_problem {
-        _ if only_imports => step(
-            "Authorize",
-            OPTIONAL_BADGE,
-            "The peer's intentions decide on calls to imported services",
-            String::new(),
-        ),
-        _ if exports == 0 => step(
+        _ if shares_nothing => step(
             "Authorize",
             WAITING_BADGE,
             "Create intentions for exported services",
@@ -108,9 +96,8 @@ pub(super) fn steps(context: &RenderContext<'_>, row: &PeerRow, peer: &Peer) -> 
             let text = format!("No service in the peer may call {}", export.name);
             step("Authorize", INCOMPLETE_BADGE, &text, authorize_url)
         }
-        None => {
-            step("Authorize", DONE_BADGE, "Every exported service allows a source", authorize_url)
-        }
+        None => None,
     };
-    vec![connect, stream, export, authorize]
+    let steps = (1..).zip([connect, stream, export, authorize]);
+    steps.filter_map(|(number, step)| Some((number, step?))).collect()
 }

@@ -12,6 +12,7 @@ use state::{Reader, query::LeaderView};
 use syntax::duration::GoDuration;
 use troubleshoot::topology::{Directory, Party, Presence, ROUTING_KINDS, ServiceRef, compile};
 
+use super::split_draft::SplitDraft;
 use crate::{data::service::Service, location::PageLocation};
 
 /// Maximum number of targets on a page. Routes can share a splitter, so the unfolded chain can be
@@ -31,6 +32,8 @@ pub struct Routing {
     pub is_truncated: bool,
     /// The reason that the chain does not compile.
     pub error: Option<String>,
+    #[serde(default)]
+    pub split_draft: Option<SplitDraft>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +94,7 @@ impl Routing {
             routes: Vec::new(),
             is_truncated: false,
             error: None,
+            split_draft: None,
         };
         match compile(reader, &service, &location.datacenter) {
             Ok(chain) => {
@@ -98,6 +102,9 @@ impl Routing {
                 routing.routes = walk.routes(reader);
                 routing.is_truncated = walk.count > MAX_TARGETS;
                 routing.protocol = chain.protocol.clone();
+                if chain.protocol.is_http_like() {
+                    routing.split_draft = SplitDraft::read(reader, &location.tenancy, name);
+                }
             }
             Err(error) => routing.error = Some(error.to_string()),
         }

@@ -88,7 +88,7 @@ pub(super) fn overall_badge(presence: Presence, fault: Option<&ProxyFault>) -> B
 
 const fn presence_badge(presence: Presence) -> Badge {
     match presence {
-        Presence::Known { status, .. } => Badge::health(Some(status)),
+        Presence::Known { status, healthy, .. } => Badge::service(status, healthy > 0),
         Presence::Absent => Badge::small(Tone::Bad, "critical", "No instances"),
         Presence::Hidden | Presence::Untracked => UNKNOWN,
     }

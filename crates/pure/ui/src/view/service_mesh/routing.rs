@@ -1,9 +1,12 @@
 //! The routing tab of a service.
+//!
+//! Each resolver is drawn once, with a line from every share that leads to it. The style sheet
+//! gives the items of a list equal heights, so a line's ends are fractions of the chain's height.
 
 use askama::Template;
 use troubleshoot::topology::Presence;
 
-use super::party::PartyLabel;
+use super::{party::PartyLabel, split_form::SplitForm};
 use crate::{
     command::Commands,
     context::RenderContext,
@@ -12,6 +15,9 @@ use crate::{
     url::encode_segment,
     view::{ICONS, service_header::ServiceHeader},
 };
+
+/// Height of the `viewBox` of the lines.
+const HEIGHT: usize = 100_000;
 
 #[derive(Template)]
 #[template(path = "routing.html")]
@@ -23,6 +29,8 @@ pub(super) struct View<'a> {
     /// Kind and URL of each config entry.
     entries: Vec<(&'a str, String)>,
     routes: Vec<RouteRow<'a>>,
+    resolvers: Vec<ResolverRow<'a>>,
+    split_form: Option<SplitForm<'a>>,
     commands: Commands,
 }
 
@@ -30,14 +38,26 @@ struct RouteRow<'a> {
     route: &'a Route,
     /// The heading of a route without conditions.
     catch_all: &'static str,
-    splits: Vec<SplitRow<'a>>,
+    shares: Vec<Share>,
 }
 
-struct SplitRow<'a> {
-    split: &'a Split,
+/// The part of a route's traffic that one resolver gets.
+struct Share {
     percent: String,
+    /// The resolver's primary target.
+    target: String,
+    /// Position of the resolver in its list.
+    resolver: usize,
+    /// `down` or `unused`; empty if a target takes the traffic.
+    state: &'static str,
+    /// The SVG path to the resolver.
+    line: String,
+}
+
+struct ResolverRow<'a> {
+    split: &'a Split,
     targets: Vec<TargetRow<'a>>,
-    /// `true` if the split gets traffic, and certainly no target can take it.
+    /// `true` if the resolver gets traffic, and certainly no target can take it.
     is_down: bool,
 }
 
@@ -53,11 +73,17 @@ impl<'a> View<'a> {
         let name = &data.party.service.name;
         let escaped = encode_segment(name);
         let catch_all = if data.routes.len() > 1 { "All other requests" } else { "All traffic" };
-        let route = |route: &'a Route| RouteRow {
+        let resolvers: Vec<_> = distinct_resolvers(&data.routes)
+            .into_iter()
+            .map(|it| resolver_row(context, it))
+            .collect();
+        let height = HEIGHT / data.routes.len().max(1);
+        let route = |(position, route): (usize, &'a Route)| RouteRow {
             route,
             catch_all,
-            splits: route.splits.iter().map(|split| split_row(context, split)).collect(),
+            shares: shares(route, position * height, height, &resolvers),
         };
+        let routes = data.routes.iter().enumerate().map(route).collect();
         let entry_url = |kind: &str| context.href(&ConfigPage::entry_path(kind, name));
         let api_path = context.api_path(&format!("/v1/discovery-chain/{escaped}"));
         Self {
@@ -71,13 +97,56 @@ impl<'a> View<'a> {
                 PartyLabel::new(context, &data.party).mark,
             ),
             entries: data.entries.iter().map(|kind| (&**kind, entry_url(kind))).collect(),
-            routes: data.routes.iter().map(route).collect(),
+            routes,
+            resolvers,
+            split_form: data.split_draft.as_ref().map(|it| SplitForm::new(context, name, it)),
             commands: Commands::default().add_curl_get(context, &api_path),
         }
     }
 }
 
-fn split_row<'a>(context: &RenderContext<'_>, split: &'a Split) -> SplitRow<'a> {
+/// Returns one split for each resolver: that with the most traffic.
+fn distinct_resolvers(routes: &[Route]) -> Vec<&Split> {
+    let mut found: Vec<&Split> = Vec::new();
+    for split in routes.iter().flat_map(|route| &route.splits) {
+        match found.iter_mut().find(|other| other.targets == split.targets) {
+            Some(other) if other.weight < split.weight => *other = split,
+            Some(_) => {}
+            None => found.push(split),
+        }
+    }
+    found
+}
+
+/// Returns the shares of a route that starts at `top` and has this `height`.
+fn shares(route: &Route, top: usize, height: usize, resolvers: &[ResolverRow<'_>]) -> Vec<Share> {
+    let share = |(position, split): (usize, &Split)| {
+        let (resolver, row) =
+            resolvers.iter().enumerate().find(|(_, row)| row.split.targets == split.targets)?;
+        let TargetRow { label, target, .. } = row.targets.first()?;
+        let from = top + height * (2 * position + 1) / (2 * route.splits.len());
+        let to = HEIGHT * (2 * resolver + 1) / (2 * resolvers.len());
+        let names = [("", &*label.name), (" in ", &*label.cluster), (" subset ", &*target.subset)];
+        Some(Share {
+            percent: percent(split.weight),
+            target: names
+                .into_iter()
+                .filter(|(_, name)| !name.is_empty())
+                .flat_map(<[&str; 2]>::from)
+                .collect(),
+            resolver,
+            state: match split.weight {
+                0 => "unused",
+                _ if row.is_down => "down",
+                _ => "",
+            },
+            line: format!("M0 {from}C55 {from} 45 {to} 100 {to}"),
+        })
+    };
+    route.splits.iter().enumerate().filter_map(share).collect()
+}
+
+fn resolver_row<'a>(context: &RenderContext<'_>, split: &'a Split) -> ResolverRow<'a> {
     // A target of unknown health may take the traffic, so none after it is known to be active.
     let mut earlier_are_down = split.weight > 0;
     let mut targets = Vec::new();
@@ -94,7 +163,7 @@ fn split_row<'a>(context: &RenderContext<'_>, split: &'a Split) -> SplitRow<'a> 
         targets.push(TargetRow { target, label, role, is_active: is_next && is_up });
         earlier_are_down &= is_down;
     }
-    SplitRow { split, percent: percent(split.weight), targets, is_down: earlier_are_down }
+    ResolverRow { split, targets, is_down: earlier_are_down }
 }
 
 fn percent(hundredths: u32) -> String {
