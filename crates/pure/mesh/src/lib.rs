@@ -41,6 +41,7 @@ pub mod released;
 
 pub mod builtin;
 mod choose;
+pub mod traffic;
 
 // Authorization for the API and the CLI.
 mod callers;

@@ -5,6 +5,7 @@
 //! they arrive separately in an [`Update`], so that a change of health recomputes no plan.
 
 mod cluster;
+mod destinations;
 mod endpoint_list;
 mod endpoints;
 mod extension;
@@ -26,6 +27,8 @@ use model::{
 use serde::{Deserialize, Serialize};
 
 pub use cluster::{Cluster, Discovery, Protocol, UpstreamTls};
+pub use destinations::Destinations;
+pub(crate) use destinations::local_end;
 pub(crate) use endpoint_list::mix;
 pub use endpoint_list::{Endpoint, EndpointList, Health};
 pub use endpoints::{Endpoints, EndpointsDelta, EndpointsQuery, UpstreamError};
@@ -60,6 +63,9 @@ pub struct Plan {
     /// In the order in which they are applied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extensions: Vec<Extension>,
+    /// `None` if the proxy does not report its calls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub destinations: Option<Destinations>,
     /// Settings that have no effect with any proxy, one line each.
     pub warnings: Vec<String>,
 }

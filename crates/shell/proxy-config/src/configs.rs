@@ -6,6 +6,7 @@ mod follow;
 mod progress;
 mod proxy_key;
 mod status;
+mod traffic;
 mod watch;
 
 use std::sync::{

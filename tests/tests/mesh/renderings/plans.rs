@@ -50,6 +50,7 @@ pub(super) fn empty_plan(home: &TestCa, east: &TestCa) -> Plan {
         clusters: [].into(),
         access_logs: Default::default(),
         extensions: Vec::new(),
+        destinations: None,
         warnings: Vec::new(),
     }
 }

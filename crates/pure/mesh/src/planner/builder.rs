@@ -11,6 +11,7 @@ use model::{
     config_entry::{Entries, MeshHttp, RequestNormalization},
     connect::ServiceId,
     intention::Service,
+    mesh::traffic::FlowEnd,
     peering::TrustBundle,
 };
 use state::Reader;
@@ -20,8 +21,8 @@ use crate::{
     authorize::DefaultPolicy,
     inbound::{consumer_peers, local_trust, peer_bundle, rules_for},
     plan::{
-        Authorization, ClientCertHeader, Cluster, DownstreamTls, Identity, Listener, Plan,
-        ProxyKind, UpstreamError,
+        Authorization, ClientCertHeader, Cluster, Destinations, DownstreamTls, Identity, Listener,
+        Plan, ProxyKind, UpstreamError,
     },
     sidecar::ServiceAccess,
 };
@@ -60,6 +61,7 @@ impl<'r> Builder<'r> {
             clusters: BTreeMap::new(),
             access_logs: Default::default(),
             extensions: Vec::new(),
+            destinations: Some(Destinations::default()),
             warnings: Vec::new(),
         };
         Some(Self {
@@ -76,8 +78,27 @@ impl<'r> Builder<'r> {
     pub(super) fn configure(&mut self, merged: &ConnectProxy) {
         self.plan.access_logs = merged.access_logs.clone();
         self.tracing_json = opaque::text(&merged.config, "envoy_listener_tracing_json");
+        match merged.config.get("report_traffic") {
+            Some(value) if *value == false || *value == "false" => self.plan.destinations = None,
+            Some(value) if *value != true && *value != "true" && !value.is_null() => {
+                self.warn("report_traffic has no effect: set it to true or false".to_owned());
+            }
+            _ => {}
+        }
         if merged.config.contains_key("xds_fetch_timeout_ms") {
             self.warn("xds_fetch_timeout_ms has no effect: it is not supported".to_owned());
+        }
+    }
+
+    /// Counts the calls through the entry `name` of a table as calls to `service`.
+    pub(super) fn count_calls(
+        &mut self,
+        table: fn(&mut Destinations) -> &mut BTreeMap<Str, FlowEnd>,
+        name: &Str,
+        service: FlowEnd,
+    ) {
+        if let Some(destinations) = &mut self.plan.destinations {
+            table(destinations).entry(name.clone()).or_insert(service);
         }
     }
 

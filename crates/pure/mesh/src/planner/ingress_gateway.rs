@@ -29,7 +29,7 @@ use super::{
 use crate::{
     plan::{
         ChainMatch, Direction, DownstreamTls, FilterChain, Forwarding, Http, INGRESS_WILDCARD,
-        Identity, Protocol, VirtualHost, certified_name,
+        Identity, Protocol, VirtualHost, certified_name, local_end,
     },
     sidecar::HostPort,
 };
@@ -209,6 +209,7 @@ impl<'a> Ingress<'a> {
     fn tcp_chain(&self, builder: &mut Builder<'_>, only: &Exposed<'_>) -> (Str, Vec<FilterChain>) {
         let Exposed { id, chain, options, .. } = only;
         let prefix = gateway::stat_prefix(builder, "upstream.", &id.tenancy, &id.name);
+        builder.count_calls(|it| &mut it.chains, &prefix, local_end(&id.tenancy, &id.name));
         let chain = FilterChain::plaintext(prefix, builder.add_chain(chain, options));
         (options.route_name.clone(), vec![FilterChain { tls: self.tls(None), ..chain }])
     }
@@ -238,6 +239,7 @@ impl<'a> Ingress<'a> {
         for service in services {
             let Exposed { id, settings, options, .. } = service;
             let host = self.virtual_host(builder, service, &mut domains);
+            builder.count_calls(|it| &mut it.hosts, &host.name, local_end(&id.tenancy, &id.name));
 
             // A service with its own certificate needs a filter chain that matches its hosts by
             // SNI.

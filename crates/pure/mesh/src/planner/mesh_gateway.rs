@@ -19,6 +19,7 @@ use model::{
     },
     connect::peered_sni,
     mesh::discovery_chain::{Chain, Overrides, ServiceId},
+    mesh::traffic::FlowEnd,
     peering::PeerRoute,
     tenancy::DEFAULT,
 };
@@ -34,7 +35,7 @@ use super::{
 };
 use crate::plan::{
     ClientCertHeader, Cluster, Direction, Discovery, Endpoint, Endpoints, EndpointsQuery,
-    FilterChain, Forwarding, Health, Identity, Protocol,
+    FilterChain, Forwarding, Health, Identity, Protocol, local_end,
 };
 
 /// A destination to which TLS passes through, under a cluster that is named after its server name.
@@ -116,6 +117,7 @@ fn add_export(builder: &mut Builder<'_>, export: &MeshExport, chains: &mut Named
         }
     };
     let prefix = gateway::stat_prefix(builder, "mesh_gateway_local_peered.", &id.tenancy, &id.name);
+    builder.count_calls(|it| &mut it.chains, &prefix, local_end(&id.tenancy, &id.name));
     for peer in peers {
         let domain = &builder.plan.trust.local.trust_domain;
         let server_name = peered_sni(&id.name, &id.tenancy, &peer, domain);
@@ -217,12 +219,15 @@ fn imports(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Passthrough>
         }
         for (sni, (namespace, name)) in services {
             let description = format!("{name} at peer {peer}");
+            let imported = FlowEnd::new(peer, &partition, &namespace, &name);
             let scope = scope.clone();
             let filter = Str::default();
             let query =
                 EndpointsQuery::Connect { scope, namespace, name, filter, only_passing: false };
             let cluster = gateway::cluster(service, &description, Discovery::Query(query));
-            imports.push(add_passthrough(builder, &sni, cluster));
+            let passthrough = add_passthrough(builder, &sni, cluster);
+            builder.count_calls(|it| &mut it.clusters, &passthrough.cluster, imported);
+            imports.push(passthrough);
         }
     }
     imports

@@ -30,7 +30,7 @@ use crate::{
     inbound::is_upstream,
     plan::{
         ChainMatch, Cluster, Direction, Discovery, FilterChain, Forwarding, Http, Listener,
-        Protocol, Route,
+        Protocol, Route, local_end,
     },
     sidecar::{BindAddress, HostPort},
 };
@@ -232,6 +232,7 @@ impl Outbound {
             named.cluster.connect_timeout = timeout.unwrap_or(named.cluster.connect_timeout);
             let cluster =
                 builder.add_cluster(&format!("passthrough~{}", named.name), named.cluster);
+            builder.count_calls(|it| &mut it.clusters, &cluster, local_end(&tenancy, &name));
             let Tenancy { partition, namespace } = tenancy;
             let stat_name = format!("{name}.{namespace}.{partition}.{}", builder.plan.datacenter);
             let matching = ChainMatch::Destination { addresses, port: None };
@@ -282,6 +283,8 @@ impl Outbound {
                 let named = builder.local_cluster(Some(&identity), service, None, Some(&name));
                 let cluster =
                     builder.add_cluster(&name, named.configured(protocol, &options).cluster);
+                let external = local_end(&target.service.tenancy, &target.service.name);
+                builder.count_calls(|it| &mut it.clusters, &cluster, external);
 
                 // A TCP destination is recognized by its IP address or, for a host name, by SNI.
                 if !protocol.is_http() {

@@ -8,6 +8,7 @@ use model::{
     config_entry::{PassiveHealthCheck, UpstreamLimits},
     connect::service_sni,
     mesh::discovery_chain::{Chain, Overrides, ServiceId},
+    mesh::traffic::FlowEnd,
 };
 use serde_json::Value;
 use state::ServiceQuery;
@@ -22,7 +23,7 @@ use super::{
 use crate::{
     plan::{
         Direction, Discovery, EndpointsQuery, FilterChain, Forwarding, Listener, Protocol, Route,
-        UpstreamError,
+        UpstreamError, local_end,
     },
     sidecar::{BindAddress, HostPort},
 };
@@ -157,6 +158,7 @@ impl<'u> Destination<'u> {
             }
         };
         let stat_prefix = names::stat_prefix("upstream.", &stat_name);
+        builder.count_calls(|it| &mut it.chains, &stat_prefix, local_end(&self.tenancy, name));
         Planned { filter_chain: FilterChain::plaintext(stat_prefix, forwarding), chain: chain.ok() }
     }
 
@@ -244,7 +246,10 @@ impl<'u> Destination<'u> {
         let route = Route { timeout: Some(Duration::ZERO), ..Route::to_cluster(cluster) };
         let stat_name = format!("{name}.{}.{peer}", self.tenancy.namespace);
         let forwarding = self.forwarding(builder, protocol, &stat_name, route);
-        FilterChain::plaintext(names::stat_prefix("upstream_peered.", &stat_name), forwarding)
+        let stat_prefix = names::stat_prefix("upstream_peered.", &stat_name);
+        let service = FlowEnd { peer: peer.clone(), ..local_end(&self.tenancy, name) };
+        builder.count_calls(|it| &mut it.chains, &stat_prefix, service);
+        FilterChain::plaintext(stat_prefix, forwarding)
     }
 
     /// Gives each target of the query a cluster, so that a change of health changes no plan.
@@ -279,6 +284,13 @@ impl<'u> Destination<'u> {
 
     fn query_target(&self, builder: &mut Builder<'_>, target: ServiceQuery) -> NamedCluster {
         let ServiceQuery { scope, namespace, name, .. } = target;
+        // The query's calls count as calls to its first target.
+        let service = FlowEnd::new(&scope.peer, &scope.partition, &namespace, &name);
+        builder.count_calls(
+            |it| &mut it.chains,
+            &names::stat_prefix("upstream.", &self.id),
+            service,
+        );
         let tenancy = Tenancy { partition: scope.partition, namespace };
         let identity = builder.identity();
         let mut named = if !scope.peer.is_local() {

@@ -123,6 +123,7 @@ pub(crate) fn plan() -> Plan {
         clusters: ["db", "cache"].map(|name| (name.into(), upstream(name))).into(),
         access_logs: Default::default(),
         extensions: Vec::new(),
+        destinations: None,
         warnings: Vec::new(),
     }
 }

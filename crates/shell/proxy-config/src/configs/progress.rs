@@ -33,12 +33,14 @@ pub(super) struct Progress {
     /// Set while the agent has long been unable to read a part of the configuration.
     pub(super) is_stalled: bool,
     /// The number by which a built-in proxy names this stream in its acknowledgements.
-    ack_key: Option<u64>,
+    pub(super) ack_key: Option<u64>,
+    /// Set once the proxy is known to be able to report its calls.
+    pub(super) can_report: bool,
     /// End of the last drain after a denial, on both clocks.
     drain_end: Option<(Instant, Timestamp)>,
     sent: u64,
     applied: u64,
-    plan: Option<Arc<Plan>>,
+    pub(super) plan: Option<Arc<Plan>>,
     errors: BTreeMap<EndpointsQuery, UpstreamError>,
     leaves: BTreeMap<Identity, LeafValidity>,
 }
@@ -53,6 +55,7 @@ impl Progress {
             acknowledged_at: None,
             is_stalled: false,
             ack_key,
+            can_report: false,
             drain_end: None,
             sent: 0,
             applied: 0,
@@ -103,6 +106,10 @@ impl Progress {
         } else {
             (self.state, self.pending_since) = (state, None);
         }
+    }
+
+    pub(super) fn is_reporting(&self) -> bool {
+        self.can_report && self.plan.as_ref().is_some_and(|plan| plan.destinations.is_some())
     }
 
     pub(super) fn start_drain(&mut self, drain_time: Duration, now: Instant, wall: Timestamp) {

@@ -9,6 +9,8 @@
 //! A proxy of another node gets no check, because a controller owns its rows in the catalog. Its
 //! problem is only a part of its status.
 
+mod traffic;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -61,6 +63,10 @@ pub(super) struct StatusBoard {
     stopping: CancellationToken,
     /// Has a single waiter, which reports to the servers.
     pub(super) changed: Notify,
+    /// Like `changed`, for the state of a flow.
+    pub(super) traffic_changed: Notify,
+    /// The origin of the times in the windows of calls.
+    started_at: Instant,
 }
 
 #[derive(Debug, Default)]
@@ -85,6 +91,7 @@ struct Record {
     rotation: Option<Rotation>,
     /// The last denial while no stream was connected, with the time until which it is reported.
     denial: Option<(StreamDenial, Instant)>,
+    calls: mesh::traffic::Window,
 }
 
 /// A rejection that is not published yet, because the proxy may have a new token.
@@ -138,7 +145,15 @@ impl StatusBoard {
         tasks: TaskTracker,
         stopping: CancellationToken,
     ) -> Self {
-        Self { local, records: Mutex::default(), tasks, stopping, changed: Notify::new() }
+        Self {
+            local,
+            records: Mutex::default(),
+            tasks,
+            stopping,
+            changed: Notify::new(),
+            traffic_changed: Notify::new(),
+            started_at: Instant::now(),
+        }
     }
 
     pub(super) fn get(&self, proxy: &ScopedId) -> ProxyStatus {

@@ -135,6 +135,7 @@ impl HttpProxy {
             clusters: [("app".into(), static_cluster(&[app.local_addr().unwrap().port()]))].into(),
             access_logs: Default::default(),
             extensions: Vec::new(),
+            destinations: Some(Default::default()),
             warnings: Vec::new(),
         };
         let (updates, receiver) = mpsc::channel(1);

@@ -133,6 +133,7 @@ pub(crate) fn empty_plan(service: &str, cluster: &Cluster) -> Plan {
         clusters: BTreeMap::new(),
         access_logs: Default::default(),
         extensions: Vec::new(),
+        destinations: Some(Default::default()),
         warnings: Vec::new(),
     }
 }

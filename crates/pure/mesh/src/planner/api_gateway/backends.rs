@@ -8,7 +8,7 @@ use model::{
 };
 
 use crate::{
-    plan::{Route, UpstreamError},
+    plan::{Route, UpstreamError, local_end},
     planner::{
         builder::Builder,
         chain::ChainOptions,
@@ -47,6 +47,10 @@ impl Backends {
                 NamedCluster::unavailable(format!("unavailable~{id}"), &id.to_string(), error);
             Route::to_cluster(builder.add_cluster(&named.name, named.cluster))
         });
+        for target in &route.clusters {
+            let backend = local_end(&id.tenancy, &id.name);
+            builder.count_calls(|it| &mut it.clusters, &target.cluster, backend);
+        }
         self.routes.insert(id.clone(), route.clone());
         route
     }

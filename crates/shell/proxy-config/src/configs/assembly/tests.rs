@@ -59,6 +59,7 @@ fn plan(upstreams: &[(&str, &str)]) -> Plan {
         clusters: upstreams.iter().map(cluster).collect(),
         access_logs: Default::default(),
         extensions: Vec::new(),
+        destinations: None,
         warnings: Vec::new(),
     }
 }

@@ -1,0 +1,14 @@
+//! Turns the calls that a proxy observes into its recent traffic.
+//!
+//! The plan names the flow of each call ([`Plan::flow`](crate::plan::Plan::flow)). Calls of one
+//! flow are summed in a [`Batch`], and the agent adds the batches to the proxy's [`Window`].
+
+mod batch;
+mod flow;
+mod histogram;
+mod window;
+
+pub use batch::{Batch, Report, response_failure};
+pub use flow::caller;
+pub use histogram::Histogram;
+pub use window::Window;

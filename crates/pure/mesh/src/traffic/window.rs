@@ -1,0 +1,229 @@
+//! The recent calls of one proxy, in bounded memory.
+
+use std::time::Duration;
+
+use model::{
+    Str,
+    mesh::traffic::{
+        Counts, Flow, FlowKey, FlowState, LATEST_PERIOD, LastError, Reason, Traffic, WINDOW,
+    },
+};
+
+use super::{batch::Batch, histogram::Histogram};
+
+/// Calls leave the window in steps of this length.
+const STEP_SECONDS: u64 = 10;
+
+/// Each `now` is the time since an origin that the caller chooses, and never decreases.
+#[derive(Debug, Default)]
+pub struct Window {
+    /// Sorted by key.
+    flows: Vec<History>,
+    truncated_at: Option<Duration>,
+}
+
+#[derive(Debug)]
+struct History {
+    key: FlowKey,
+    is_http: bool,
+    first_call_at: Duration,
+    last_call_at: Duration,
+    by_step: Tally,
+    by_second: Tally,
+    /// The half window of the last call, and the one before it.
+    latency: [Histogram; 2],
+    last_error: Option<Box<(Duration, LastError)>>,
+}
+
+/// Numbers of calls by their second and their outcome.
+#[derive(Debug, Default)]
+struct Tally(Vec<(u64, Option<Reason>, u32)>);
+
+impl Tally {
+    /// Adds calls, and drops those from before the second `oldest`.
+    fn add(&mut self, second: u64, counts: &Counts, oldest: u64) {
+        self.0.retain(|(at, ..)| *at >= oldest);
+        let successes = (None, counts.calls.saturating_sub(counts.failed()));
+        let failures = counts.failures.iter().map(|(reason, count)| (Some(*reason), *count));
+        for (reason, count) in failures.chain([successes]).filter(|(_, count)| *count > 0) {
+            let count = u32::try_from(count).unwrap_or(u32::MAX);
+            match self.0.iter_mut().find(|(at, own, _)| (*at, *own) == (second, reason)) {
+                Some((.., sum)) => *sum = sum.saturating_add(count),
+                None => self.0.push((second, reason, count)),
+            }
+        }
+    }
+
+    fn since(&self, oldest: u64) -> Counts {
+        let mut counts = Counts::default();
+        for (_, reason, count) in self.0.iter().filter(|(at, ..)| *at >= oldest) {
+            counts.calls += u64::from(*count);
+            if let Some(reason) = reason {
+                *counts.failures.entry(*reason).or_default() += u64::from(*count);
+            }
+        }
+        counts
+    }
+}
+
+const fn step_of(time: Duration) -> u64 {
+    time.as_secs() / STEP_SECONDS * STEP_SECONDS
+}
+
+/// Returns the first second of the window that ends at `now`.
+const fn start_of_window(now: Duration) -> u64 {
+    (step_of(now) + STEP_SECONDS).saturating_sub(WINDOW.as_secs())
+}
+
+/// Returns `true` if the text is safe to store, and to print on a terminal.
+fn is_printable(text: &str) -> bool {
+    text.len() <= Traffic::MAX_TEXT_BYTES && !text.contains(char::is_control)
+}
+
+fn printable(text: Str) -> Str {
+    if is_printable(&text) {
+        return text;
+    }
+    let prefix =
+        text.char_indices().take_while(|(at, it)| at + it.len_utf8() <= Traffic::MAX_TEXT_BYTES);
+    prefix.map(|(_, it)| if it.is_control() { ' ' } else { it }).collect::<String>().into()
+}
+
+impl History {
+    fn new(key: FlowKey, now: Duration) -> Self {
+        Self {
+            key,
+            is_http: false,
+            first_call_at: now,
+            last_call_at: now,
+            by_step: Tally::default(),
+            by_second: Tally::default(),
+            latency: Default::default(),
+            last_error: None,
+        }
+    }
+
+    fn add(&mut self, batch: Batch, now: Duration) {
+        let half = |time: Duration| time.as_secs() / (WINDOW.as_secs() / 2);
+        let [current, previous] = &mut self.latency;
+        for _ in 0..half(now).saturating_sub(half(self.last_call_at)).min(2) {
+            *previous = std::mem::take(current);
+        }
+        current.merge(&batch.latency);
+        self.is_http = batch.is_http;
+        self.last_call_at = now;
+        self.by_step.add(step_of(now), &batch.counts, start_of_window(now));
+        let oldest = (now.as_secs() + 1).saturating_sub(LATEST_PERIOD.as_secs());
+        self.by_second.add(now.as_secs(), &batch.counts, oldest);
+        if let Some(mut error) = batch.last_error {
+            error.endpoint = printable(error.endpoint);
+            error.detail = printable(error.detail);
+            self.last_error = Some(Box::new((now, error)));
+        }
+    }
+
+    fn has_failures(&self) -> bool {
+        self.by_second.0.iter().any(|(_, reason, _)| reason.is_some())
+    }
+
+    /// Returns the flow with only the fields that decide its state.
+    fn latest(&self, now: Duration) -> Flow {
+        Flow {
+            key: self.key.clone(),
+            is_http: self.is_http,
+            recent: Counts::default(),
+            period: Duration::ZERO,
+            latest: self.by_second.since(0),
+            last_call_age: now.saturating_sub(self.last_call_at),
+            latency: None,
+            last_error: None,
+        }
+    }
+
+    fn verdict(&self, now: Duration) -> (FlowState, Option<Reason>) {
+        let flow = self.latest(now);
+        (flow.state(), flow.latest.main_reason())
+    }
+
+    fn flow(&self, now: Duration) -> Flow {
+        let start = Duration::from_secs(start_of_window(now));
+        let [mut latency, previous] = self.latency.clone();
+        latency.merge(&previous);
+        let error = self.last_error.as_deref().filter(|(at, _)| *at >= start);
+        // The first batch holds the calls of about the second before it.
+        let lifetime = now.saturating_sub(self.first_call_at) + Duration::from_secs(1);
+        Flow {
+            recent: self.by_step.since(start.as_secs()),
+            period: if self.first_call_at < start {
+                now.saturating_sub(start)
+            } else {
+                lifetime.min(WINDOW)
+            },
+            latency: latency.percentiles(),
+            last_error: error
+                .map(|(at, it)| LastError { age: now.saturating_sub(*at), ..it.clone() }),
+            ..self.latest(now)
+        }
+    }
+}
+
+impl Window {
+    /// Adds calls. Returns `true` if they changed the state or the main reason of a flow.
+    pub fn record(&mut self, batches: impl IntoIterator<Item = Batch>, now: Duration) -> bool {
+        self.expire(now);
+        let mut has_changed = false;
+        for batch in batches.into_iter().filter(|batch| batch.counts.calls > 0) {
+            if let Some(history) = self.history_for(&batch, now) {
+                let before = history.verdict(now);
+                history.add(batch, now);
+                has_changed |= history.verdict(now) != before;
+            }
+        }
+        has_changed
+    }
+
+    /// Notes that the proxy omitted flows.
+    pub const fn mark_truncated(&mut self, now: Duration) {
+        self.truncated_at = Some(now);
+    }
+
+    pub fn traffic(&mut self, now: Duration) -> Traffic {
+        self.expire(now);
+        Traffic {
+            flows: self.flows.iter().map(|history| history.flow(now)).collect(),
+            is_truncated: self.truncated_at.is_some(),
+        }
+    }
+
+    fn expire(&mut self, now: Duration) {
+        let start = start_of_window(now);
+        self.flows.retain(|history| history.last_call_at.as_secs() >= start);
+        self.flows.shrink_to_fit();
+        self.truncated_at.take_if(|at| at.as_secs() < start);
+    }
+
+    fn history_for(&mut self, batch: &Batch, now: Duration) -> Option<&mut History> {
+        let key = &batch.key;
+        if let Ok(index) = self.flows.binary_search_by(|history| history.key.cmp(key)) {
+            return self.flows.get_mut(index);
+        }
+        if !key.names().all(is_printable) {
+            self.mark_truncated(now);
+            return None;
+        }
+        if self.flows.len() >= Traffic::MAX_FLOWS {
+            self.mark_truncated(now);
+            // Only a flow with failures displaces another: preferably one without, then the oldest.
+            if batch.counts.failed() == 0 {
+                return None;
+            }
+            let flows = self.flows.iter().enumerate();
+            let (index, _) = flows.min_by_key(|(_, it)| (it.has_failures(), it.last_call_at))?;
+            self.flows.remove(index);
+        }
+        let index = self.flows.partition_point(|history| history.key < *key);
+        self.flows.reserve_exact(1);
+        self.flows.insert(index, History::new(key.clone(), now));
+        self.flows.get_mut(index)
+    }
+}

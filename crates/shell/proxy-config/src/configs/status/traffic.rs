@@ -1,0 +1,52 @@
+//! The window of recent calls in each proxy's record. It outlasts the proxy's streams.
+
+use std::{sync::Arc, time::Duration};
+
+use mesh::{plan::Plan, traffic::Report};
+use model::mesh::traffic::Traffic;
+
+use super::{Record, StatusBoard};
+use crate::configs::proxy_key::ProxyKey;
+
+impl Record {
+    fn traffic(&mut self, now: Duration) -> Option<Traffic> {
+        let traffic = self.calls.traffic(now);
+        let is_reporting = self.streams.last_key_value().is_some_and(|(_, it)| it.is_reporting());
+        (is_reporting || !traffic.flows.is_empty()).then_some(traffic)
+    }
+}
+
+impl StatusBoard {
+    pub(crate) fn plan(&self, proxy: &ProxyKey) -> Option<Arc<Plan>> {
+        self.records.lock().by_proxy.get(proxy)?.streams.last_key_value()?.1.plan.clone()
+    }
+
+    /// Returns `false` unless the proxy has a stream with `ack_key`. Envoy's streams have no key.
+    pub(crate) fn record_traffic(
+        &self,
+        proxy: &ProxyKey,
+        ack_key: Option<u64>,
+        report: Report,
+    ) -> bool {
+        let mut records = self.records.lock();
+        let Some(Record { streams, calls, .. }) = records.by_proxy.get_mut(proxy) else {
+            return false;
+        };
+        let Some(stream) = streams.values_mut().rfind(|it| it.ack_key == ack_key) else {
+            return false;
+        };
+        let now = self.started_at.elapsed();
+        if report.is_truncated {
+            calls.mark_truncated(now);
+        }
+        let is_first = !std::mem::replace(&mut stream.can_report, true);
+        if calls.record(report.batches, now) || is_first {
+            self.traffic_changed.notify_one();
+        }
+        true
+    }
+
+    pub(crate) fn traffic(&self, proxy: &ProxyKey) -> Option<Traffic> {
+        self.records.lock().by_proxy.get_mut(proxy)?.traffic(self.started_at.elapsed())
+    }
+}

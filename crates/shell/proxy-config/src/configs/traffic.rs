@@ -1,0 +1,67 @@
+//! Collects the calls that proxies report. Callers authorize the reports.
+
+use std::sync::Arc;
+
+use mesh::{
+    plan::Plan,
+    traffic::{Batch, Report},
+};
+use model::{agent::ScopedId, mesh::traffic::Traffic};
+
+use super::{
+    ProxyConfigs,
+    proxy_key::{CatalogProxy, ProxyKey},
+    status::StatusBoard,
+    watch::ProxySource,
+};
+
+impl ProxyConfigs {
+    /// Returns the plan that a proxy was last sent; `None` unless it is connected.
+    pub fn sent_plan(&self, source: &ProxySource) -> Option<Arc<Plan>> {
+        self.board_of(source).and_then(|(board, key)| board.plan(&key))
+    }
+
+    /// Adds an Envoy's calls. Even without any, the proxy counts as reporting until its stream
+    /// ends. Returns `false` if it has no stream.
+    pub fn record_traffic(&self, source: &ProxySource, batches: Vec<Batch>) -> bool {
+        let report = Report { batches, ..Report::default() };
+        self.board_of(source).is_some_and(|(board, key)| board.record_traffic(&key, None, report))
+    }
+
+    /// Like [`Self::record_traffic`], for the stream that a built-in proxy names.
+    pub fn record_report(&self, id: &ScopedId, report: Report) -> bool {
+        let key = ProxyKey::Local(id.clone());
+        self.shared.statuses.record_traffic(&key, Some(report.stream), report)
+    }
+
+    /// Returns the recent calls of a local proxy; `None` if it does not report them.
+    pub fn traffic(&self, id: &ScopedId) -> Option<Traffic> {
+        self.shared.statuses.traffic(&ProxyKey::Local(id.clone()))
+    }
+
+    /// Waits until calls have changed the state or the main reason of a local proxy's flow, or a
+    /// proxy has begun to report. Only one task may wait.
+    pub async fn traffic_changed(&self) {
+        self.shared.statuses.traffic_changed.notified().await;
+    }
+
+    /// Like [`Self::traffic`], for a proxy of another node.
+    pub fn catalog_traffic(&self, proxy: &CatalogProxy) -> Option<Traffic> {
+        self.shared.catalog_statuses.traffic(&ProxyKey::Catalog(proxy.clone()))
+    }
+
+    /// Like [`Self::traffic_changed`], for [`Self::catalog_traffic`].
+    pub async fn catalog_traffic_changed(&self) {
+        self.shared.catalog_statuses.traffic_changed.notified().await;
+    }
+
+    fn board_of(&self, source: &ProxySource) -> Option<(&StatusBoard, ProxyKey)> {
+        match source {
+            ProxySource::Local(id) => Some((&self.shared.statuses, ProxyKey::Local(id.clone()))),
+            ProxySource::Catalog(proxy) => {
+                Some((&self.shared.catalog_statuses, ProxyKey::Catalog(proxy.clone())))
+            }
+            ProxySource::Other(_) => None,
+        }
+    }
+}
