@@ -10,10 +10,11 @@ mod pool;
 mod summary;
 mod upgrade;
 
+use std::process::Command;
 use std::time::Instant;
 
 use product_tests::project::root;
-use product_tests::{browser, clients, curl, dig, mesh, namespace, openssl, promtool};
+use product_tests::{binary, browser, clients, curl, dig, mesh, namespace, openssl, promtool};
 
 use crate::{arguments, step, tidy};
 use jobs::Selection;
@@ -23,6 +24,16 @@ use summary::Summary;
 const USAGE: &str = "cargo xtask test [--quick | --upgrade | --ecosystem]";
 
 const CLIPPY_ARGS: [&str; 6] = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
+
+/// Builds the workspace as the CI checks do, and returns the command of an end-to-end test binary.
+pub(crate) fn build_end_to_end(target: &str) -> Result<Command, String> {
+    let artifacts = step::run_timed("build", || build::run(&root()))?;
+    let consul = binary::path_from_env(binary::BINARY_ENV)
+        .unwrap_or_else(|| binary::stash_binary(&artifacts.consul, target))?;
+    let mut command = artifacts.end_to_end_command(target)?;
+    command.env(binary::BINARY_ENV, consul);
+    Ok(command)
+}
 
 /// Runs the CI checks, cheapest first, to fail fast.
 pub(crate) fn test(args: &[String]) -> Result<(), String> {

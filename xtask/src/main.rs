@@ -9,6 +9,7 @@
 mod arguments;
 mod bench;
 mod browser;
+mod changes;
 mod chaos;
 mod clients;
 mod demo;
@@ -63,6 +64,8 @@ Usage: cargo xtask <command>
                Run two peered clusters under churn and check for leaks
   chaos [--minutes=30] [--seed=N] [--binary=PATH]
                Kill, pause and partition the agents of two peered clusters in network namespaces
+  changes [--seed=1] [--seeds=8] [--changes=25]
+               Apply random changes to peered meshes, and compare the trace with real calls
   fleet [--servers=3] [--rounds=1] [--preload]
                Migrate a fleet of CONSUL_ORACLE under load and roll it back, in network namespaces.
                --preload adds 50,000 keys and 10,000 instances, and uses an optimized build
@@ -95,6 +98,7 @@ fn main() -> ExitCode {
         Some("sim") => sim::run(rest),
         Some("soak") => soak::run(rest),
         Some("chaos") => chaos::run(rest),
+        Some("changes") => changes::run(rest),
         Some("fleet") => fleet::run(rest),
         Some("bench") => bench::run(rest),
         Some("profile") => bench::profile(rest),

@@ -26,6 +26,7 @@ mod edge;
 mod extensions;
 mod faults;
 mod gateways;
+mod generated;
 mod intentions;
 mod jwt;
 mod locality;

@@ -1,0 +1,114 @@
+//! Random changes to a working pair of clusters, after each of which the trace must agree with
+//! real calls.
+//!
+//! A seed decides the layout of a [pair](pair::Pair) and its [changes](change::Change). Calls run
+//! all the time, and they alone decide which verdicts are [right](agreement). `cargo xtask changes`
+//! runs the long version.
+
+mod agreement;
+mod application;
+mod caller;
+mod change;
+mod pair;
+mod tally;
+
+use std::time::Duration;
+
+use product_tests::cluster::WAIT_TIMEOUT;
+use product_tests::random::Random;
+use product_tests::scratch::Scratch;
+use product_tests::{poll, print_notice};
+
+use agreement::{Observation, Outcome, Timing, Verdict};
+use change::{Generator, Step};
+use pair::{Layout, Pair};
+use tally::Tally;
+
+/// Other tests compete for the cores, so only the long run enforces the budget of 10 seconds.
+#[test]
+fn trace_agrees_with_calls_after_a_few_changes() {
+    let timing = Timing { hold: Duration::from_secs(4), deadline: Duration::from_secs(40) };
+    run_seeds(&[8, 2, 5], 4, timing, |_| {});
+}
+
+#[test]
+#[ignore = "takes minutes; run cargo xtask changes"]
+fn trace_agrees_with_calls_within_ten_seconds() {
+    let setting =
+        |name, default: u64| std::env::var(name).map_or(default, |it| it.parse().unwrap());
+    let first = setting("GENERATED_SEED", 1);
+    let seeds: Vec<u64> = (first..first + setting("GENERATED_SEEDS", 8)).collect();
+    let budget = Duration::from_secs(10);
+    let timing = Timing { hold: budget, deadline: budget };
+    run_seeds(&seeds, setting("GENERATED_CHANGES", 25), timing, print_notice);
+}
+
+/// Runs the seeds concurrently, because each of them mostly waits.
+fn run_seeds(seeds: &[u64], changes: u64, timing: Timing, log: fn(&str)) {
+    let mut tally = Tally::default();
+    std::thread::scope(|scope| {
+        let start = |&seed: &u64| (seed, scope.spawn(move || run_seed(seed, changes, timing, log)));
+        for (seed, thread) in seeds.iter().map(start).collect::<Vec<_>>() {
+            match thread.join() {
+                Ok(other) => tally.merge(other),
+                Err(_) => tally.failures.push(format!("seed {seed} panicked")),
+            }
+        }
+    });
+    print_notice(&tally.to_string());
+    assert!(tally.failures.is_empty(), "{}", tally.failures.join("\n\n"));
+    tally.check_significance().unwrap();
+}
+
+fn run_seed(seed: u64, changes: u64, timing: Timing, log: fn(&str)) -> Tally {
+    let scratch = Scratch::new(&format!("generated-{seed}")).unwrap();
+    let mut random = Random::seeded(seed);
+    let layout = Layout::new(seed, &mut random);
+    let mut generator = Generator::new(random, layout.protocol);
+    let mut pair = Pair::start(&scratch, &layout);
+    let mut tally = Tally::default();
+    let mut history = format!("seed {seed}: {layout:?}");
+    log(&history);
+    wait_until_working(&pair).unwrap_or_else(|error| panic!("seed {seed} never worked: {error}"));
+    for number in 1..=changes {
+        let step = apply_next(&mut generator, &mut pair, log);
+        let result = agreement::measure(&pair, timing);
+        let line = format!("{seed}.{number} {step}: {result}");
+        log(&line);
+        history.push_str(&format!("\n  {line}"));
+        if result.delay.is_none() {
+            let active: Vec<_> = pair.active.iter().map(ToString::to_string).collect();
+            let active = active.join("\n  ");
+            tally.failures.push(format!("{history}\nin effect:\n  {active}\n{}", result.last));
+        }
+        tally.results.push((line, result));
+    }
+    pair.reverse_all();
+    if let Err(error) = wait_until_working(&pair) {
+        tally.failures.push(format!("{history}\nno recovery after the last reversal: {error}"));
+    }
+    if let Some(failure) = tally.failures.last_mut() {
+        scratch.keep_dir().unwrap();
+        failure.push_str(&format!("\nlogs: {}", scratch.dir().display()));
+        failure.push_str(&format!("\nreplay: cargo xtask changes --seed={seed} --seeds=1"));
+    }
+    tally
+}
+
+/// Skips the steps that change nothing or that the servers reject, so that they are not counted.
+fn apply_next(generator: &mut Generator, pair: &mut Pair, log: fn(&str)) -> Step {
+    product_tests::mesh::wait("a change is accepted", || {
+        let step = generator.next_step(&pair.active);
+        pair.apply(&step).inspect_err(|error| log(&format!("skipped {step}: {error}")))?;
+        Ok(step)
+    })
+}
+
+/// Rules out a pair that stays broken, and a trace that never says OK.
+fn wait_until_working(pair: &Pair) -> Result<(), String> {
+    poll::until(WAIT_TIMEOUT, || {
+        let seen = Observation::take(pair);
+        let is_working = seen.outcome == Outcome::AllSucceed && seen.verdict == Verdict::Ok;
+        if is_working { Ok(()) } else { Err(seen.to_string()) }
+    })
+}

@@ -1,0 +1,203 @@
+//! Compares the verdict of the trace with the outcome of the calls around it.
+
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use product_tests::poll;
+use serde_json::Value;
+
+use super::caller::Call;
+use super::pair::Pair;
+
+/// A trace is compared with the calls that end during it, or at most this long before it.
+const LOOKBACK: Duration = Duration::from_secs(2);
+/// Part of the deadline that a change may use to reach the calls. If it takes longer, as when a
+/// proxy backs off, the deadline moves by the excess.
+const PROPAGATION: Duration = Duration::from_secs(2);
+const TRACE_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Timing {
+    /// Time after a change before which no agreement counts, because it could describe the old state.
+    pub(super) hold: Duration,
+    pub(super) deadline: Duration,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Outcome {
+    AllSucceed,
+    SomeFail,
+    AllFail,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Verdict {
+    Ok,
+    Warning,
+    Unknown,
+    Broken,
+    /// The command could not run, as when its agent is down.
+    Error,
+}
+
+impl Outcome {
+    /// Returns the outcome of the calls from `start` on, and the time since which it has held.
+    fn of(calls: &[Call], start: Instant) -> (Self, Instant) {
+        let recent = || calls.iter().filter(|call| call.end >= start);
+        let failures =
+            || calls.iter().rev().filter(|call| call.error.is_some()).map(|call| call.end);
+        if recent().all(|call| call.error.is_none()) {
+            (Self::AllSucceed, failures().next().unwrap_or(calls[0].end))
+        } else if recent().all(|call| call.error.is_some()) {
+            let success = calls.iter().rfind(|call| call.error.is_none());
+            (Self::AllFail, success.unwrap_or(&calls[0]).end)
+        } else {
+            let extend =
+                |first: Instant, end: Instant| if first - end <= LOOKBACK { end } else { first };
+            (Self::SomeFail, failures().reduce(extend).unwrap())
+        }
+    }
+
+    fn allows(self, verdict: Verdict) -> bool {
+        match self {
+            Self::AllSucceed => verdict != Verdict::Broken,
+            Self::SomeFail => verdict != Verdict::Ok,
+            // A warning exits with 0.
+            Self::AllFail => verdict > Verdict::Warning,
+        }
+    }
+}
+
+/// One trace, and the calls around it.
+pub(super) struct Observation {
+    start: Instant,
+    pub(super) outcome: Outcome,
+    outcome_since: Instant,
+    last_error: Option<String>,
+    pub(super) verdict: Verdict,
+    findings: Vec<Value>,
+    stderr: String,
+}
+
+impl Observation {
+    pub(super) fn take(pair: &Pair) -> Self {
+        let start = Instant::now();
+        let output = pair.trace();
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        let verdict = match (output.status.code(), report["Status"].as_str()) {
+            (Some(0), Some("ok")) => Verdict::Ok,
+            (Some(0), Some("warning")) => Verdict::Warning,
+            (Some(1), Some("broken")) => Verdict::Broken,
+            (Some(2), None) => Verdict::Error,
+            (Some(3), Some("unknown")) => Verdict::Unknown,
+            _ => panic!("the exit code does not match the report: {output:?}"),
+        };
+        let calls = pair.caller.wait_for_call_after(start);
+        let (outcome, outcome_since) = Outcome::of(&calls, start - LOOKBACK);
+        Self {
+            start,
+            outcome,
+            outcome_since,
+            last_error: calls.into_iter().rev().find_map(|call| call.error),
+            verdict,
+            findings: report["Findings"].as_array().cloned().unwrap_or_default(),
+            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+        }
+    }
+}
+
+impl fmt::Display for Observation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { outcome, last_error, verdict, stderr, .. } = self;
+        let age = self.start - self.outcome_since;
+        writeln!(f, "calls: {outcome:?} for {age:.1?}, last error {last_error:?}")?;
+        write!(f, "trace: {verdict:?} {stderr}")?;
+        self.findings.iter().try_for_each(|it| {
+            write!(f, "\n  {} {} {} {}", it["Status"], it["Code"], it["Summary"], it["Details"])
+        })
+    }
+}
+
+/// The result of one change.
+pub(super) struct Agreement {
+    /// Time from the change to the start of the trace from which on all traces agreed. `None` if
+    /// the trace at the deadline disagreed.
+    pub(super) delay: Option<Duration>,
+    /// `true` if the agreement needed a later deadline. See [`PROPAGATION`].
+    pub(super) is_extended: bool,
+    pub(super) last: Observation,
+}
+
+impl fmt::Display for Agreement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Observation { outcome, verdict, findings, .. } = &self.last;
+        let problems = findings.iter().filter(|it| it["Status"] != "ok");
+        let codes: Vec<_> = problems.filter_map(|it| it["Code"].as_str()).collect();
+        write!(f, "{outcome:?}, {verdict:?} [{}], ", codes.join(" "))?;
+        match self.delay {
+            Some(delay) => write!(f, "agreed after {:.1} s", delay.as_secs_f64()),
+            None => write!(f, "DISAGREED"),
+        }
+    }
+}
+
+/// Traces the call at intervals after a change, until a trace decides the result.
+pub(super) fn measure(pair: &Pair, timing: Timing) -> Agreement {
+    let changed = Instant::now();
+    let mut delay = None;
+    let mut is_extended = false;
+    let mut due = changed;
+    let mut next_trace = |limit: Instant| {
+        due = limit.min(due + TRACE_INTERVAL);
+        poll::repeat_while(|| Instant::now() < due);
+        due
+    };
+    let mut record = |seen: &Observation| {
+        let agrees = seen.outcome.allows(seen.verdict);
+        delay = agrees.then(|| delay.unwrap_or(seen.start - changed));
+        delay
+    };
+    // The traces overlap, so that one that waits for a frozen process does not postpone the next.
+    let mut observations: Vec<_> = std::thread::scope(|scope| {
+        let mut threads = Vec::new();
+        while next_trace(changed + timing.hold) < changed + timing.hold {
+            threads.push(scope.spawn(|| Observation::take(pair)));
+        }
+        let last = Observation::take(pair);
+        threads.into_iter().map(|thread| thread.join().unwrap()).chain([last]).collect()
+    });
+    let mut last = observations.pop().unwrap();
+    for seen in &observations {
+        record(seen);
+    }
+    loop {
+        let delay = record(&last);
+        // Calls that keep changing their outcome cannot postpone the result forever.
+        let origin =
+            (last.outcome_since - PROPAGATION).clamp(changed, changed + 4 * timing.deadline);
+        if delay.is_some() || last.start >= origin + timing.deadline {
+            return Agreement { delay, is_extended, last };
+        }
+        is_extended |= last.start >= changed + timing.deadline;
+        next_trace(origin + timing.deadline);
+        last = Observation::take(pair);
+    }
+}
+
+#[test]
+fn outcome_is_dated_from_its_first_call() {
+    let zero = Instant::now();
+    let at = |second: usize| zero + Duration::from_secs(second as u64);
+    for (pattern, outcome, since) in [
+        ("xxx.......", Outcome::AllSucceed, 2),
+        (".x..xxxxxx", Outcome::AllFail, 3),
+        ("x...x.x.x.", Outcome::SomeFail, 4),
+    ] {
+        let call = |(second, mark): (usize, char)| Call {
+            end: at(second),
+            error: (mark == 'x').then(String::new),
+        };
+        let calls: Vec<_> = pattern.char_indices().map(call).collect();
+        assert_eq!(Outcome::of(&calls, at(7)), (outcome, at(since)), "{pattern}");
+    }
+}
