@@ -5,6 +5,7 @@
 //! proxy without a recent report is listed as unknown. A broken proxy that its agent has withdrawn
 //! from the catalog is listed from its report alone.
 
+pub mod cause;
 pub mod envoy;
 mod findings;
 pub mod upstreams;
@@ -180,6 +181,8 @@ impl ProxyReport {
             passes_checks: self.passes_checks,
             start_arguments: self.start_arguments(),
             is_agentless: self.agentless,
+            service: &self.service,
+            token_commands: &|| self.token_commands(),
         };
         findings::evaluate(&facts, now)
     }
@@ -188,6 +191,16 @@ impl ProxyReport {
         let findings = self.findings(now);
         let age_seconds = self.age(now).map(|age| age.0 / 1_000);
         ProxyDiagnosis { proxy: self, age_seconds, status: Status::of(&findings), findings }
+    }
+
+    /// Returns the commands that create a token for the proxy. A dataplane logs in instead.
+    pub(crate) fn token_commands(&self) -> Vec<String> {
+        if self.agentless {
+            return Vec::new();
+        }
+        let tenancy =
+            Tenancy { partition: self.partition.clone(), namespace: self.namespace.clone() };
+        cause::token_commands(&self.kind, &tenancy, &self.service)
     }
 
     fn role(&self) -> &'static str {
@@ -215,6 +228,8 @@ pub fn local_findings(id: &str, status: &ProxyStatus, now: Timestamp) -> Vec<Fin
         passes_checks: false,
         start_arguments: format!("-proxy-id {}", quoted(id)),
         is_agentless: false,
+        service: "its service",
+        token_commands: &Vec::new,
     };
     findings::evaluate(&facts, now)
 }

@@ -38,6 +38,8 @@ pub struct Circumstances {
     pub instances: Vec<CheckServiceNode>,
     /// The local mesh gateways.
     pub gateways: Vec<CheckServiceNode>,
+    /// The findings about those of the gateways whose status shows a cause.
+    pub gateway_faults: Vec<Finding>,
     /// The destination's resolver, splitter and router, if it has healthy endpoints of its own.
     pub entries: Vec<Arc<ConfigEntry>>,
     /// The error of the destination's discovery chain.
@@ -156,7 +158,7 @@ pub fn unusable(
             }
             return Verdict::symptom(finding);
         }
-        UpstreamError::NoLocalGateway => without_gateway(description, &facts.gateways),
+        UpstreamError::NoLocalGateway => without_gateway(description, facts),
         UpstreamError::InvalidChain => match &facts.chain_error {
             Some(error) => plain("route.invalid").detail(error.as_str()),
             None => plain("route.invalid"),
@@ -171,10 +173,14 @@ pub fn unusable(
     })
 }
 
-fn without_gateway(description: &str, gateways: &[CheckServiceNode]) -> Finding {
+fn without_gateway(description: &str, facts: &Circumstances) -> Finding {
     let summary = format!("no local mesh gateway is healthy to reach {description}");
     let finding = Finding::broken("local-gateway.unhealthy", summary);
-    let finding = with_failing_checks(finding, gateways);
+    if let Some(fault) = facts.gateway_faults.first() {
+        let details = [&fault.summary].into_iter().chain(&fault.details).cloned().collect();
+        return Finding { details, commands: fault.commands.clone(), ..finding };
+    }
+    let finding = with_failing_checks(finding, &facts.gateways);
     if !finding.commands.is_empty() {
         return finding;
     }

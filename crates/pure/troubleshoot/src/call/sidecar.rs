@@ -115,7 +115,10 @@ impl SidecarFacts<'_> {
             "proxy.token-rejected" => {
                 self.downgrade_if_running(finding);
                 // A dataplane logs in, and a gateway needs more than a service identity.
-                if !self.is_gateway() && self.status.is_none_or(|it| it.server.is_none()) {
+                if finding.commands.is_empty()
+                    && !self.is_gateway()
+                    && self.status.is_none_or(|it| it.server.is_none())
+                {
                     *finding = with_new_token(std::mem::take(finding), self.source);
                 }
             }

@@ -21,6 +21,7 @@ use super::{
     target::{Nearby, Target},
     trail::{CallRequest, Verdict},
 };
+use crate::proxies::cause::Cause;
 use crate::{
     extensions,
     proxies::is_synthetic,
@@ -78,7 +79,7 @@ impl Found {
         let last = status.last_rejection.iter().map(|rejection| &rejection.message);
         let message = status.problem.iter().chain(last).find(names_listener)?;
         let summary = format!("the sidecar cannot listen on {address}");
-        let advice = "Free the port, or give the upstream another local_bind_port.";
+        let advice = Cause::of_rejection(message).advice();
         Some(Finding::broken("upstream.rejected", summary).detail(message.as_str()).detail(advice))
     }
 }

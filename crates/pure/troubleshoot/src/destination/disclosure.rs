@@ -130,6 +130,7 @@ fn restricted_paths(paths: &Paths, is_exported: bool) -> Paths {
             instance: name(&path.instance),
             is_in_service: path.is_in_service,
             fault: path.fault,
+            cause: path.cause,
             internal: None,
         }
     };

@@ -82,6 +82,9 @@ pub(super) struct Path {
     /// `true` if callers send calls here.
     pub(super) is_in_service: bool,
     pub(super) fault: Option<Fault>,
+    /// The reason for `fault`, if the proxy's status shows one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) cause: Option<crate::proxies::cause::Cause>,
     /// Never sent to a peer.
     pub(super) internal: Option<Internal>,
 }
@@ -143,6 +146,9 @@ pub(super) struct Internal {
     pub(super) application: Option<Application>,
     #[serde(default)]
     pub(super) is_agentless: bool,
+    /// The commands that remove the path's `cause`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) commands: Vec<String>,
 }
 
 /// An application that can be dialed from its sidecar's machine.

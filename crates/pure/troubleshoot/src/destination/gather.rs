@@ -374,6 +374,7 @@ fn withdrawn_sidecars(reader: &Reader<'_>, leader: &dyn LeaderView, of: &Service
         instance: Str::default(),
         is_in_service: false,
         fault: Some(Fault::Withdrawn),
+        cause: None,
         internal: None,
     };
     query.withdrawn(reader, leader).into_iter().filter(ProxyReport::is_sidecar).map(path).collect()

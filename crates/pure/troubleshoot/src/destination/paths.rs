@@ -14,11 +14,11 @@ use crate::{
     extensions::Filters,
     health::{failing_status, gets_calls},
     maintenance::is_maintenance,
-    proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, is_agentless},
+    proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, ProxyReport, cause::Cause, is_agentless},
 };
 
 /// Maximum length of check output or of a maintenance reason, in characters.
-const MAX_OUTPUT_CHARS: usize = 300;
+const MAX_OUTPUT_CHARS: usize = 500;
 
 #[derive(Clone, Copy)]
 pub(super) struct Rows<'r> {
@@ -85,15 +85,27 @@ impl<'r> Rows<'r> {
         let found = found.or_else(|| self.unverified_application());
         let report = self.leader.proxy_status(self.proxy);
         let at_fault = found.as_ref().map_or(self.proxy, |(_, row, _)| *row);
+        let fault = found.as_ref().map(|(fault, ..)| *fault);
+        let is_of_proxy =
+            matches!(fault, Some(Fault::ProxyDown | Fault::ProxyConfig | Fault::ConfigWarning));
+        let current = report.as_ref().filter(|it| is_of_proxy && !it.is_expired);
+        let cause = current.and_then(|it| Cause::of(&it.status));
+        let commands = if cause.is_some_and(Cause::is_token) {
+            ProxyReport::of(self.proxy, self.leader).token_commands()
+        } else {
+            Vec::new()
+        };
         Path {
             kind: self.kind,
             node: at_fault.node.node.clone(),
             instance: self.application.map(|it| it.service.id.clone()).unwrap_or_default(),
             is_in_service,
-            fault: found.as_ref().map(|(fault, ..)| *fault),
+            fault,
+            cause,
             internal: Some(Internal {
                 proxy_id: self.proxy.service.id.clone(),
                 evidence: found.map(|(.., evidence)| evidence).into_iter().collect(),
+                commands,
                 application: self.dialable_application(),
                 is_agentless: is_agentless(self.proxy, report.as_ref().map(|it| &*it.status)),
             }),

@@ -1,14 +1,18 @@
 //! Describes the fault of one path, with its remedy.
 
 use model::{
-    PeerName,
+    PeerName, ServiceKind, Tenancy,
     intention::{Caller, Service},
     tenancy::DEFAULT,
 };
 use syntax::shell::quoted;
 
 use super::facts::{Fault, Path, PathKind};
-use crate::{extensions, maintenance, report::Finding};
+use crate::{
+    extensions, maintenance,
+    proxies::cause::{Cause, token_commands},
+    report::Finding,
+};
 
 /// The call that is diagnosed, as the cluster that reports the findings names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,9 +58,43 @@ pub(super) fn describe_fault(path: &Path, fault: Fault, owner: Owner<'_>) -> Fin
         Finding::broken(code, summary)
     };
     finding.details.extend(path.internal.iter().flat_map(|it| it.evidence.iter().cloned()));
-    finding.details.push(advice);
+    match path.cause.filter(|_| fault != Fault::ListenerClosed) {
+        Some(cause) => add_remedy(&mut finding, path, cause, owner),
+        None => finding.details.push(advice),
+    }
     finding.commands.extend(maintenance_command(path, fault, owner.namespace));
     finding
+}
+
+fn add_remedy(finding: &mut Finding, path: &Path, cause: Cause, owner: Owner<'_>) {
+    finding.details.push(cause.advice().to_owned());
+    if let Some(internal) = &path.internal {
+        finding.commands.clone_from(&internal.commands);
+    } else if cause.is_token() {
+        // A peer withholds the names of its proxies, so this cluster has only a template.
+        let (kind, name) = match path.kind {
+            PathKind::MeshGateway => (ServiceKind::MeshGateway, "GATEWAY"),
+            PathKind::TerminatingGateway => (ServiceKind::TerminatingGateway, "GATEWAY"),
+            _ if owner.label.contains([' ', '/']) => (ServiceKind::ConnectProxy, "SERVICE"),
+            _ => (ServiceKind::ConnectProxy, owner.label),
+        };
+        let template = token_commands(&kind, &Tenancy::of_partition(DEFAULT), name).join(" && ");
+        finding.details.push(format!("For example: {template}"));
+        finding.details.push("`consul troubleshoot proxies` prints the exact command.".to_owned());
+    }
+}
+
+/// Describes a proxy that fails its checks. One with a known cause is running.
+fn describe_down(path: &Path, proxy: &str, service: &str) -> (String, String) {
+    let hop = path.kind.hop();
+    let own = if path.kind == PathKind::Sidecar { service } else { "the gateway's name" };
+    match path.cause.map(|cause| cause.token_defect(own)) {
+        Some(Some(defect)) => {
+            (format!("{hop}.token"), format!("{proxy} does not listen: its token {defect}"))
+        }
+        Some(None) => (format!("{hop}.config"), format!("{proxy} has no working configuration")),
+        None => (format!("{hop}.down"), format!("{proxy} is down")),
+    }
 }
 
 /// Returns the code, the summary and the advice.
@@ -95,7 +133,7 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (String, String, String
             format!("{hop}.config"),
             format!("{proxy}{on_node} serves only a part of its configuration"),
         ),
-        Fault::ProxyDown => (format!("{hop}.down"), format!("{proxy}{on_node} is down")),
+        Fault::ProxyDown => describe_down(path, &format!("{proxy}{on_node}"), service),
         Fault::Withdrawn => (
             format!("{hop}.config"),
             format!("{proxy}{on_node} is out of service, because its token was rejected"),

@@ -17,7 +17,10 @@ use super::{
     DiagnosisInput, Findings, intentions,
     services::{MAX_INSTANCES, display_name, instance_address, summarize_check},
 };
-use crate::{destination::ProxyCondition, proxies::ALIAS_CHECK};
+use crate::{
+    destination::ProxyCondition,
+    proxies::{ALIAS_CHECK, ProxyReport, cause::Cause},
+};
 
 /// Maximum number of proxy services that a finding lists.
 const MAX_PROXIES: usize = 20;
@@ -93,6 +96,9 @@ impl Unhealthy {
             has_working |= fault.is_none() && condition.is_in_service;
             has_silent_fault |= fault.is_some();
             checks.extend(fault.map(status_check));
+            if condition.fails_own_check {
+                checks.extend(explain(proxy, leader));
+            }
             let service = &proxy.service;
             if !checks.is_empty() && !service.kind.is_typical() {
                 let node = proxy.node.node.clone();
@@ -124,6 +130,21 @@ fn own_checks(proxy: &CheckServiceNode) -> Vec<FailingCheck> {
     let own =
         proxy.checks.iter().filter(|it| !it.service_id.is_empty() && &*it.kind != ALIAS_CHECK);
     own.filter(|it| it.status != CheckStatus::Passing).map(|it| summarize_check(it)).collect()
+}
+
+/// Returns the cause and the remedy that the proxy's status shows.
+fn explain(proxy: &CheckServiceNode, leader: &dyn LeaderView) -> Option<FailingCheck> {
+    let report = ProxyReport::of(proxy, leader);
+    let cause = Cause::of(report.current()?)?;
+    let mut text = cause.advice().to_owned();
+    if let Some(defect) = cause.token_defect(&report.service) {
+        text = format!("its token {defect}. {text}");
+        let commands = report.token_commands();
+        if !commands.is_empty() {
+            text = format!("{text} Run: {}", commands.join(" && "));
+        }
+    }
+    Some(status_check(&text))
 }
 
 fn status_check(output: &str) -> FailingCheck {

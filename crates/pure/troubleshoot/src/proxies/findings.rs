@@ -8,6 +8,7 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::cause::{Cause, lacks_listener_permission};
 use crate::report::{Finding, Status};
 
 /// A leaf certificate is renewed by 90% of its lifetime. Renewal is overdue once the remaining time
@@ -35,6 +36,9 @@ pub(super) struct Facts<'a> {
     /// Arguments of `consul connect envoy` and `consul connect proxy`.
     pub(super) start_arguments: String,
     pub(super) is_agentless: bool,
+    /// The service that a sidecar represents, or a gateway's own name.
+    pub(super) service: &'a str,
+    pub(super) token_commands: &'a dyn Fn() -> Vec<String>,
 }
 
 /// Returns the time from `earlier` to `later`, or zero if they are reversed.
@@ -46,9 +50,11 @@ pub(super) fn evaluate(facts: &Facts<'_>, now: Timestamp) -> Vec<Finding> {
     let Some(status) = facts.last_report.filter(|_| facts.silence.is_none()) else {
         return vec![silence(facts)];
     };
-    let mut findings = vec![configuration(facts, status)];
+    let mut findings = vec![explained_configuration(facts, status)];
     findings.extend(status.leaf.and_then(|leaf| leaf_expiry(facts.subject, leaf, now)));
-    let is_new = |warning: &&String| status.problem.as_ref() != Some(*warning);
+    let is_new = |warning: &&String| {
+        status.problem.as_ref() != Some(*warning) && !findings[0].details.contains(warning)
+    };
     let warnings: Vec<String> = status.warnings.iter().filter(is_new).cloned().collect();
     if !warnings.is_empty() {
         let summary = format!("{} has settings that do not take effect", facts.subject);
@@ -102,6 +108,30 @@ fn silence(facts: &Facts<'_>) -> Finding {
     let last = last.map(|(last, age)| format!("Last reported {age} ago: {}.", last.state));
     Finding { details: last.into_iter().collect(), ..Finding::unknown(code, summary) }
         .detail(advice)
+}
+
+/// Evaluates the configuration, and adds the remedy for the cause of its failure.
+fn explained_configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
+    let mut finding = configuration(facts, status);
+    // A proxy that another agent configures may work, whichever stream this agent has denied.
+    let Some(cause) = Cause::of(status).filter(|_| finding.code != "proxy.unmanaged") else {
+        return finding;
+    };
+    if let Some(defect) = cause.token_defect(facts.service) {
+        let subject = facts.subject;
+        if lacks_listener_permission(status) {
+            let summary = format!("{subject} opens no listener: its token {defect}");
+            finding = Finding::broken("proxy.token-insufficient", summary);
+            finding.details.clone_from(&status.warnings);
+        } else if facts.is_agentless {
+            return finding.detail(format!("The token of the latest stream {defect}."));
+        } else if matches!(status.state, ConfigState::NeverConnected | ConfigState::Disconnected) {
+            let summary = format!("{subject} gets no configuration: its token {defect}");
+            finding = Finding::broken("proxy.token-rejected", summary);
+        }
+        finding.commands = (facts.token_commands)();
+    }
+    finding.detail(cause.advice())
 }
 
 fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
@@ -247,6 +277,8 @@ mod tests {
             passes_checks: false,
             start_arguments: "-proxy-id p".into(),
             is_agentless: false,
+            service: "web",
+            token_commands: &Vec::new,
         }
     }
 
@@ -319,7 +351,7 @@ mod tests {
         assert_eq!(worst(&status).0, Status::Ok);
         (status.state, status.software) = (ConfigState::Rejected, "built-in 1.0".into());
         let findings = evaluate(&facts(&status), NOW);
-        assert!(findings[0].is_broken() && findings[0].details == ["in use"]);
+        assert!(findings[0].is_broken() && findings[0].details[0] == "in use");
     }
 
     #[test]

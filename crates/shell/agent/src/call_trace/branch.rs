@@ -9,6 +9,7 @@ use mesh::{
 use model::{ConfigEntry, Scope, ServiceKind};
 use pki::{ServiceIdentity, TlsOptions};
 use state::query::{ConfigEntryGet, InstancesOfKind};
+use troubleshoot::proxies::{ProxyStatusQuery, cause};
 use troubleshoot::{
     call::{
         Stopped, Target, Verdict,
@@ -116,6 +117,16 @@ async fn circumstances(
         let scope = Scope::local(&target.service.tenancy.partition);
         facts.gateways =
             tracer.read(&InstancesOfKind { scope, kind: ServiceKind::MeshGateway }).await?;
+        if let Some(gateway) = facts.gateways.first() {
+            let tenancy = model::Tenancy::of_partition(&gateway.service.partition);
+            let query =
+                ProxyStatusQuery { tenancy, service: Some(gateway.service.service.clone()) };
+            let reports = tracer.try_read(&query).await.unwrap_or_default();
+            let explained =
+                reports.iter().filter(|it| it.current().and_then(cause::Cause::of).is_some());
+            let findings = explained.flat_map(|it| it.findings(crate::system::wall_clock::now()));
+            facts.gateway_faults = findings.filter(|it| it.is_broken()).collect();
+        }
     }
     if error == UpstreamError::Unhealthy && endpoints::is_only_passing(member) {
         facts.instances = tracer.instances(target, false).await?;
