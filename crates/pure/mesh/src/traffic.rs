@@ -9,6 +9,6 @@ mod histogram;
 mod window;
 
 pub use batch::{Batch, Report, response_failure};
-pub use flow::caller;
+pub use flow::{PROBE_USER_AGENT, caller};
 pub use histogram::Histogram;
 pub use window::Window;

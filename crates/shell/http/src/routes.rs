@@ -166,6 +166,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/agent/troubleshoot/call", [GET], troubleshoot_call::trace),
     endpoint!("/v1/agent/connect/proxy-upstreams/", [GET], proxy_config::upstreams),
     endpoint!("/v1/agent/connect/proxy-ack/", [PUT], proxy_config::acknowledge),
+    endpoint!("/v1/agent/connect/proxy-traffic/", [PUT], proxy_config::record_traffic),
     endpoint!("/v1/agent/connect/xds-credential/", [GET], proxy_config::xds_credential),
     endpoint!("/v1/connect/proxy-status", [GET], proxy_config::list),
     // Catalog, config entry and health endpoints

@@ -13,6 +13,7 @@ mod agent_client;
 mod authorizer;
 mod errors;
 mod registration;
+mod report;
 mod session;
 mod transport;
 mod watch;

@@ -16,6 +16,7 @@ use crate::acknowledge::{Position, acknowledge_updates};
 use crate::agent_client::{AgentClient, ClientFactory};
 use crate::authorizer::{AgentAuthority, AuthorizeRequest, serve_requests};
 use crate::errors::SessionError;
+use crate::report::report_calls;
 use crate::watch::{ConfigWatch, Event};
 
 const CONFIG_PATH: &str = "/v1/agent/connect/proxy-config";
@@ -88,7 +89,8 @@ impl<'s> Session<'s> {
         let forwarded = position.subscribe();
         let acknowledging = async {
             if let ProxySource::Registered(id) = source {
-                acknowledge_updates(connect, id, forwarded, &counters).await;
+                let reporting = report_calls(connect, id, forwarded.clone(), &counters);
+                tokio::join!(acknowledge_updates(connect, id, forwarded, &counters), reporting);
             }
         };
         let workers = (threads.get() > 1).then(|| {

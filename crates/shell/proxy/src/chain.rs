@@ -4,12 +4,13 @@ use std::{collections::HashMap, future::pending, net::IpAddr, sync::Arc, time::D
 
 use mesh::{
     Trust,
-    plan::{ChainMatch, DownstreamTls, FilterChain, Listener, Plan},
+    plan::{ChainMatch, DownstreamTls, FilterChain, Forwarding, Listener, Plan},
 };
 use model::Str;
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
+    flows::FlowSpec,
     http_rules::HttpRules,
     stats::{Gauge, ListenerStats},
     suspension::Suspension,
@@ -30,11 +31,21 @@ pub(crate) struct Chain {
     pub(crate) closed: Option<String>,
     /// Connections that count towards `max_connections`, including those of earlier versions.
     pub(crate) open: Gauge,
+    /// `None` if the chain's calls are not counted.
+    pub(crate) flow: Option<FlowSpec>,
+    partition: Str,
+}
+
+fn flow_spec(plan: &Plan, listener: &Listener, chain: Option<&FilterChain>) -> Option<FlowSpec> {
+    let key = plan.flow(listener, chain)?;
+    let is_http = chain.is_some_and(|chain| matches!(chain.forwarding, Forwarding::Http(_)));
+    Some(FlowSpec { is_http, reaches_application: plan.reaches_application(key.direction), key })
 }
 
 impl Chain {
     fn new(
         plan: &Plan,
+        listener: &Listener,
         config: &FilterChain,
         leaves: &Leaves,
         stats: &Arc<ListenerStats>,
@@ -46,9 +57,10 @@ impl Chain {
         };
         let tls = ServerTls::new(plan, config, leaves);
         let closed = mesh::builtin::closed_reason(plan, config);
+        let flow = flow_spec(plan, listener, Some(config));
         let is_same = |previous: &&Arc<Self>| {
-            (&previous.config, &previous.trust, &previous.tls, &previous.closed)
-                == (config, &trust, &tls, &closed)
+            (&previous.config, &previous.trust, &previous.tls, &previous.closed, &previous.flow)
+                == (config, &trust, &tls, &closed, &flow)
         };
         if let Some(previous) = previous.filter(is_same) {
             return Arc::clone(previous);
@@ -60,8 +72,20 @@ impl Chain {
             stats: Arc::clone(stats),
             tls,
             closed,
+            flow,
+            partition: plan.tenancy.partition.clone(),
             open: previous.map(|previous| previous.open.clone()).unwrap_or_default(),
         })
+    }
+
+    /// Returns the flow of the client with `uri`, which is empty without a certificate.
+    pub(crate) fn flow_of(&self, uri: &str, forwarded_uri: Option<&str>) -> Option<FlowSpec> {
+        let mut flow = self.flow.clone()?;
+        if flow.key.source.is_none() {
+            flow.key.source =
+                mesh::traffic::caller(&self.trust, &self.partition, uri, forwarded_uri);
+        }
+        Some(flow)
     }
 
     /// Returns `true` if a connection that `other` accepted was set up as this chain requires.
@@ -86,6 +110,7 @@ pub(crate) struct ChainTable {
     by_source: Vec<(IpAddr, u8, Arc<Chain>)>,
     fallback: Option<Arc<Chain>>,
     pub(crate) handshake_timeout: Duration,
+    pub(crate) unmatched_flow: Option<FlowSpec>,
 }
 
 impl ChainTable {
@@ -97,9 +122,13 @@ impl ChainTable {
         leaves: &Leaves,
         stats: &Arc<ListenerStats>,
     ) -> Self {
-        let mut next = Self { handshake_timeout: listener.handshake_timeout, ..Self::default() };
+        let mut next = Self {
+            handshake_timeout: listener.handshake_timeout,
+            unmatched_flow: flow_spec(plan, listener, None),
+            ..Self::default()
+        };
         for config in &listener.filter_chains {
-            let build = |previous| Chain::new(plan, config, leaves, stats, previous);
+            let build = |previous| Chain::new(plan, listener, config, leaves, stats, previous);
             match &config.matching {
                 ChainMatch::Any => next.fallback = Some(build(self.fallback.as_ref())),
                 ChainMatch::ServerNames(names) => {
@@ -170,6 +199,11 @@ impl ChainHandle {
     /// Returns the chain that decides a new request. `None` means that it must be refused.
     pub(crate) fn current(&self) -> Option<Arc<Chain>> {
         self.configured().filter(|_| !self.suspension.is_active())
+    }
+
+    /// Like [`Chain::flow_of`], also after the chain has been closed.
+    pub(crate) fn flow_of(&self, uri: &str) -> Option<FlowSpec> {
+        self.configured().as_ref().unwrap_or(&self.accepted_by).flow_of(uri, None)
     }
 
     pub(crate) const fn client_ip(&self) -> Option<IpAddr> {

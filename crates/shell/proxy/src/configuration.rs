@@ -152,6 +152,7 @@ impl Configuration {
         let clusters = plan.clusters.keys().filter_map(|name| Some(clusters.get(name)?.entry()));
         counters.replace(Registry {
             service: plan.service.clone(),
+            reports_calls: plan.destinations.is_some(),
             listeners: listeners.collect(),
             clusters: clusters.collect(),
             warnings,

@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use model::mesh::traffic::Reason;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
@@ -17,6 +18,7 @@ use crate::{
     stats::{Counter, Counters},
     stream::Stream,
     suspension::Suspension,
+    tcp_call::TcpCall,
 };
 
 /// The reason for closing a connection.
@@ -75,6 +77,7 @@ impl ConnectionContext {
         upstream: &mut Stream,
         idle_timeout: Option<Duration>,
         revoked: impl Future<Output = ()>,
+        mut call: TcpCall,
     ) -> CloseReason {
         // Enable reset-on-close (`SO_LINGER` of zero) before relaying, so that the sockets are also
         // reset if this process is killed. Otherwise the kernel would close both sockets cleanly,
@@ -96,11 +99,16 @@ impl ConnectionContext {
             }
         };
         let close_reason = tokio::select! {
-            result = relay(downstream, upstream, &progress, &self.limits) => {
+            result = relay(downstream, upstream, &progress, &self.limits, &mut call) => {
                 result.map_or_else(CloseReason::Failed, |()| CloseReason::Clean)
             }
             reason = poll_when_woken(interrupted) => reason,
         };
+        match close_reason {
+            CloseReason::Revoked => call.fail(Reason::Denied, "the caller is no longer authorized"),
+            CloseReason::IdleTimeout => call.fail(Reason::IdleTimeout, "no response arrived"),
+            _ => {}
+        }
         if matches!(close_reason, CloseReason::Clean) {
             downstream.disable_reset_on_drop();
             upstream.disable_reset_on_drop();

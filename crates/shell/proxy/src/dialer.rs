@@ -4,6 +4,7 @@
 use std::{fmt, io, sync::Arc, time::Instant};
 
 use mesh::plan::Discovery;
+use model::mesh::traffic::{LastError, Reason};
 use parking_lot::RwLock;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -12,6 +13,7 @@ pub(crate) use crate::cluster::Target;
 use crate::{
     cluster::{Cluster, Clusters},
     connection::ConnectionContext,
+    flows::{failure, reason_of},
     log_throttle::ThrottledLog,
     read_ahead::ReadAhead,
     socket::Socket,
@@ -38,17 +40,36 @@ pub(crate) enum DialError {
     /// The cluster is at its connection limit.
     Overflow,
     /// The endpoint is unreachable; another one may work.
-    Failed(String),
+    Failed(Box<LastError>),
     ShuttingDown,
 }
 
 impl fmt::Display for DialError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Unavailable(reason) | Self::Failed(reason) => reason,
+            Self::Unavailable(reason) => reason,
+            Self::Failed(error) => &error.detail,
             Self::Overflow => "too many connections are open: raise the upstream's MaxConnections",
             Self::ShuttingDown => "the proxy is shutting down",
         })
+    }
+}
+
+impl DialError {
+    pub(crate) fn failed(target: &Target, reason: Reason, detail: impl fmt::Display) -> Self {
+        let endpoint = target.address.to_string().into();
+        Self::Failed(Box::new(LastError { endpoint, ..failure(reason, detail) }))
+    }
+
+    pub(crate) fn to_failure(&self) -> LastError {
+        match self {
+            Self::Unavailable(detail) => failure(Reason::NoHealthyEndpoint, detail),
+            Self::Overflow => {
+                failure(Reason::UpstreamLimit, "one of the upstream's Limits is reached")
+            }
+            Self::Failed(error) => LastError::clone(error),
+            Self::ShuttingDown => failure(Reason::Other, self),
+        }
     }
 }
 
@@ -151,7 +172,7 @@ impl Dialer {
             return Err(DialError::Overflow);
         };
         let limit = config.connect_timeout;
-        let reason = tokio::select! {
+        let (kind, reason) = tokio::select! {
             // The box keeps the handshake's state out of the task of an established connection.
             result = timeout(limit, Box::pin(open(target))) => match result {
                 Ok(Ok(stream)) => {
@@ -159,8 +180,8 @@ impl Dialer {
                     target.set_ejection(None);
                     return Ok(Upstream { stream, target: target.clone(), permit });
                 }
-                Ok(Err(error)) => pki::describe_handshake_error(&error),
-                Err(_) => format!("timed out after {limit:?}"),
+                Ok(Err(error)) => (reason_of(&error), pki::describe_handshake_error(&error)),
+                Err(_) => (Reason::ConnectTimeout, format!("timed out after {limit:?}")),
             },
             () = self.connections.force_close.cancelled() => return Err(DialError::ShuttingDown),
         };
@@ -178,7 +199,7 @@ impl Dialer {
             }
             _ => self.failures.warn(format_args!("cannot reach {target}: {reason}")),
         }
-        Err(DialError::Failed(reason))
+        Err(DialError::failed(target, kind, reason))
     }
 }
 

@@ -21,6 +21,7 @@ mod reply;
 mod request_body;
 mod settings;
 
+mod call;
 mod server_io;
 
 mod multiplexed;
@@ -38,6 +39,7 @@ use std::{convert::Infallible, net::IpAddr, pin::pin, sync::Arc, time::Duration}
 use hyper::service::service_fn;
 use hyper_util::{rt::TokioIo, server::conn::auto};
 use mesh::request::{MAX_HEAD_BYTES, Opening};
+use model::mesh::traffic::Reason;
 use rustls::pki_types::CertificateDer;
 use tokio::time::sleep;
 
@@ -53,6 +55,7 @@ use crate::{
     chain::ChainHandle,
     connection::{ConnectionContext, poll_when_woken},
     dialer::Dialer,
+    flows::failure,
     socket::ResetOnDrop,
     stream::Stream,
 };
@@ -87,7 +90,13 @@ pub(crate) struct HttpContext {
 impl HttpContext {
     fn into_session(self) -> Arc<Session> {
         let Self { client_certificates, client_uri, client_ip, local_uri, .. } = self;
-        let client = Client::new(client_certificates, client_uri, client_ip, local_uri);
+        let client = Client::new(
+            client_certificates,
+            client_uri,
+            client_ip,
+            local_uri,
+            Arc::clone(&self.connections.counters),
+        );
         Arc::new(Session::new(client, self.chain, self.dialer, self.pool, self.connections))
     }
 }
@@ -163,6 +172,8 @@ fn log_end(session: &Session, result: Result<(), Box<dyn std::error::Error + Sen
     if !error.downcast_ref().is_some_and(hyper::Error::is_parse) {
         return tracing::debug!("an HTTP connection ended with an error: {error}");
     }
+    let flow = session.chain.flow_of(&session.client.uri);
+    session.connections.counters.flows.fail(flow, failure(Reason::InvalidRequest, &error));
     let client = Some(&*session.client.uri).filter(|uri| !uri.is_empty());
     session.connections.failures.warn(format_args!(
         "closed connection from {:?}: {error}; if the service does not speak HTTP, set its \

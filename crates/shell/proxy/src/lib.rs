@@ -40,8 +40,11 @@ mod limits;
 mod suspension;
 
 // Metrics and logging.
+mod flows;
 mod log_throttle;
+
 mod stats;
+mod tcp_call;
 
 mod prometheus;
 

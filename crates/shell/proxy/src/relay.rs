@@ -13,7 +13,13 @@ use tokio::{
 };
 
 use crate::{
-    buffer::Buffer, limits::Limits, socket::PollTransmitted, stats::Counter, stream::Stream,
+    buffer::Buffer,
+    flows::reason_of,
+    limits::Limits,
+    socket::PollTransmitted,
+    stats::Counter,
+    stream::Stream,
+    tcp_call::{End, TcpCall},
 };
 
 /// An error that terminated a relayed connection.
@@ -73,6 +79,7 @@ pub(crate) async fn relay(
     upstream: &mut Stream,
     progress: &Counter,
     limits: &Limits,
+    call: &mut TcpCall,
 ) -> Result<(), RelayError> {
     let mut to_upstream = Direction::default();
     let mut to_downstream = Direction::default();
@@ -87,7 +94,9 @@ pub(crate) async fn relay(
             }
             sent => sent.is_ready(),
         };
-        let closed = match to_downstream.poll(cx, upstream, downstream, progress) {
+        let received = to_downstream.poll(cx, upstream, downstream, progress);
+        call.observe(cx, to_upstream.sender(), to_downstream.sender());
+        let closed = match received {
             Poll::Ready(Err(CopyError::Sender(error))) => return Poll::Ready(Some((error, false))),
             Poll::Ready(Err(CopyError::Receiver(error))) => {
                 return Poll::Ready(Some((error, true)));
@@ -110,6 +119,11 @@ pub(crate) async fn relay(
         }
     });
     let Some((error, downstream_failed)) = failure.await else { return Ok(()) };
+    if downstream_failed {
+        call.cancel();
+    } else {
+        call.fail(reason_of(&error), pki::describe_handshake_error(&error));
+    }
 
     // One side has failed. Deliver what it had already sent before the caller resets the other.
     let rest = async {
@@ -124,6 +138,11 @@ pub(crate) async fn relay(
 }
 
 impl Direction {
+    const fn sender(&self) -> End {
+        let has_closed = matches!(self.state, DirectionState::ShuttingDown | DirectionState::Ended);
+        End { has_sent: self.has_read, has_closed }
+    }
+
     /// Flushes the data already received from the failed stream `from` to `to`.
     ///
     /// Data arriving from `to` is discarded in the meantime, because its remote end may not start

@@ -12,7 +12,7 @@ use mesh::{
     Decision,
     plan::{ChainMatch, Forwarding},
 };
-use model::intention::Service;
+use model::{intention::Service, mesh::traffic::Reason};
 use rustls::pki_types::CertificateDer;
 use tokio::{
     sync::watch,
@@ -26,7 +26,8 @@ use crate::{
     client_hello::ClientHello,
     clients::{ClientLimiter, HandshakePermit},
     connection::{CloseReason, ConnectionContext, poll_when_woken},
-    dialer::{Dialer, Upstream},
+    dialer::{DialError, Dialer, Upstream},
+    flows::{FlowSpec, failure},
     http::{self, HttpContext, Pool, Undetected},
     log_throttle::ThrottledLog,
     read_ahead::ReadAhead,
@@ -34,6 +35,7 @@ use crate::{
     socket::{ResetOnDrop, Socket},
     stats::ListenerStats,
     stream::Stream,
+    tcp_call::TcpCall,
 };
 
 /// Maximum delay before an intention change that the [`Authority`] already enforces appears in the
@@ -76,6 +78,8 @@ enum SetupFailure {
     Disconnected,
     Handshake(String),
     Unmatched(String),
+    /// The filter chain carries no traffic.
+    Closed(String),
 }
 
 impl From<io::Error> for SetupFailure {
@@ -114,6 +118,8 @@ impl Server {
                 let Some(permit) = self.clients.begin_handshake(from.ip()) else {
                     incoming.stats.failed_handshakes.increment();
                     self.connections.failures.warn(format_args!("{from} has too many connections"));
+                    let flow = incoming.table.borrow().unmatched_flow.clone();
+                    self.count_failure(flow, Reason::Other, "one address has too many connections");
                     return;
                 };
                 Some(permit)
@@ -123,22 +129,33 @@ impl Server {
         self.connections.tasks.spawn(async move { server.serve(incoming, key, permit).await });
     }
 
+    fn count_failure(&self, flow: Option<FlowSpec>, reason: Reason, detail: &str) {
+        self.connections.counters.flows.fail(flow, failure(reason, detail));
+    }
+
     async fn serve(&self, incoming: Incoming, key: ChainKey, permit: Option<HandshakePermit>) {
         let from = incoming.from;
         let stats = Arc::clone(&incoming.stats);
         let limit = incoming.table.borrow().handshake_timeout;
         // The box keeps the handshake's state out of the task of an established connection.
-        let setup = Box::pin(self.limit_setup(self.set_up(incoming, key), limit, permit.as_ref()));
-        let mut downstream = match setup.await {
-            Ok(downstream) => downstream,
-            Err(failure) => return self.report(failure, from, &stats),
-        };
+        let setup = Box::pin(async {
+            let mut flow = None;
+            let setup = self.set_up(incoming, key, &mut flow);
+            let result = self.limit_setup(setup, limit, permit.as_ref()).await;
+            result.map_err(|failure| self.report(failure, from, &stats, flow))
+        });
+        let Ok(mut downstream) = setup.await else { return };
         let chain = match self.admit(&downstream).await {
             Ok(chain) => chain,
             Err(reason) => {
                 stats.count_denial();
                 downstream.stream.enable_reset_on_drop();
                 let uri = downstream.uri.unwrap_or_default();
+                let flow = downstream.chain.flow_of(&uri);
+                match downstream.chain.current() {
+                    Some(_) => self.count_failure(flow, Reason::Denied, ""),
+                    None => self.count_failure(flow, Reason::Other, &reason),
+                }
                 let denials = &self.connections.denials;
                 return denials.warn(format_args!("denied connection from {uri:?}: {reason}"));
             }
@@ -149,6 +166,8 @@ impl Server {
         let max = chain.config.max_connections.filter(|max| *max > 0).map(u64::from);
         let Some(_open) = chain.open.acquire(max) else {
             stats.overflows.increment();
+            let flow = chain.flow_of(downstream.uri.as_deref().unwrap_or_default(), None);
+            self.count_failure(flow, Reason::ConnectionLimit, "MaxInboundConnections is reached");
             downstream.stream.enable_reset_on_drop();
             return self.connections.failures.warn(format_args!(
                 "refused a connection because too many are open: raise MaxInboundConnections"
@@ -188,8 +207,14 @@ impl Server {
         Err(SetupFailure::Handshake(reason))
     }
 
-    /// Chooses the filter chain, and completes the TLS handshake if the chain has one.
-    async fn set_up(&self, incoming: Incoming, key: ChainKey) -> Result<Downstream, SetupFailure> {
+    /// Chooses the filter chain, and completes the TLS handshake if the chain has one. Sets
+    /// `flow` once the connection is known to be a call.
+    async fn set_up(
+        &self,
+        incoming: Incoming,
+        key: ChainKey,
+        flow: &mut Option<FlowSpec>,
+    ) -> Result<Downstream, SetupFailure> {
         let Incoming { mut socket, table, stats, .. } = incoming;
         let needs_hello = table.borrow().needs_server_name();
         let hello = if needs_hello {
@@ -199,13 +224,17 @@ impl Server {
         };
         let key = ChainKey { server_name: hello.server_name, ..key };
         let found = table.borrow().find(&key).cloned();
+        *flow = match &found {
+            Some(chain) => chain.flow.clone(),
+            None => table.borrow().unmatched_flow.clone().filter(|_| key.server_name.is_some()),
+        };
         let chain = match found {
             Some(chain) if chain.closed.is_none() => chain,
             found => {
                 socket.enable_reset_on_drop();
                 let closed = found.and_then(|chain| chain.closed.clone());
-                let reason = closed.unwrap_or_else(|| unmatched_reason(&key, needs_hello));
-                return Err(SetupFailure::Unmatched(reason));
+                let unmatched = || SetupFailure::Unmatched(unmatched_reason(&key, needs_hello));
+                return Err(closed.map_or_else(unmatched, SetupFailure::Closed));
             }
         };
         let (stream, certificates) = match &chain.tls {
@@ -227,18 +256,31 @@ impl Server {
         })
     }
 
-    fn report(&self, failure: SetupFailure, from: Option<SocketAddr>, stats: &ListenerStats) {
+    fn report(
+        &self,
+        failure: SetupFailure,
+        from: Option<SocketAddr>,
+        stats: &ListenerStats,
+        flow: Option<FlowSpec>,
+    ) {
         let from = from.map_or_else(|| "a local client".to_owned(), |from| from.to_string());
         let failures = &self.connections.failures;
-        match failure {
+        match &failure {
             SetupFailure::Disconnected => {
                 tracing::debug!("{from} disconnected before completing the TLS handshake");
             }
             SetupFailure::Handshake(reason) => {
+                self.count_failure(flow, Reason::CallerTls, reason);
                 stats.failed_handshakes.increment();
                 failures.warn(format_args!("TLS handshake with {from} failed: {reason}"));
             }
-            SetupFailure::Unmatched(reason) => {
+            SetupFailure::Unmatched(reason) | SetupFailure::Closed(reason) => {
+                let is_closed = matches!(failure, SetupFailure::Closed(_));
+                self.count_failure(
+                    flow,
+                    if is_closed { Reason::Other } else { Reason::NoRoute },
+                    reason,
+                );
                 stats.unmatched.increment();
                 failures.warn(format_args!("closed connection from {from}: {reason}"));
             }
@@ -282,8 +324,12 @@ impl Server {
     ) {
         let stats = &chain.stats;
         downstream.certificates = Vec::new();
+        let uri = downstream.uri.as_deref().unwrap_or_default();
+        let flows = &self.connections.counters.flows;
+        let started_at = Instant::now();
+        let count = |error: DialError| flows.fail(chain.flow_of(uri, None), error.to_failure());
         let Ok(Upstream { stream: mut upstream, target, permit: _permit }) =
-            Box::pin(self.dialer.connect(cluster)).await
+            Box::pin(self.dialer.connect(cluster)).await.map_err(count)
         else {
             stats.failed_connects.increment();
             // Reset the connection, so that the client does not mistake the close for an empty
@@ -293,7 +339,8 @@ impl Server {
         stats.forwarded.increment();
         let _open = stats.open.acquire(None);
         let handle = downstream.chain.clone();
-        let uri = downstream.uri.as_deref().unwrap_or_default();
+        let flow = chain.flow_of(uri, None).and_then(|flow| flows.get(flow));
+        let call = TcpCall::connected(flow, &target.address, started_at);
         let revoked = async {
             if chain.config.authorization.is_some() {
                 wait_for_revocation(uri, handle).await;
@@ -307,7 +354,8 @@ impl Server {
         };
         let connections = &self.connections;
         let client = &mut downstream.stream;
-        match connections.proxy_connection(client, &mut upstream, idle_timeout, revoked).await {
+        match connections.proxy_connection(client, &mut upstream, idle_timeout, revoked, call).await
+        {
             CloseReason::Revoked => {
                 stats.revoked.increment();
                 match uri {

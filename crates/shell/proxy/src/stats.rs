@@ -8,12 +8,12 @@ use std::{
     time::Duration,
 };
 
-use mesh::plan::Direction;
+use mesh::{plan::Direction, traffic::Report};
 use model::{ServiceName, Str};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
 
-use crate::endpoints::EndpointsSlot;
+use crate::{endpoints::EndpointsSlot, flows::Flows};
 
 #[derive(Debug, Default)]
 pub(crate) struct Counter(AtomicU64);
@@ -166,6 +166,7 @@ pub(crate) struct ClusterEntry {
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
     pub(crate) service: ServiceName,
+    pub(crate) reports_calls: bool,
     pub(crate) listeners: Vec<ListenerEntry>,
     pub(crate) clusters: Vec<ClusterEntry>,
     pub(crate) warnings: Vec<String>,
@@ -175,6 +176,7 @@ pub(crate) struct Registry {
 #[derive(Debug, Default)]
 pub struct Counters {
     registry: Mutex<Arc<Registry>>,
+    pub(crate) flows: Flows,
     pub(crate) is_suspended: AtomicBool,
     config_error: watch::Sender<Option<String>>,
     /// Number of updates that have been applied.
@@ -270,6 +272,12 @@ impl Counters {
             total.overflows += stats.overflows.get();
         }
         total
+    }
+
+    /// Removes and returns the calls since the previous call, which should be a second ago. Returns
+    /// `None` if the plan asks for no reports.
+    pub fn take_calls(&self) -> Option<Report> {
+        Some(self.flows.take()).filter(|_| self.registry().reports_calls)
     }
 
     /// Sets or clears [`Status::config_error`].

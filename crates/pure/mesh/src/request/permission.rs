@@ -196,6 +196,11 @@ impl Access {
         Decision { allowed, reason: format!("{cause} L7 intention: {rule}"), rule: Some(index) }
     }
 
+    /// Returns `true` if only a JWT requirement denies the request.
+    pub fn lacks_jwt(&self, head: &Parts) -> bool {
+        matches!(self.evaluate(head).1, Cause::UnmetJwt(_))
+    }
+
     fn evaluate(&self, head: &Parts) -> (bool, Cause) {
         let (permissions, default, jwt) = match &self.0 {
             Grant::Constant(decision) => return (decision.allowed, Cause::Caller),

@@ -8,6 +8,9 @@ use crate::{
     trust::Trust,
 };
 
+/// The `User-Agent` of a trace's own requests, which are not counted.
+pub const PROBE_USER_AGENT: &str = "consul-troubleshoot";
+
 impl Plan {
     /// Returns the flow of a filter chain's calls or, without a chain, of the connections that
     /// match none. Returns `None` if they are not counted: reporting is off, or they are requests

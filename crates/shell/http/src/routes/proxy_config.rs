@@ -85,6 +85,18 @@ pub(super) async fn acknowledge(call: Call) -> Result<Reply, HttpError> {
     call.json(&true)
 }
 
+/// `PUT /v1/agent/connect/proxy-traffic/ID`: records the calls that a built-in proxy has observed.
+pub(super) async fn record_traffic(call: Call) -> Result<Reply, HttpError> {
+    let id = authorize_as_proxy(&call)?;
+    let report = serde_json::from_slice(call.body_bytes()?)
+        .map_err(|error| HttpError::decode_failed(DECODE_FAILED, &error))?;
+    if !call.api.agent().proxy_configs().record_report(&id, report) {
+        let text = format!("proxy \"{id}\" has no open stream with this number; open a new one");
+        return Err(HttpError::new(StatusCode::CONFLICT, text));
+    }
+    call.json(&true)
+}
+
 /// `GET /v1/agent/connect/xds-credential/ID`. Requires no permission: the credential shows only
 /// that its holder reaches this API, and ACLs still apply to the stream.
 pub(super) async fn xds_credential(call: Call) -> Result<Reply, HttpError> {

@@ -2,15 +2,17 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use http::{HeaderMap, HeaderValue, request::Parts};
+use http::{HeaderMap, HeaderValue, header::USER_AGENT, request::Parts};
 use mesh::{
     plan::ClientCertHeader,
     request::{Access, Authorizer, FORWARDED_CLIENT_CERT, ForwardedCert, forwarded_uri},
+    traffic::PROBE_USER_AGENT,
 };
-use parking_lot::Mutex;
+use model::mesh::traffic::Reason;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use rustls::pki_types::CertificateDer;
 
-use crate::{chain::Chain, connection::ConnectionContext};
+use crate::{chain::Chain, connection::ConnectionContext, flows::FlowStats, stats::Counters};
 
 #[derive(Debug)]
 pub(super) struct Client {
@@ -19,6 +21,7 @@ pub(super) struct Client {
     pub(super) ip: Option<IpAddr>,
     /// The client's certificate as an element of `x-forwarded-client-cert`.
     element: Option<HeaderValue>,
+    counters: Arc<Counters>,
     /// Only the requests of this connection take the lock.
     cached: Mutex<Option<CachedAccess>>,
 }
@@ -27,7 +30,9 @@ pub(super) struct Client {
 #[derive(Debug)]
 struct CachedAccess {
     chain: Arc<Chain>,
-    access: Access,
+    /// `None` if the chain does not identify its callers.
+    access: Option<Access>,
+    flow: Option<Arc<FlowStats>>,
     /// For a mesh gateway, the header values that `access` was derived from.
     forwarded: Option<Vec<Box<[u8]>>>,
 }
@@ -38,6 +43,7 @@ impl Client {
         uri: Option<String>,
         ip: Option<IpAddr>,
         local_uri: Option<String>,
+        counters: Arc<Counters>,
     ) -> Self {
         let uri = uri.unwrap_or_default();
         let element = pki::describe_client_chain(&certificates).and_then(|chain| {
@@ -52,25 +58,48 @@ impl Client {
             };
             HeaderValue::from_str(&certificate.to_element()).ok()
         });
-        Self { uri, ip, element, cached: Mutex::default() }
+        Self { uri, ip, element, counters, cached: Mutex::default() }
+    }
+
+    fn caller(
+        &self,
+        chain: &Arc<Chain>,
+        headers: &HeaderMap,
+    ) -> MappedMutexGuard<'_, CachedAccess> {
+        MutexGuard::map(self.cached.lock(), |slot| {
+            slot.take_if(|cached| !cached.applies_to(chain, headers));
+            slot.get_or_insert_with(|| CachedAccess::new(chain, self, headers))
+        })
+    }
+
+    /// Returns the flow of a request; `None` if it is not counted.
+    pub(super) fn flow(&self, chain: &Arc<Chain>, headers: &HeaderMap) -> Option<Arc<FlowStats>> {
+        if chain.flow.is_none() || headers.get(USER_AGENT).is_some_and(|it| it == PROBE_USER_AGENT)
+        {
+            return None;
+        }
+        self.caller(chain, headers).flow.clone()
     }
 
     /// Decides a normalized request. A denial is described for the log.
-    pub(super) fn authorize(&self, chain: &Arc<Chain>, head: &Parts) -> Result<(), String> {
-        let Some(authorizer) = authorizer(chain) else { return Ok(()) };
-        let mut slot = self.cached.lock();
-        let cached = match &mut *slot {
-            Some(cached) if cached.applies_to(chain, &head.headers) => cached,
-            slot => slot.insert(CachedAccess::new(chain, authorizer, &self.uri, &head.headers)),
-        };
-        if cached.access.allows(head) {
+    pub(super) fn authorize(
+        &self,
+        chain: &Arc<Chain>,
+        head: &Parts,
+    ) -> Result<(), (Reason, String)> {
+        if authorizer(chain).is_none() {
             return Ok(());
         }
+        let cached = self.caller(chain, &head.headers);
+        let Some(access) = cached.access.as_ref().filter(|access| !access.allows(head)) else {
+            return Ok(());
+        };
         let forwarded = cached.forwarded.as_ref().and_then(|_| forwarded_uri(&head.headers));
         // The message omits the path and the query, which may contain credentials.
         let caller = forwarded.unwrap_or(&self.uri);
-        let reason = cached.access.decide(head).reason;
-        Err(format!("denied {} request from {caller:?}: {reason}", head.method))
+        let reason = access.decide(head).reason;
+        let kind = if access.lacks_jwt(head) { Reason::JwtRejected } else { Reason::Denied };
+        Err((kind, format!("denied {} request from {caller:?}: {reason}", head.method)))
     }
 
     /// Returns `true` if the client is a service that may send no request.
@@ -115,15 +144,14 @@ fn forwarded_values(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
 }
 
 impl CachedAccess {
-    fn new(chain: &Arc<Chain>, authorizer: &Authorizer, uri: &str, headers: &HeaderMap) -> Self {
-        let is_gateway = authorizer.is_local_gateway(uri);
+    fn new(chain: &Arc<Chain>, Client { uri, counters, .. }: &Client, headers: &HeaderMap) -> Self {
+        let is_gateway = authorizer(chain).is_some_and(|it| it.is_local_gateway(uri));
+        let flow = chain.flow_of(uri, is_gateway.then(|| forwarded_uri(headers)).flatten());
         Self {
             chain: Arc::clone(chain),
-            access: if is_gateway {
-                authorizer.forwarded_access(headers)
-            } else {
-                authorizer.access(uri)
-            },
+            access: authorizer(chain)
+                .map(|it| if is_gateway { it.forwarded_access(headers) } else { it.access(uri) }),
+            flow: flow.and_then(|flow| counters.flows.get(flow)),
             forwarded: is_gateway.then(|| forwarded_values(headers).map(Box::from).collect()),
         }
     }

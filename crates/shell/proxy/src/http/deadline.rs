@@ -66,7 +66,10 @@ impl Deadline {
             match (ends.min(), times.request_end) {
                 (None, _) => return Poll::Pending,
                 (Some(end), _) if end > now => self.timer.as_mut().reset(end),
-                (Some(_), Some(_)) => return Poll::Ready(LocalReply::Timeout),
+                (Some(_), Some(sent)) if self.timeout.is_some_and(|limit| now - sent >= limit) => {
+                    return Poll::Ready(LocalReply::Timeout);
+                }
+                (Some(_), Some(_)) => return Poll::Ready(LocalReply::IdleTimeout),
                 (Some(_), None) => return Poll::Ready(LocalReply::RequestStalled),
             }
         }

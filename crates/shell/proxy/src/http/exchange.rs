@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{
+    call::Call,
     client::Client,
     deadline::Deadline,
     opaque::may_relay,
@@ -94,11 +95,25 @@ impl Session {
         }
         let mut is_body_abandoned = !body.is_end_stream();
         let chain = self.chain.current();
+        let mut call = Call::begin(match &chain {
+            Some(chain) => self.client.flow(chain, &head.headers),
+            None => {
+                let flow = self.chain.flow_of(&self.client.uri);
+                flow.and_then(|flow| self.connections.counters.flows.get(flow))
+            }
+        });
         let result = match chain.as_ref().and_then(|chain| Some((chain, chain.http.as_ref()?))) {
             Some((chain, rules)) => match self.admit(chain, rules, &mut head).await {
                 Ok(target) => {
-                    self.forward(rules, &mut head, target.as_deref(), body, &mut is_body_abandoned)
-                        .await
+                    self.forward(
+                        rules,
+                        &mut head,
+                        target.as_deref(),
+                        body,
+                        &mut is_body_abandoned,
+                        &mut call,
+                    )
+                    .await
                 }
                 Err(reply) => Err(reply),
             },
@@ -113,6 +128,7 @@ impl Session {
             chain.stats.count_response(status.as_u16());
         }
         let mut response = result.unwrap_or_else(|reply| {
+            call.reply(&reply);
             // Counts as activity, so that a client with only denied requests is not idle.
             drop(self.activity.begin());
             reply.to_response(is_grpc).map(|text| Either::Right(Full::new(text)))
@@ -154,10 +170,10 @@ impl Session {
             // Boxed, so that it does not enlarge the future of every other request.
             Box::pin(verifier.verify(head)).await;
         }
-        self.client.authorize(chain, head).map_err(|denial| {
+        self.client.authorize(chain, head).map_err(|(reason, denial)| {
             chain.stats.count_denial();
             self.connections.denials.warn(format_args!("{denial}"));
-            LocalReply::Denied
+            LocalReply::Denied(reason)
         })?;
         Ok(target)
     }
@@ -171,6 +187,7 @@ impl Session {
         verbatim_target: Option<&Uri>,
         body: Incoming,
         is_body_abandoned: &mut bool,
+        call: &mut Call,
     ) -> Result<Response<ResponseBody>, LocalReply> {
         let in_progress = self.activity.begin();
 
@@ -206,20 +223,23 @@ impl Session {
             pool: &self.pool,
             connections: &self.connections,
         };
-        let result = delivery.run(deadline.as_mut()).await;
+        let result = delivery.run(deadline.as_mut(), call).await;
         let may_keep_reading = |(response, _): &(Response<_>, _)| {
             response.status().is_success() && !closes_connection(response)
         };
         *is_body_abandoned = !body.has_ended() && !result.as_ref().is_ok_and(may_keep_reading);
         let (mut response, lease) = result?;
-        if head.method == Method::CONNECT && is_connect_ignored(&response) {
+        let is_upgraded = opens_tunnel(&head.method, response.status());
+        if head.method == Method::CONNECT && is_connect_ignored(&response)
+            || is_upgraded && upgrade.is_none()
+        {
             return Err(LocalReply::ProtocolError);
         }
+        let flow = call.respond(&response);
 
         // Prepare the response for the client's connection. A 101 keeps its hop-by-hop headers,
         // which name the new protocol.
         *response.version_mut() = Version::HTTP_11;
-        let is_upgraded = opens_tunnel(&head.method, response.status());
         let headers = response.headers_mut();
         if !is_upgraded || head.method == Method::CONNECT {
             if is_upgraded || headers.contains_key(TRANSFER_ENCODING) {
@@ -231,13 +251,12 @@ impl Session {
         for cookie in affinity.cookies {
             headers.append(SET_COOKIE, cookie);
         }
-        if !is_upgraded {
-            let forward = |body| ForwardedBody::new(body, lease, deadline, in_progress);
+        let Some((downstream, head)) = upgrade.filter(|_| is_upgraded) else {
+            let forward = |body| ForwardedBody::new(body, lease, deadline, in_progress, flow);
             return Ok(response.map(|body| Either::Left(forward(body))));
-        }
+        };
 
         // The tunnel starts after hyper has sent this response and released the connection.
-        let (downstream, head) = upgrade.ok_or(LocalReply::ProtocolError)?;
         let upstream = hyper::upgrade::on(&mut response);
         let idle_timeout = route.idle_timeout;
         let is_verbatim = verbatim_target.is_some();

@@ -9,18 +9,20 @@
 use std::{io, time::Duration};
 
 use mesh::request::Opening;
-use model::Str;
+use model::{Str, mesh::traffic::Reason};
 use tokio::{
     io::AsyncWriteExt,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
     chain::{Chain, ChainHandle},
     connection::{CloseReason, ConnectionContext},
-    dialer::{Dialer, Upstream},
+    dialer::{DialError, Dialer, Upstream},
+    flows::failure,
     socket::ResetOnDrop,
     stream::Stream,
+    tcp_call::TcpCall,
 };
 
 /// Time after which the upstream is dialed for a silent client, in case the server speaks first.
@@ -47,7 +49,8 @@ enum Detected {
     Http,
     /// With the upstream connection, if it is already open.
     Other(Option<Box<Upstream>>),
-    Unreachable,
+    /// Without an error, the upstream accepted the connection and then failed.
+    Unreachable(Option<DialError>),
 }
 
 impl Undetected<'_> {
@@ -63,18 +66,26 @@ impl Undetected<'_> {
             () = connections.draining.cancelled() => return false,
             () = wait_for_other_cluster(handle.clone(), uri, &cluster) => return false,
         };
+        let started_at = Instant::now();
         let upstream = match detected {
             Detected::Http => return false,
-            Detected::Other(Some(upstream)) => Some(*upstream),
-            Detected::Other(None) => Box::pin(dialer.connect(&cluster)).await.ok(),
-            Detected::Unreachable => None,
+            Detected::Other(Some(upstream)) => Ok(*upstream),
+            Detected::Other(None) => Box::pin(dialer.connect(&cluster)).await.map_err(Some),
+            Detected::Unreachable(error) => Err(error),
         };
 
         // Check again, because the configuration may have changed during detection.
         let Some(chain) = handle.current().filter(|chain| may_relay(chain, uri)) else {
             return false;
         };
-        let Some(Upstream { stream: mut upstream, permit: _permit, .. }) = upstream else {
+        let flows = &connections.counters.flows;
+        // A client that has sent nothing may be a probe, or may have connected in advance.
+        let has_sent = !stream.peeked().is_empty();
+        let upstream = upstream.map_err(|error| {
+            let error = error.map_or_else(|| failure(Reason::Reset, ""), |it| it.to_failure());
+            flows.fail(chain.flow_of(uri, None).filter(|_| has_sent), error);
+        });
+        let Ok(Upstream { stream: mut upstream, permit: _permit, target }) = upstream else {
             chain.stats.failed_connects.increment();
             stream.enable_reset_on_drop();
             return true;
@@ -86,7 +97,9 @@ impl Undetected<'_> {
                 handle.changed().await;
             }
         };
-        let reason = connections.proxy_connection(stream, &mut upstream, None, revoked).await;
+        let flow = chain.flow_of(uri, None).and_then(|flow| flows.get(flow));
+        let call = TcpCall::connected(flow, &target.address, started_at);
+        let reason = connections.proxy_connection(stream, &mut upstream, None, revoked, call).await;
         if matches!(reason, CloseReason::Revoked) {
             chain.stats.revoked.increment();
             let client = if is_outbound { "the application" } else { uri };
@@ -123,6 +136,8 @@ async fn deny_unless_http(
     };
     let Some((chain, reason)) = denial().filter(|_| !is_http) else { return false };
     chain.stats.count_denial();
+    let flow = chain.flow_of(uri, None).filter(|_| !stream.peeked().is_empty());
+    connections.counters.flows.fail(flow, failure(Reason::Denied, ""));
     stream.enable_reset_on_drop();
     connections.denials.warn(format_args!("denied connection from {uri:?}: {reason}"));
     true
@@ -174,13 +189,15 @@ async fn detect(client: &mut Stream, dialer: &Dialer, cluster: &str) -> Detected
         opening = greeting => opening,
     };
     match opening {
-        None => Detected::Unreachable,
+        None => Detected::Unreachable(None),
         Some(Opening::Http) => Detected::Http,
         Some(Opening::Other) => Detected::Other(upstream),
         Some(Opening::Incomplete) => {
             // The client may be waiting for a reply, so pass its bytes to the server.
+            let mut error = None;
             if upstream.is_none() {
-                upstream = Box::pin(dialer.connect(cluster)).await.ok().map(Box::new);
+                let dialed = Box::pin(dialer.connect(cluster)).await;
+                upstream = dialed.map_err(|cause| error = Some(cause)).ok().map(Box::new);
             }
             let opening = match &mut upstream {
                 Some(upstream) => probe(client, &mut upstream.stream).await,
@@ -188,7 +205,9 @@ async fn detect(client: &mut Stream, dialer: &Dialer, cluster: &str) -> Detected
             };
             match opening {
                 Some(Opening::Other) => Detected::Other(upstream),
-                None if !Opening::is_partial_request_line(client.peeked()) => Detected::Unreachable,
+                None if !Opening::is_partial_request_line(client.peeked()) => {
+                    Detected::Unreachable(error)
+                }
                 _ => Detected::Http,
             }
         }

@@ -22,7 +22,7 @@ use mesh::{
     plan::{Protocol, UpstreamTls},
     request::MAX_HEAD_BYTES,
 };
-use model::config_entry::UpstreamLimits;
+use model::{config_entry::UpstreamLimits, mesh::traffic::Reason};
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, OnceCell, watch},
@@ -309,7 +309,7 @@ impl Pool {
             .allow_obsolete_multiline_headers_in_responses(true)
             .handshake(TokioIo::new(io));
         let (sender, connection) =
-            handshake.await.map_err(|error| DialError::Failed(error.to_string()))?;
+            handshake.await.map_err(|error| DialError::failed(target, Reason::Reset, error))?;
         let (sender, permit) = if required == Http1Connection::Dedicated {
             (Sender::Dedicated { sender, _permit: permit }, None)
         } else {
@@ -344,7 +344,8 @@ impl Pool {
             "it closed the connection or stayed silent during the HTTP/2 handshake"
         };
         self.connections.failures.warn(format_args!("no response from {target}: {reason}"));
-        Err(DialError::Failed(reason.to_owned()))
+        let kind = if has_answered { Reason::Protocol } else { Reason::Reset };
+        Err(DialError::failed(target, kind, reason))
     }
 }
 

@@ -7,6 +7,7 @@ use http::{
     header::{CONTENT_TYPE, LOCATION},
 };
 use mesh::request::{Rejection, unmask};
+use model::mesh::traffic::Reason;
 
 use crate::dialer::DialError;
 
@@ -14,7 +15,7 @@ use crate::dialer::DialError;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum LocalReply {
     Rejected(Rejection),
-    Denied,
+    Denied(Reason),
     NoRoute,
     /// The proxy is suspended, or the filter chain no longer serves HTTP.
     Closed,
@@ -25,6 +26,7 @@ pub(super) enum LocalReply {
     /// The upstream sent an invalid response, or switched protocols without being asked to.
     ProtocolError,
     Timeout,
+    IdleTimeout,
     /// The idle timeout expired while the client was sending the request.
     RequestStalled,
 }
@@ -55,20 +57,40 @@ macro_rules! reset {
 }
 
 impl LocalReply {
+    /// Returns `None` if the reply is no failure.
+    pub(super) const fn reason(&self) -> Option<Reason> {
+        Some(match self {
+            Self::Rejected(Rejection::Redirect(_)) => return None,
+            Self::Rejected(_) => Reason::InvalidRequest,
+            Self::Denied(reason) => *reason,
+            Self::NoRoute => Reason::NoRoute,
+            Self::Closed => Reason::Other,
+            Self::NoUpstream => Reason::NoHealthyEndpoint,
+            Self::ConnectFailure => Reason::ConnectFailed,
+            Self::Overflow => Reason::UpstreamLimit,
+            Self::Reset => Reason::Reset,
+            Self::ProtocolError => Reason::Protocol,
+            Self::Timeout => Reason::RequestTimeout,
+            Self::IdleTimeout | Self::RequestStalled => Reason::IdleTimeout,
+        })
+    }
+
     pub(super) const fn status_and_text(&self) -> (StatusCode, &'static str) {
         const UNAVAILABLE: StatusCode = StatusCode::SERVICE_UNAVAILABLE;
         match self {
             Self::Rejected(Rejection::BadRequest(text)) => (StatusCode::BAD_REQUEST, text),
             Self::Rejected(Rejection::Redirect(_)) => (StatusCode::TEMPORARY_REDIRECT, ""),
             Self::Rejected(Rejection::NoPath) | Self::NoRoute => (StatusCode::NOT_FOUND, ""),
-            Self::Denied => (StatusCode::FORBIDDEN, "RBAC: access denied"),
+            Self::Denied(_) => (StatusCode::FORBIDDEN, "RBAC: access denied"),
             Self::Closed => (UNAVAILABLE, "the proxy is suspended, or its listener is closed"),
             Self::NoUpstream => (UNAVAILABLE, "no healthy upstream"),
             Self::ConnectFailure => (UNAVAILABLE, reset!("remote connection failure")),
             Self::Overflow => (UNAVAILABLE, reset!("overflow")),
             Self::Reset => (UNAVAILABLE, reset!("connection termination")),
             Self::ProtocolError => (StatusCode::BAD_GATEWAY, reset!("protocol error")),
-            Self::Timeout => (StatusCode::GATEWAY_TIMEOUT, "upstream request timeout"),
+            Self::Timeout | Self::IdleTimeout => {
+                (StatusCode::GATEWAY_TIMEOUT, "upstream request timeout")
+            }
             Self::RequestStalled => (StatusCode::REQUEST_TIMEOUT, "stream timeout"),
         }
     }

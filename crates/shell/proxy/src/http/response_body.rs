@@ -10,9 +10,13 @@ use std::{
 use bytes::Bytes;
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use model::mesh::traffic::{LastError, Reason};
 
-use super::{deadline::Deadline, pool::Lease, request_body::BodyError};
-use crate::stats::Counter;
+use super::{call::status_failure, deadline::Deadline, pool::Lease, request_body::BodyError};
+use crate::{
+    flows::{FlowStats, failure},
+    stats::Counter,
+};
 
 pub(super) type ResponseBody = Either<ForwardedBody, Full<Bytes>>;
 
@@ -55,6 +59,8 @@ pub(super) struct ForwardedBody {
     incoming: Incoming,
     lease: Option<Lease>,
     deadline: Option<Deadline>,
+    /// The flow that has counted the call as a success.
+    flow: Option<Arc<FlowStats>>,
     _request: InProgress,
 }
 
@@ -64,10 +70,18 @@ impl ForwardedBody {
         lease: Lease,
         deadline: Option<Deadline>,
         request: InProgress,
+        flow: Option<Arc<FlowStats>>,
     ) -> Self {
-        let mut body = Self { incoming, lease: Some(lease), deadline, _request: request };
+        let mut body = Self { incoming, lease: Some(lease), deadline, flow, _request: request };
         body.record_progress(false);
         body
+    }
+
+    fn count_failure(&mut self, mut error: LastError) {
+        if let Some((flow, lease)) = self.flow.take().zip(self.lease.as_ref()) {
+            error.endpoint = lease.target.address.to_string().into();
+            flow.record_late_failure(error);
+        }
     }
 
     fn record_progress(&mut self, has_ended: bool) {
@@ -88,10 +102,18 @@ impl Body for ForwardedBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        if self.deadline.as_mut().is_some_and(|deadline| deadline.poll_expired(cx).is_ready()) {
+        if let Some(Poll::Ready(reply)) = self.deadline.as_mut().map(|it| it.poll_expired(cx)) {
+            let reason = reply.reason().unwrap_or(Reason::Other);
+            self.count_failure(failure(reason, "the timeout expired during the response"));
             return Poll::Ready(Some(Err("the route's timeout expired".into())));
         }
-        let frame = ready!(Pin::new(&mut self.incoming).poll_frame(cx)).transpose()?;
+        let frame = ready!(Pin::new(&mut self.incoming).poll_frame(cx)).transpose();
+        let frame = frame.inspect_err(|error| self.count_failure(failure(Reason::Reset, error)))?;
+        if let Some(trailers) = frame.as_ref().and_then(Frame::trailers_ref)
+            && let Some(error) = self.flow.as_ref().and_then(|it| status_failure(it, 200, trailers))
+        {
+            self.count_failure(error);
+        }
         self.record_progress(frame.as_ref().is_none_or(Frame::is_trailers));
         Poll::Ready(frame.map(Ok))
     }

@@ -10,7 +10,7 @@ use tokio::io::AsyncWriteExt;
 use super::{
     client::Client, client_io::ClientIo, opaque::may_relay, pool::Lease, server_io::ServerIo,
 };
-use crate::{chain::ChainHandle, connection::ConnectionContext, stream::Stream};
+use crate::{chain::ChainHandle, connection::ConnectionContext, stream::Stream, tcp_call::TcpCall};
 
 #[derive(Debug)]
 pub(super) struct Tunnel {
@@ -47,7 +47,15 @@ impl Tunnel {
                 handle.changed().await;
             }
         };
-        connections.proxy_connection(&mut downstream, &mut upstream, idle_timeout, revoked).await;
+        connections
+            .proxy_connection(
+                &mut downstream,
+                &mut upstream,
+                idle_timeout,
+                revoked,
+                TcpCall::default(),
+            )
+            .await;
     }
 }
 

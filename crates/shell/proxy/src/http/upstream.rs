@@ -22,10 +22,12 @@ use hyper::body::Incoming;
 use mesh::request::{
     CompiledRoute, FORWARDED_PROTO, Outcome, Rejection, escape_masks, has_unknown_coding,
 };
+use model::mesh::traffic::Reason;
 use throttle::Backoff;
 use tokio::time::sleep;
 
 use super::{
+    call::Call,
     deadline::Deadline,
     pool::{Http1Connection, Lease, Pool, Requirements},
     reply::LocalReply,
@@ -34,6 +36,7 @@ use super::{
 use crate::{
     connection::ConnectionContext,
     dialer::{DialError, Dialer, Target},
+    flows::{failure, reason_of},
 };
 
 /// Maximum number of times that one attempt is repeated because its connection was closing.
@@ -65,10 +68,9 @@ enum Failure {
     InvalidBody,
 }
 
-/// The endpoint of the current attempt, and those of earlier attempts.
-#[derive(Default)]
-struct Attempts {
-    current: Option<Target>,
+/// The current attempt, and the endpoints of earlier ones.
+struct Attempts<'c> {
+    current: &'c mut Call,
     retried: Vec<Target>,
 }
 
@@ -79,8 +81,9 @@ impl Delivery<'_> {
     pub(super) async fn run(
         &self,
         mut deadline: Option<&mut Deadline>,
+        call: &mut Call,
     ) -> Result<(Response<Incoming>, Lease), LocalReply> {
-        let mut attempts = Attempts::default();
+        let mut attempts = Attempts { current: call, retried: Vec::new() };
         let result = {
             let mut sent = pin!(self.send_with_retries(&mut attempts));
             poll_fn(|cx| match (sent.as_mut().poll(cx), &mut deadline) {
@@ -93,7 +96,7 @@ impl Delivery<'_> {
             Ok((response, _)) => Some(response.status()),
             Err(reply) => Some(reply.status_and_text().0).filter(|it| it.is_server_error()),
         };
-        let cluster = attempts.current.map(|target| target.cluster);
+        let cluster = call.target.as_ref().map(|target| Arc::clone(&target.cluster));
         let cluster = cluster.or_else(|| self.dialer.clusters().get(self.cluster).cloned());
         if let Some((cluster, status)) = cluster.zip(status) {
             cluster.stats.count_response(status.as_u16());
@@ -103,7 +106,7 @@ impl Delivery<'_> {
 
     async fn send_with_retries(
         &self,
-        attempts: &mut Attempts,
+        attempts: &mut Attempts<'_>,
     ) -> Result<(Response<Incoming>, Lease), LocalReply> {
         let policy = &self.route.retry;
         let mut retries = 0;
@@ -121,7 +124,10 @@ impl Delivery<'_> {
                 && self.body.rewind();
             if !is_retried {
                 return result.map_err(|failure| match failure {
-                    Failure::Dial(error) => error.into(),
+                    Failure::Dial(error) => {
+                        attempts.current.cause = Some(Box::new(error.to_failure()));
+                        error.into()
+                    }
                     Failure::Refused | Failure::Reset => LocalReply::Reset,
                     Failure::InvalidResponse => LocalReply::ProtocolError,
                     Failure::InvalidBody => Rejection::BadRequest("invalid request body").into(),
@@ -130,7 +136,9 @@ impl Delivery<'_> {
 
             // Release the connection before the backoff, and prefer another endpoint for the retry.
             drop(result);
-            let failed = attempts.current.clone().filter(|it| !attempts.retried.contains(it));
+            attempts.current.cause = None;
+            let failed =
+                attempts.current.target.clone().filter(|it| !attempts.retried.contains(it));
             attempts.retried.extend(failed);
             let limit = RETRY_BACKOFF.delay(retries);
             Box::pin(sleep(limit.mul_f64(rand::random()))).await;
@@ -140,7 +148,7 @@ impl Delivery<'_> {
 
     async fn attempt(
         &self,
-        attempts: &mut Attempts,
+        attempts: &mut Attempts<'_>,
     ) -> Result<(Response<Incoming>, Lease), Failure> {
         let failures = &self.connections.failures;
         let mut resends = 0;
@@ -179,6 +187,8 @@ impl Delivery<'_> {
             }
             let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
             failures.warn(format_args!("no response from {target}: {error}{cause}"));
+            let counted = failure(classify(&error), format_args!("{error}{cause}"));
+            attempts.current.cause = Some(Box::new(counted));
             return Err(if error.is_parse() {
                 Failure::InvalidResponse
             } else if is_unprocessed {
@@ -206,12 +216,12 @@ impl Delivery<'_> {
     async fn lease(
         &self,
         required: Requirements,
-        attempts: &mut Attempts,
+        attempts: &mut Attempts<'_>,
     ) -> Result<Lease, DialError> {
         let mut tried = Vec::new();
         let mut target = self.select(&tried, &attempts.retried)?;
         loop {
-            attempts.current = Some(target.clone());
+            attempts.current.target = Some(target.clone());
             let error = match self.pool.lease(self.dialer, &target, required).await {
                 Err(error @ DialError::Failed(_)) => error,
                 result => return result,
@@ -279,6 +289,18 @@ impl Delivery<'_> {
         *request.uri_mut() = uri;
         *request.headers_mut() = headers;
         request
+    }
+}
+
+fn classify(error: &hyper::Error) -> Reason {
+    // In TLS 1.3, the rejection of this proxy's certificate arrives after the handshake.
+    let io = error.source().and_then(|cause| cause.downcast_ref());
+    if error.is_parse() {
+        Reason::Protocol
+    } else if io.map(reason_of) == Some(Reason::Tls) {
+        Reason::Tls
+    } else {
+        Reason::Reset
     }
 }
 

@@ -1,0 +1,78 @@
+//! Counts a request in its flow, with the reason if it failed.
+
+use std::{sync::Arc, time::Instant};
+
+use http::{HeaderMap, Response};
+use mesh::traffic::response_failure;
+use model::mesh::traffic::{LastError, Reason};
+
+use super::reply::LocalReply;
+use crate::{
+    dialer::Target,
+    flows::{FlowStats, failure},
+};
+
+/// A request that awaits the head of its response. Dropping it then means that the caller gave up.
+#[derive(Debug)]
+pub(super) struct Call {
+    counted: Option<(Arc<FlowStats>, Instant)>,
+    /// The endpoint of the current attempt.
+    pub(super) target: Option<Target>,
+    /// The failure of that attempt, if more is known about it than its [`LocalReply`] says.
+    pub(super) cause: Option<Box<LastError>>,
+}
+
+impl Call {
+    pub(super) fn begin(flow: Option<Arc<FlowStats>>) -> Self {
+        let flow = flow.inspect(|flow| flow.begin_request());
+        Self { counted: flow.map(|flow| (flow, Instant::now())), target: None, cause: None }
+    }
+
+    /// Counts the next hop's response. Returns the flow of a success, whose body may yet fail.
+    pub(super) fn respond<B>(&mut self, response: &Response<B>) -> Option<Arc<FlowStats>> {
+        let (flow, started_at) = self.counted.take()?;
+        let error = status_failure(&flow, response.status().as_u16(), response.headers());
+        let is_success = error.is_none();
+        flow.record(Some(started_at.elapsed()), error.map(|error| self.locate(error)));
+        is_success.then_some(flow)
+    }
+
+    pub(super) fn reply(&mut self, reply: &LocalReply) {
+        let Some((flow, started_at)) = self.counted.take() else { return };
+        let (status, text) = reply.status_and_text();
+        let error = reply.reason().map(|reason| {
+            let error = self.cause.take().map_or_else(|| failure(reason, text), |cause| *cause);
+            self.locate(LastError { http_status: Some(status.as_u16()), ..error })
+        });
+        flow.record(Some(started_at.elapsed()), error);
+    }
+
+    fn locate(&self, error: LastError) -> LastError {
+        let endpoint = self.target.as_ref().map(|target| target.address.to_string().into());
+        LastError { endpoint: endpoint.unwrap_or_default(), ..error }
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        if let Some((flow, started_at)) = self.counted.take() {
+            let detail = format!("the caller gave up after {:.1?}", started_at.elapsed());
+            flow.record(None, Some(self.locate(failure(Reason::Canceled, detail))));
+        }
+    }
+}
+
+/// Classifies a response by its status, and by its headers or trailers.
+pub(super) fn status_failure(
+    flow: &FlowStats,
+    status: u16,
+    fields: &HeaderMap,
+) -> Option<LastError> {
+    static GRPC_STATUS: http::HeaderName = http::HeaderName::from_static("grpc-status");
+    let code = fields.get(&GRPC_STATUS).and_then(|value| value.to_str().ok()?.parse().ok());
+    let reason = response_failure(status, code, flow.reaches_application)?;
+    Some(match code.filter(|_| status == 200) {
+        Some(code) => failure(reason, format_args!("gRPC status {code}")),
+        None => LastError { http_status: Some(status), ..failure(reason, "") },
+    })
+}

@@ -1,0 +1,95 @@
+//! Decides whether a relayed connection is a successful call.
+//!
+//! An established connection proves little, because the next proxy authorizes it and dials its own
+//! next hop only afterwards. The first byte of a response decides instead. Without one, the order
+//! in which the ends close tells a failure from a protocol that needs no response.
+
+use std::{fmt::Display, pin::Pin, sync::Arc, task::Context, time::Duration};
+
+use mesh::ApplicationAddress;
+use model::mesh::traffic::{LastError, Reason};
+use tokio::time::{Instant, Sleep, sleep};
+
+use crate::flows::{FlowStats, failure};
+
+/// A caller that closes sooner has only ended its request, and may still await the response.
+const MIN_WAIT: Duration = Duration::from_millis(200);
+/// Time that the next hop has to respond, or to close in turn, after a waiting caller has closed.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Age from which a connection without any data is an unused one of a pool.
+const UNUSED_AGE: Duration = Duration::from_secs(10);
+
+/// The progress of one end of a connection.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct End {
+    pub(crate) has_sent: bool,
+    pub(crate) has_closed: bool,
+}
+
+/// Empty if the connection is not counted, or has been.
+#[derive(Debug, Default)]
+pub(crate) struct TcpCall(Option<Box<Undecided>>);
+
+#[derive(Debug)]
+struct Undecided {
+    flow: Arc<FlowStats>,
+    endpoint: ApplicationAddress,
+    started_at: Instant,
+    latency: Duration,
+    caller: End,
+    close_timer: Option<Pin<Box<Sleep>>>,
+}
+
+impl TcpCall {
+    pub(crate) fn connected(
+        flow: Option<Arc<FlowStats>>,
+        endpoint: &ApplicationAddress,
+        started_at: Instant,
+    ) -> Self {
+        Self(flow.map(|flow| {
+            Box::new(Undecided {
+                flow,
+                endpoint: endpoint.clone(),
+                started_at,
+                latency: started_at.elapsed(),
+                caller: End::default(),
+                close_timer: None,
+            })
+        }))
+    }
+
+    pub(crate) fn observe(&mut self, cx: &mut Context<'_>, caller: End, next_hop: End) {
+        let Some(call) = &mut self.0 else { return };
+        let had_closed = std::mem::replace(&mut call.caller, caller).has_closed;
+        if next_hop.has_sent || next_hop.has_closed && caller.has_closed && caller.has_sent {
+            call.flow.record(Some(call.latency), None);
+            self.0 = None;
+        } else if caller.has_closed && !caller.has_sent {
+            // A health check or a probe.
+            self.0 = None;
+        } else if next_hop.has_closed {
+            self.fail(Reason::Reset, "the next hop closed the connection without a response");
+        } else if caller.has_closed {
+            if !had_closed && call.started_at.elapsed() >= MIN_WAIT {
+                call.close_timer = Some(Box::pin(sleep(CLOSE_TIMEOUT)));
+            }
+            if call.close_timer.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
+                self.cancel();
+            }
+        }
+    }
+
+    /// Notes that the caller has gone.
+    pub(crate) fn cancel(&mut self) {
+        self.0.take_if(|call| !call.caller.has_sent);
+        self.fail(Reason::Canceled, "the caller closed the connection before any response");
+    }
+
+    pub(crate) fn fail(&mut self, reason: Reason, detail: impl Display) {
+        let Some(call) = self.0.take() else { return };
+        if call.caller.has_sent || call.started_at.elapsed() < UNUSED_AGE {
+            let endpoint = call.endpoint.to_string().into();
+            call.flow.record(None, Some(LastError { endpoint, ..failure(reason, detail) }));
+        }
+    }
+}
