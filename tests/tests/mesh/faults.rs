@@ -15,6 +15,7 @@ mod gateways;
 mod intentions;
 mod network;
 mod peering;
+mod remedies;
 mod report;
 mod system;
 

@@ -47,7 +47,7 @@ use crate::{
         socket_files::SocketFiles,
     },
     storage::data_dir::DataDir,
-    tls::expiry::Certificates,
+    tls::loaded::Certificates,
     xds_access::XdsAccess,
 };
 

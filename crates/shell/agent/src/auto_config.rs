@@ -20,6 +20,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use server::{AutoConfigure, AutoConfigured};
 use state::msgpack;
 use throttle::Backoff;
+use tls_files::TlsFiles;
 use tokio::time::{sleep, timeout};
 
 use crate::{
@@ -27,7 +28,7 @@ use crate::{
     configuration::load::load,
     gossip::addresses::{discover, resolve},
     storage::{auto_config::ResponseFile, data_dir::DataDir},
-    tls::{files::TlsFiles, rpc::RpcTls},
+    tls::rpc::RpcTls,
 };
 
 const BACKOFF: Backoff = Backoff::from_millis(250, 30_000);

@@ -77,7 +77,7 @@ pub use permissions::{AgentAction, RegistrationAcl};
 pub use serf::{ForceLeaveError, KeyOperation, KeyReport};
 pub use system::interfaces::list_interfaces;
 pub use telemetry::{Gauge, Labels, MetricNames, ProcessMetric, process_metrics};
-pub use tls::files::TlsFileError;
+pub use tls_files::TlsFileError;
 
 #[cfg(test)]
 mod test_recordings;

@@ -1,5 +1,4 @@
-//! TLS certificates: loading from files, and expiry warnings.
+//! The certificates that the agent has loaded, and its TLS configuration for RPC.
 
-pub(crate) mod expiry;
-pub(crate) mod files;
+pub(crate) mod loaded;
 pub(crate) mod rpc;

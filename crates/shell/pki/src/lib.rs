@@ -57,6 +57,7 @@ mod agent_tls;
 mod client_verifier;
 mod listener;
 mod operator;
+mod operator_check;
 mod rpc_tls;
 mod server_verifier;
 
@@ -81,6 +82,7 @@ pub use leaf_csr::LeafCsr;
 pub use listener::{ListenerConfigs, ListenerSettings, ListenerTls};
 pub use name::{ServerNameError, parse_server_name, peering_server_name, trust_domain};
 pub use operator::{ClientCaBundle, OperatorChain, OperatorError, OperatorIdentity};
+pub use operator_check::{Defect, Requirements, issue_command};
 pub use root::{NewRoot, RootError, new_root, vault_root};
 pub use root_key::RootKeyError;
 pub use rpc_tls::{RpcRole, RpcSettings, RpcTlsConfig, RpcTlsError};

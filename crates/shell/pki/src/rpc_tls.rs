@@ -139,6 +139,11 @@ impl RpcTlsConfig {
         leaf.is_some_and(|leaf| verify_server_name(&leaf, &self.server_name).is_ok())
     }
 
+    /// Returns the command that issues a certificate for a server of this datacenter.
+    pub fn issue_command(&self) -> String {
+        crate::operator_check::issue_command(&self.server_name.to_str(), true)
+    }
+
     pub fn allows_auto_encrypt(&self) -> bool {
         self.allow_auto_encrypt
     }

@@ -227,7 +227,7 @@ impl Shared {
         let mut role = config.as_ref().map_or(RpcRole::Unverified, |config| config.role(&[]));
         let mut may_be_anonymous = false;
         if first == TLS_BYTE || first == consul_agent::ENROLLMENT_BYTE {
-            let Some((config, server)) = config.and_then(|c| Some((Arc::clone(&c), c.server()?)))
+            let Some((config, server)) = config.as_ref().and_then(|c| Some((c, c.server()?)))
             else {
                 return Err(io::Error::other(
                     "the agent uses TLS, but this server has no certificate; set cert_file and \
@@ -257,11 +257,11 @@ impl Shared {
         let greeting: Greeting = handshake::read(&mut io).await?;
         let decision = match role {
             RpcRole::Anonymous if !may_be_anonymous => Err(CERTIFICATE_REQUIRED.to_owned()),
-            RpcRole::Anonymous | RpcRole::Client if greeting.hello.is_server => Err(
+            RpcRole::Anonymous | RpcRole::Client if greeting.hello.is_server => Err(format!(
                 "the agent claims to be a server, but has no server certificate; issue one with \
-                 `consul tls cert create -server`"
-                    .to_owned(),
-            ),
+                 `{}`",
+                config.map(|it| it.issue_command()).unwrap_or_default()
+            )),
             _ => greeting.negotiate(&self.hello),
         };
         let version = match decision {

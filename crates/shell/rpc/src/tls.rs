@@ -81,9 +81,13 @@ pub(crate) fn describe_setup_error(error: &io::Error) -> String {
         return error.to_string();
     };
     let fix = match cause {
-        Error::InvalidCertificate(
-            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-        ) => "issue the server's certificate with `consul tls cert create -server`",
+        Error::InvalidCertificate(CertificateError::NotValidForNameContext {
+            expected, ..
+        }) => &format!(
+            "if this agent's datacenter and domain are right, issue the server's certificate \
+                 with `{}`",
+            pki::issue_command(&expected.to_str(), true)
+        ),
         Error::InvalidCertificate(
             CertificateError::Expired
             | CertificateError::ExpiredContext { .. }

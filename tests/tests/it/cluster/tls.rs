@@ -175,3 +175,95 @@ fn auto_encrypt_requires_node_write_and_follows_a_root_rotation() {
     dc.launch_all();
     wait_for_write(&dc, dc.agent("auto"));
 }
+
+/// Returns whether a command succeeds, and its output.
+fn run(agent: &Agent, args: &[&str]) -> (bool, String) {
+    let output = agent.cli(args).unwrap();
+    (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+#[test]
+fn certificate_of_another_datacenter_is_reported_but_tolerated() {
+    let scratch = Scratch::new("tls-other-datacenter").unwrap();
+    create_certificates(&scratch, "ca");
+    let directory = scratch.path("ca");
+    let hcl = |kind| tls_hcl(directory.to_str().unwrap(), kind) + "domain = \"corp\"";
+    let mut dc = Datacenter::start(&scratch, &consul_binary(), "dc2", 1, &hcl("server"));
+    let remedy = "consul tls cert create -server -dc dc2 -domain corp";
+    launch(&mut dc, "client", Role::Client, &hcl("client"));
+    wait_for_log(&dc, "dc2-s1", remedy, 1);
+    wait_for_log(&dc, "client", remedy, 1);
+    let server = dc.agent("dc2-s1");
+    let file = scratch.path("dc2-s1.hcl");
+    let validate = ["validate", "-quiet", file.to_str().unwrap()];
+    for (args, expected) in [(&validate[..], true), (&["doctor"], false)] {
+        let (succeeds, text) = run(server, args);
+        assert!(text.contains("not valid for server.dc2.corp") && text.contains(remedy), "{text}");
+        assert_eq!(succeeds, expected, "{text}");
+    }
+    assert!(run(server, &["reload"]).0, "the certificate has not changed");
+
+    let key = directory.join("dc1-server-consul-0-key.pem");
+    fs::copy(directory.join("dc1-client-consul-0-key.pem"), &key).unwrap();
+    let (succeeds, text) = run(server, &validate);
+    assert!(!succeeds && text.contains("does not match"), "{text}");
+    fs::remove_file(key).unwrap();
+    let (succeeds, text) = run(server, &["validate", validate[2]]);
+    assert!(succeeds && text.contains("were not checked"), "{text}");
+}
+
+#[test]
+fn reload_keeps_the_certificate_unless_agents_accept_the_new_one() {
+    let scratch = Scratch::new("tls-reload").unwrap();
+    for name in ["old", "new", "used"] {
+        create_certificates(&scratch, name);
+    }
+    let install = |source: &str| {
+        for end in ["consul-0.pem", "consul-0-key.pem"] {
+            let target = scratch.path(&format!("used/dc1-server-{end}"));
+            fs::copy(scratch.path(&format!("{source}-{end}")), target).unwrap();
+        }
+    };
+    let trust = |names: &[&str]| {
+        let read = |it| fs::read(scratch.path(&format!("{it}/consul-agent-ca.pem"))).unwrap();
+        let bundle: Vec<u8> = names.iter().flat_map(read).collect();
+        fs::write(scratch.path("used/consul-agent-ca.pem"), bundle).unwrap();
+    };
+    install("old/dc1-server");
+    trust(&["old"]);
+    // The HTTPS certificate has neither the server's name nor an issuer in its `ca_file`.
+    let hcl = format!(
+        r#"{} auto_reload_config = true  ports {{ https = {} }}
+        tls {{ https {{ ca_file = "old/consul-agent-ca.pem"
+          cert_file = "new/dc1-client-consul-0.pem"
+          key_file = "new/dc1-client-consul-0-key.pem" }} }}"#,
+        tls_hcl("used", "server"),
+        ports::free_port()
+    );
+    let mut dc = Datacenter::start(&scratch, &consul_binary(), "dc1", 1, &hcl);
+    for (source, cause) in
+        [("new/dc1-server", "not signed by a CA"), ("old/dc1-client", "not valid for server.dc1")]
+    {
+        install(source);
+        wait_for_log(&dc, "dc1-s1", cause, 1);
+        let (succeeds, text) = run(dc.agent("dc1-s1"), &["reload"]);
+        assert!(!succeeds && text.contains(cause), "{text}");
+    }
+    launch(&mut dc, "old", Role::Client, &tls_hcl("old", "client"));
+    wait_for_write(&dc, dc.agent("old"));
+
+    let both = &["old", "new"][..];
+    for (authorities, issuer) in [(both, "old"), (both, "new"), (&["new"], "new")] {
+        trust(authorities);
+        install(&format!("{issuer}/dc1-server"));
+        let (succeeds, text) = run(dc.agent("dc1-s1"), &["reload"]);
+        assert!(succeeds, "{text}");
+    }
+    launch(&mut dc, "new", Role::Client, &tls_hcl("new", "client"));
+    wait_for_write(&dc, dc.agent("new"));
+    assert!(!dc.agent("dc1-s1").process.log().contains("tls.https.cert_file"));
+    dc.wait("no certificate has a finding", || {
+        let (_, text) = run(dc.agent("dc1-s1"), &["doctor"]);
+        (!text.contains("the certificate of")).then_some(()).ok_or(text)
+    });
+}

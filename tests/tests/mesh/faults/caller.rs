@@ -80,11 +80,14 @@ pub(super) fn built_in() -> Vec<Fault> {
 }
 
 fn restart_with_printed_token(system: &mut System, output: &str) {
+    system.restart_sidecar_with(Caller, printed_token(output));
+}
+
+pub(super) fn printed_token(output: &str) -> Token {
     let field = |name: &str| {
         output.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim().to_owned()
     };
-    let token = Token { accessor: field("AccessorID:"), secret: field("SecretID:") };
-    system.restart_sidecar_with(Caller, token);
+    Token { accessor: field("AccessorID:"), secret: field("SecretID:") }
 }
 
 /// Makes the calls from a second instance, whose sidecar has never had a configuration.

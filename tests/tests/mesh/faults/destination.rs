@@ -3,6 +3,7 @@
 use product_tests::ports;
 use serde_json::{Value, json};
 
+use super::caller::printed_token;
 use super::fault::Fault;
 use super::system::Side::{Caller, Destination};
 use super::system::{Hop, System};
@@ -22,7 +23,9 @@ pub(super) fn sidecar() -> Vec<Fault> {
             .broken(Destination, "reach.no-handshake", &["no handshake", "frozen"])
             .peering_doctor(Caller, &["no TLS handshake", "frozen"]),
         Fault::new("the destination's token is deleted", |system| system.delete_token(SIDECAR))
-            .broken(Destination, "sidecar.config", &["token was rejected", "restart it"])
+            .broken(Destination, "sidecar.config", &["token was rejected", "restart it", "-token-file"])
+            .fixed_by("consul acl token create -service-identity=api")
+            .followed_by(|it, output| it.restart_sidecar_with(Destination, printed_token(output)))
             .also(Destination, "troubleshoot proxies", &["api-sidecar-proxy", "rejected token"]),
         Fault::new("an authorizing Envoy extension closes the listener", |system| {
             let config = json!({"GrpcService": {"Target": {"Service": {"Name": "policy"}}}});

@@ -111,6 +111,8 @@ impl Fault {
             ("", None) => Ok(()),
             // The commands of an unchecked hop only gather facts.
             ("", Some(_)) if self.expected.status == "unknown" => Ok(()),
+            // A peer withholds the names of its proxies, so the details have only a template.
+            (start, None) if is_peer && finding["Details"].to_string().contains(start) => Ok(()),
             (start, Some(command)) if !start.is_empty() && command.starts_with(start) => {
                 let output = report::apply_remedy(system.cluster(self.actor).agent(), &finding)?;
                 (self.follow_up)(system, &output);

@@ -335,6 +335,15 @@ impl System {
         self.proxies.insert(Hop::Sidecar(side), proxy);
     }
 
+    /// Restarts a registered mesh gateway with another token.
+    pub(super) fn restart_gateway_with(&mut self, side: Side, token: Token) {
+        self.stop(Hop::Gateway(side));
+        let GatewaySpec { id, port, .. } = &self.gateways[&side];
+        let flags = ["-gateway=mesh", "-proxy-id", id.as_str()];
+        let proxy = self.cluster(side).start_proxy(id, *port, self.kind, &flags, Some(token));
+        self.proxies.insert(Hop::Gateway(side), proxy);
+    }
+
     /// Ends the pooled connections to `api`. After a change from TCP to HTTP, Envoy serves them
     /// with the TCP filter chain until they have drained.
     pub(super) fn end_pooled_connections(&mut self) {

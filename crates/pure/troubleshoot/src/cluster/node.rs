@@ -105,11 +105,23 @@ pub struct Validity {
     pub not_after: Timestamp,
 }
 
+/// A wrong name, chain or key usage of a configured certificate.
+#[derive(Clone, Debug)]
+pub struct CertificateDefect {
+    pub file: String,
+    pub defect: String,
+    /// Advice that ends by referring to `command`.
+    pub remedy: &'static str,
+    pub command: String,
+    pub is_conclusive: bool,
+}
+
 /// The facts that follow from an agent's configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Configuration {
     /// Certificate and CA files, each named by its setting and path.
     pub certificates: Vec<(String, Validity)>,
+    pub certificate_defects: Vec<CertificateDefect>,
     /// `auto_reload_config`, which suggests that a program renews the certificates.
     pub reloads_automatically: bool,
     /// The agent tokens that are set, by their key in `acl.tokens`.
@@ -281,6 +293,16 @@ fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Findin
         let remedy = format!("Replace the file, then run consul reload on {name}.");
         let finding = certificate_finding(&subject, *validity, now, min_notice);
         findings.extend(finding.map(|finding| finding.detail(remedy)));
+    }
+    for it in &facts.certificate_defects {
+        let summary = format!("the certificate of {name} in {} {}", it.file, it.defect);
+        let finding = if it.is_conclusive {
+            Finding::broken(CERTIFICATE_INVALID, summary)
+        } else {
+            Finding::warning("certificate.other-ca", summary)
+        };
+        let remedy = format!("First {} this command. Then run consul reload on {name}.", it.remedy);
+        findings.push(finding.detail(remedy).command(&it.command));
     }
     findings.extend(facts.tokens.iter().filter_map(|(kind, it)| token_finding(node, kind, *it)));
     if facts.is_node_denied {

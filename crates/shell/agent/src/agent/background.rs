@@ -11,7 +11,7 @@ use crate::{
     node_partitions::FormerPartitions,
     storage::last_seen,
     system::wall_clock,
-    tls::expiry,
+    tls::loaded,
 };
 
 fn spawn<F: Future<Output = ()> + Send + 'static>(agent: &Agent, task: impl FnOnce(Agent) -> F) {
@@ -52,9 +52,9 @@ pub(super) fn deregister_from_former_partitions(agent: &Agent, former: FormerPar
 /// Warns periodically about operator-supplied certificates that expire soon.
 pub(super) fn spawn_expiry_warnings(agent: &Agent) {
     spawn(agent, |agent| async move {
-        let sleep = || tokio::time::sleep(expiry::WARNING_INTERVAL);
+        let sleep = || tokio::time::sleep(loaded::WARNING_INTERVAL);
         while agent.stopping().run_until_cancelled(sleep()).await.is_some() {
-            agent.shared.certificates.warn_of_expiry();
+            agent.shared.certificates.warn_of_problems();
         }
     });
 }

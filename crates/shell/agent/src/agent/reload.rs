@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use config::FileDefinitions;
 use futures_util::future::BoxFuture;
+use tls_files::{CertificateUses, TlsFiles};
 
 use super::{Agent, background, options::dns_settings};
-use crate::{LoadError, configuration::load::load, tls::files::TlsFiles};
+use crate::{LoadError, configuration::load::load};
 
 impl Agent {
     /// Rereads the configuration and applies the reloadable settings. Services and checks from
@@ -27,6 +28,8 @@ impl Agent {
                 Ok::<_, LoadError>((next, warnings, tls))
             });
             let (mut next, warnings, tls) = loaded.await.map_err(|_| LoadError::Stopping)??;
+            let uses = CertificateUses::new(&tls, &next, self.startup_config());
+            self.shared.certificates.check_reload(&uses).map_err(LoadError::Certificate)?;
             let certificate = &self.shared.node.certificate;
             let tls_configs = tls
                 .build_listener_configs(certificate)
@@ -54,8 +57,8 @@ impl Agent {
             // their files may have changed.
             rpc_tls.reload(&next, &tls).map_err(|error| LoadError::Tls(error.to_string()))?;
             self.shared.tls.replace(tls_configs);
-            self.shared.certificates.replace(tls.certificates);
-            self.shared.certificates.warn_of_expiry();
+            self.shared.certificates.replace(tls.certificates, uses);
+            self.shared.certificates.warn_of_problems();
             self.shared.agent_tokens.reload(&next.agent_tokens);
             self.shared.node.reload(&next);
             if let Some(server) = self.server() {

@@ -13,6 +13,7 @@ use pki::ListenerTls;
 use proxy_config::{LeafCertCache, ProxyConfigs};
 use server::Server;
 use throttle::KeyedLogThrottle;
+use tls_files::TlsFiles;
 use tokio::sync::{Mutex as AsyncMutex, OnceCell, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::service::Routes;
@@ -42,7 +43,7 @@ use crate::{
         data_dir::{DataDir, explain_bind_error},
         last_seen, node_id,
     },
-    tls::{expiry::Certificates, files::TlsFiles, rpc::RpcTls},
+    tls::{loaded::Certificates, rpc::RpcTls},
     xds_access::XdsAccess,
 };
 
@@ -161,9 +162,8 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
     for warning in &tls.warnings {
         tracing::warn!("{warning}");
     }
-    let certificates = Certificates::default();
-    certificates.replace(tls.certificates.clone());
-    certificates.warn_of_expiry();
+    let certificates = Certificates::new(&tls, &config);
+    certificates.warn_of_problems();
     let tls_configs = tls
         .build_listener_configs(&node.certificate)
         .map_err(|error| StartError::Tls(error.to_string()))?;

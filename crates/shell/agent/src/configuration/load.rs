@@ -39,6 +39,9 @@ pub enum LoadError {
     /// A certificate, key or CA file is invalid.
     #[error(transparent)]
     TlsFile(#[from] TlsFileError),
+    /// A reload would install a certificate that other agents or API clients reject.
+    #[error("{0}; the previous certificate stays in use")]
+    Certificate(Box<tls_files::CertificateProblem>),
     /// TLS cannot be configured for the listeners.
     #[error("failed to set up TLS: {0}")]
     Tls(String),

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use config::AgentConfig;
 use parking_lot::Mutex;
 use pki::{OperatorIdentity, RpcSettings, RpcTlsConfig, RpcTlsError};
-
-use super::files::TlsFiles;
+use tls_files::TlsFiles;
 
 /// The owner of the agent's [`rpc::Tls`]. Clones share state.
 #[derive(Clone, Debug)]

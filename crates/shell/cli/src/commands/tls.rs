@@ -66,7 +66,7 @@ fn validate_name(flag: &str, name: &str) -> Result<(), Failure> {
 }
 
 /// Returns the current time, in seconds since the Unix epoch.
-fn unix_now() -> u64 {
+pub(super) fn unix_now() -> u64 {
     std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)
         .map_or(0, |since_epoch| since_epoch.as_secs())

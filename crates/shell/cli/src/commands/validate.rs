@@ -1,6 +1,8 @@
 //! `consul validate`.
 
-use config::{AgentArgs, AgentConfig, ConfigError, FileDefinitions, Format, Warning};
+use config::{AgentArgs, AgentConfig, ConfigError, FileDefinitions, Format};
+use model::Timestamp;
+use tls_files::{CertificateUses, TlsFiles};
 
 use crate::config_files::{self, ConfigFile};
 use crate::environment::Environment;
@@ -24,6 +26,8 @@ impl Subcommand for Validate {
             "Validate agent configuration files and directories without starting an agent. \
              Specify all of the agent's configuration files, because a partial configuration is \
              usually not valid on its own. The exit code is 0 if the configuration is valid.",
+            "The TLS files are checked as at startup. A certificate with a wrong name, chain, \
+             validity period or key usage is a warning, which -quiet does not suppress.",
             "$ consul validate /etc/consul.d",
         ],
     };
@@ -60,7 +64,35 @@ impl Subcommand for Validate {
         warnings.extend(new_warnings);
         warnings.extend(FileDefinitions::read(&agent).context(context)?.warnings);
         check_data_dir(&agent, call.environment).context(context)?;
-        let report = if self.quiet { Report::silent() } else { success_report(&warnings) };
+        let mut warnings: Vec<String> = warnings.iter().map(ToString::to_string).collect();
+        let problems = match TlsFiles::read(&agent) {
+            // The configuration may be validated on another machine, or by another user.
+            Err(error) if error.is_unavailable() => {
+                warnings.push(format!(
+                    "The certificates were not checked, and the agent needs this file: {error}"
+                ));
+                Vec::new()
+            }
+            files => {
+                let files = files.context(context)?;
+                warnings.extend(files.warnings.iter().cloned());
+                let now = Timestamp::from_millis(super::tls::unix_now().saturating_mul(1_000));
+                CertificateUses::new(&files, &agent, &agent).problems(now)
+            }
+        };
+        // A problem is no error: the agent starts, and systemd validates before every reload.
+        let verdict = if problems.is_empty() {
+            "Configuration is valid!"
+        } else {
+            "The agent can start, but TLS connections may fail because of its certificate."
+        };
+        let report = if self.quiet {
+            Report::silent()
+        } else {
+            warnings.into_iter().fold(Report::text(verdict), Report::notice)
+        };
+        let report =
+            problems.iter().map(|it| format!("Warning: {it}")).fold(report, Report::notice);
         let notices = agent.mesh_access_notices().into_iter().filter(|_| !self.quiet);
         let report = notices.fold(report, Report::notice);
         let only_joins = agent.server
@@ -81,12 +113,6 @@ const JOIN_NOTICE: &str = "retry_join is set without bootstrap_expect: without d
     the number of its servers.";
 const NO_ROLE_NOTICE: &str = "This configures a client agent without servers: set retry_join, or \
     set server = true.";
-
-fn success_report(warnings: &[Warning]) -> Report {
-    warnings.iter().fold(Report::text("Configuration is valid!"), |report, warning| {
-        report.notice(warning.to_string())
-    })
-}
 
 fn check_data_dir(agent: &AgentConfig, environment: &Environment) -> Result<(), ConfigError> {
     let Some(path) = agent.data_dir.as_ref().and_then(|path| path.to_str()) else { return Ok(()) };

@@ -304,6 +304,7 @@ fn configuration(
     let has_acls = agent.cluster().acls_enabled();
     Configuration {
         certificates: agent.shared.certificates.validities(),
+        certificate_defects: agent.shared.certificates.defects(),
         reloads_automatically: agent.startup_config().auto_reload,
         tokens: CHECKED_TOKENS.into_iter().filter(|_| has_acls).filter_map(token).collect(),
         is_dns_denied: checks_dns && is_current && is_dns_denied(agent),

@@ -14,7 +14,7 @@ use pki::{
     OperatorIdentity, PeeringCertificate, TlsError,
 };
 
-use crate::tls::expiry::CertificateValidity;
+use crate::validity::CertificateValidity;
 
 /// Maximum directory depth under `ca_path`.
 const MAX_DEPTH: usize = 16;
@@ -50,15 +50,15 @@ enum Cause {
 
 /// The certificates, keys and CAs loaded from the files named in the `tls` sections.
 #[derive(Debug)]
-pub(crate) struct TlsFiles {
-    https: ListenerSettings,
-    grpc: ListenerSettings,
+pub struct TlsFiles {
+    pub(crate) https: ListenerSettings,
+    pub(crate) grpc: ListenerSettings,
     /// Unlike the other sections, this one has `client_ca` even without `verify_incoming`.
-    pub(super) internal_rpc: ListenerSettings,
+    pub internal_rpc: ListenerSettings,
     /// Validity period of each certificate file and CA setting, without duplicates.
-    pub(crate) certificates: Vec<CertificateValidity>,
+    pub certificates: Vec<CertificateValidity>,
     /// One-line warnings about likely mistakes.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// Certificates and warnings collected during loading.
@@ -68,12 +68,19 @@ struct LoadReport {
     warnings: Vec<String>,
 }
 
+impl TlsFileError {
+    /// Returns `true` if the file may be usable on the agent's machine, or by the agent's user.
+    pub const fn is_unavailable(&self) -> bool {
+        matches!(self.cause, Cause::Unreadable(_) | Cause::Empty)
+    }
+}
+
 impl TlsFiles {
     /// Reads all configured TLS files.
     ///
     /// # Errors
     /// Fails on the first missing or unreadable file, or mismatched certificate and key.
-    pub(crate) fn read(agent: &AgentConfig) -> Result<Self, TlsFileError> {
+    pub fn read(agent: &AgentConfig) -> Result<Self, TlsFileError> {
         let config = &agent.tls;
         let mut report = LoadReport::default();
         let mut read_listener = |section: &TlsSection| {
@@ -91,7 +98,7 @@ impl TlsFiles {
 
     /// Builds the listeners' TLS configurations. `certificate` is the cluster's own peering
     /// certificate.
-    pub(crate) fn build_listener_configs(
+    pub fn build_listener_configs(
         &self,
         certificate: &Arc<PeeringCertificate>,
     ) -> Result<ListenerConfigs, TlsError> {
@@ -316,7 +323,10 @@ mod tests {
                  cert_file = {pem:?} key_file = {pem:?} verify_outgoing = {verifies} }} }}"
             );
             let args = config::parse_args(&["-data-dir=/d", "-bind=127.0.0.1", "-hcl", &hcl]);
-            TlsFiles::read(&crate::load(&args.unwrap()).unwrap().0)
+            let (settings, _) = config::assemble(&args.unwrap(), &[]).unwrap();
+            TlsFiles::read(
+                &AgentConfig::build(settings, &config::Environment::example()).unwrap().0,
+            )
         };
         assert!(read(3, true).unwrap_err().to_string().contains("not X.509 version 3; reissue"));
         assert!(read(1, true).unwrap().warnings[0].contains("not X.509 version 3"));

@@ -1,34 +1,22 @@
-//! Expiry warnings for configured certificates, logged on load and then hourly.
-
-use std::time::Duration;
+//! The validity period of a configured certificate, and the warning about its end.
 
 use config::TlsFile;
 use model::Timestamp;
-use parking_lot::Mutex;
 use pki::OperatorChain;
 use syntax::gotime;
-use troubleshoot::cluster::node::Validity;
 
-use crate::system::wall_clock::now;
-
-/// Interval between warnings, as in Consul.
-pub(crate) const WARNING_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Remaining validity below which an expiry warning is logged: 28 days, in nanoseconds. For a
 /// short-lived certificate, 40% of its lifetime is used instead if that is less.
 const WARNING_THRESHOLD_NANOS: i64 = 28 * 86_400 * 1_000_000_000;
 
 /// A certificate file and its validity period.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CertificateValidity {
-    file: TlsFile,
-    not_before: Timestamp,
-    not_after: Timestamp,
-    is_authority: bool,
+pub struct CertificateValidity {
+    pub file: TlsFile,
+    pub not_before: Timestamp,
+    pub not_after: Timestamp,
+    pub is_authority: bool,
 }
-
-/// The currently loaded certificates.
-#[derive(Debug, Default)]
-pub(crate) struct Certificates(Mutex<Vec<CertificateValidity>>);
 
 impl CertificateValidity {
     pub(crate) fn new(file: &TlsFile, chain: &OperatorChain) -> Self {
@@ -44,7 +32,7 @@ impl CertificateValidity {
 
     /// Returns a warning if the certificate has expired, is not yet valid or expires soon. The
     /// certificate is served regardless, because clients validate it against their own clocks.
-    fn warning(&self, now: Timestamp) -> Option<String> {
+    pub fn warning(&self, now: Timestamp) -> Option<String> {
         let not_before = self.not_before.0;
         let not_after = self.not_after.0;
         let remaining = not_after.saturating_sub(now.0);
@@ -66,37 +54,6 @@ impl CertificateValidity {
             return None;
         };
         Some(format!("{}: {}: {warning}", self.file.key, self.file.path.display()))
-    }
-}
-
-impl Certificates {
-    pub(crate) fn replace(&self, certificates: Vec<CertificateValidity>) {
-        *self.0.lock() = certificates;
-    }
-
-    /// Returns the earliest expiry time among the agent's own certificates.
-    pub(crate) fn earliest_expiry(&self) -> Option<Timestamp> {
-        let certificates = self.0.lock();
-        certificates.iter().filter(|it| !it.is_authority).map(|it| it.not_after).min()
-    }
-
-    /// Returns the validity of each certificate, with its path and setting.
-    pub(crate) fn validities(&self) -> Vec<(String, Validity)> {
-        let describe = |it: &CertificateValidity| {
-            let name = format!("{} ({})", it.file.path.display(), it.file.key);
-            (name, Validity { not_before: it.not_before, not_after: it.not_after })
-        };
-        self.0.lock().iter().map(describe).collect()
-    }
-
-    /// Logs a warning for each certificate that is invalid or about to expire.
-    pub(crate) fn warn_of_expiry(&self) {
-        let now = now();
-        for certificate in self.0.lock().iter() {
-            if let Some(warning) = certificate.warning(now) {
-                tracing::warn!("{warning}");
-            }
-        }
     }
 }
 
