@@ -120,7 +120,17 @@ impl FlowStats {
     }
 
     pub(crate) fn record(&self, latency: Option<Duration>, error: Option<LastError>) {
+        self.record_response(latency, error, false);
+    }
+
+    pub(crate) fn record_response(
+        &self,
+        latency: Option<Duration>,
+        error: Option<LastError>,
+        is_4xx: bool,
+    ) {
         let mut unreported = self.unreported.lock();
+        unreported.batch.counts.client_errors += u64::from(is_4xx && error.is_none());
         self.waiting.store(0, Relaxed);
         unreported.max_latency = unreported.max_latency.max(latency.unwrap_or_default());
         unreported.batch.add(1, latency, error);

@@ -37,29 +37,43 @@ struct History {
 
 /// Numbers of calls by their second and their outcome.
 #[derive(Debug, Default)]
-struct Tally(Vec<(u64, Option<Reason>, u32)>);
+struct Tally(Vec<(u64, Outcome, u32)>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    Success,
+    ClientError,
+    Failure(Reason),
+}
 
 impl Tally {
     /// Adds calls, and drops those from before the second `oldest`.
     fn add(&mut self, second: u64, counts: &Counts, oldest: u64) {
         self.0.retain(|(at, ..)| *at >= oldest);
-        let successes = (None, counts.calls.saturating_sub(counts.failed()));
-        let failures = counts.failures.iter().map(|(reason, count)| (Some(*reason), *count));
-        for (reason, count) in failures.chain([successes]).filter(|(_, count)| *count > 0) {
+        let delivered = counts.calls.saturating_sub(counts.failed());
+        let rejected = counts.client_errors.min(delivered);
+        let others = [(Outcome::Success, delivered - rejected), (Outcome::ClientError, rejected)];
+        let failures =
+            counts.failures.iter().map(|(reason, count)| (Outcome::Failure(*reason), *count));
+        for (outcome, count) in failures.chain(others).filter(|(_, count)| *count > 0) {
             let count = u32::try_from(count).unwrap_or(u32::MAX);
-            match self.0.iter_mut().find(|(at, own, _)| (*at, *own) == (second, reason)) {
+            match self.0.iter_mut().find(|(at, own, _)| (*at, *own) == (second, outcome)) {
                 Some((.., sum)) => *sum = sum.saturating_add(count),
-                None => self.0.push((second, reason, count)),
+                None => self.0.push((second, outcome, count)),
             }
         }
     }
 
     fn since(&self, oldest: u64) -> Counts {
         let mut counts = Counts::default();
-        for (_, reason, count) in self.0.iter().filter(|(at, ..)| *at >= oldest) {
+        for (_, outcome, count) in self.0.iter().filter(|(at, ..)| *at >= oldest) {
             counts.calls += u64::from(*count);
-            if let Some(reason) = reason {
-                *counts.failures.entry(*reason).or_default() += u64::from(*count);
+            match outcome {
+                Outcome::Success => {}
+                Outcome::ClientError => counts.client_errors += u64::from(*count),
+                Outcome::Failure(reason) => {
+                    *counts.failures.entry(*reason).or_default() += u64::from(*count)
+                }
             }
         }
         counts
@@ -123,7 +137,7 @@ impl History {
     }
 
     fn has_failures(&self) -> bool {
-        self.by_second.0.iter().any(|(_, reason, _)| reason.is_some())
+        self.by_second.0.iter().any(|(_, outcome, _)| matches!(outcome, Outcome::Failure(_)))
     }
 
     /// Returns the flow with only the fields that decide its state.
@@ -140,9 +154,10 @@ impl History {
         }
     }
 
-    fn verdict(&self, now: Duration) -> (FlowState, Option<Reason>) {
+    fn verdict(&self, now: Duration) -> (FlowState, Option<Reason>, bool) {
         let flow = self.latest(now);
-        (flow.state(), flow.latest.main_reason())
+        let has_only_client_errors = flow.latest.client_errors == flow.latest.calls;
+        (flow.state(), flow.latest.main_reason(), has_only_client_errors)
     }
 
     fn flow(&self, now: Duration) -> Flow {

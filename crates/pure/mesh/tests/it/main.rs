@@ -19,6 +19,7 @@ mod plans;
 mod registrations;
 mod requests;
 mod sidecar;
+mod traffic;
 mod transparent;
 mod upstreams;
 mod warnings;

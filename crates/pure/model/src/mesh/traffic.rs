@@ -90,6 +90,8 @@ pub struct Counts {
     pub calls: u64,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failures: BTreeMap<Reason, u64>,
+    /// Responses with a 4xx status that do not count as failures.
+    pub client_errors: u64,
 }
 
 /// Percentiles, in microseconds.
@@ -283,6 +285,7 @@ impl Counts {
 
     pub fn add(&mut self, other: &Self) {
         self.calls = self.calls.saturating_add(other.calls);
+        self.client_errors = self.client_errors.saturating_add(other.client_errors);
         for (reason, count) in &other.failures {
             let sum = self.failures.entry(*reason).or_default();
             *sum = sum.saturating_add(*count);

@@ -33,7 +33,12 @@ impl Call {
         let (flow, started_at) = self.counted.take()?;
         let error = status_failure(&flow, response.status().as_u16(), response.headers());
         let is_success = error.is_none();
-        flow.record(Some(started_at.elapsed()), error.map(|error| self.locate(error)));
+        let error = error.map(|error| self.locate(error));
+        flow.record_response(
+            Some(started_at.elapsed()),
+            error,
+            response.status().is_client_error(),
+        );
         is_success.then_some(flow)
     }
 

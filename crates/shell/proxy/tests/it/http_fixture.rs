@@ -34,7 +34,7 @@ pub(crate) struct HttpProxy {
     pub(crate) app: TcpListener,
     pub(crate) stop: Option<DropGuard>,
     pub(crate) task: JoinHandle<()>,
-    counters: Arc<Counters>,
+    pub(crate) counters: Arc<Counters>,
     plan: Plan,
     updates: mpsc::Sender<Update>,
 }

@@ -7,6 +7,7 @@ mod cluster;
 mod clusters;
 mod delivery;
 mod endings;
+mod flows;
 mod gateway;
 mod http1;
 mod http2;
