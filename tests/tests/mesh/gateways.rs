@@ -233,6 +233,15 @@ impl Peers {
         others.retain(|name| !withdrawn.contains(name));
         self.east.export(&others, "west");
         wait_until_forwarded(false);
+        // The withdrawal reaches the callers later than the gateway. If it were still on its way,
+        // it would fail calls after the ones below have succeeded.
+        for name in withdrawn {
+            self.west.wait_for_passing(&format!("east/{name}-sidecar-proxy"), 0);
+            mesh::wait_eq("the caller's Envoy has no endpoint", false, || {
+                let clusters = self.envoy_caller().admin("/clusters")?;
+                Ok(clusters.lines().any(|it| it.starts_with(name) && it.contains("health_flags")))
+            });
+        }
         self.east.export(&exported_names(), "west");
         wait_until_forwarded(true);
         self.call_everything();
@@ -247,7 +256,8 @@ impl Peers {
         let mut pairs = ports(TCP).into_iter().zip(ports(HTTP)).cycle();
         Traffic::start(move || {
             let (tcp, http) = pairs.next().unwrap();
-            call::tcp(tcp).and_then(|_| call::http(http, "/"))
+            call::tcp(tcp).map_err(|error| format!("TCP port {tcp}: {error}"))?;
+            call::http(http, "/").map_err(|error| format!("HTTP port {http}: {error}"))
         })
     }
 

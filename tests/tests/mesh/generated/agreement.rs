@@ -18,7 +18,7 @@ const TRACE_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Timing {
-    /// Time after a change before which no agreement counts, because it could describe the old state.
+    /// Time after a change before which an agreement may only describe the old state.
     pub(super) hold: Duration,
     pub(super) deadline: Duration,
 }
