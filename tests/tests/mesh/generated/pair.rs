@@ -155,8 +155,10 @@ impl Pair {
                 let active = self.active.clone();
                 self.active.retain(|change| change.target != *target);
                 if self.document(target) != previous {
-                    result = result
-                        .and(self.write(target, &previous).inspect_err(|_| self.active = active));
+                    if let Err(error) = self.write(target, &previous) {
+                        self.active = active;
+                        result = Err(error);
+                    }
                 }
             }
             result
