@@ -120,8 +120,8 @@ fn match_listed_case(message: &mut ExportedService, exported: &str) {
 pub(crate) fn is_same_export(old: &[CheckServiceNode], new: &[CheckServiceNode]) -> bool {
     old.len() == new.len()
         && old.iter().zip(new).all(|(old, new)| {
-            (&old.node, &old.service, check::overall_status(old))
-                == (&new.node, &new.service, check::overall_status(new))
+            (&old.node, &old.service, check::overall_status(old), old.is_health_stale())
+                == (&new.node, &new.service, check::overall_status(new), new.is_health_stale())
         })
 }
 

@@ -2,15 +2,18 @@
 //!
 //! Each agent evaluates what only it can see, such as its disk and its settings ([`node`]), and
 //! describes itself in an [`agents::AgentReport`]. The agent that was asked collects the reports of
-//! all servers directly, so that no leader is needed, and [`diagnose`] compares them. Only problems
-//! are findings: a healthy cluster has none.
+//! all servers directly, so that no leader is needed, and [`diagnose`] compares them. One server
+//! adds the reports of the [`clients`]. Only problems are findings: a healthy cluster has none.
 
 pub mod admission;
 pub mod agents;
 pub mod catalog;
+pub mod clients;
 mod clock;
 pub mod dataplanes;
 mod default_intention;
+pub mod failures;
+mod network;
 pub mod node;
 pub mod pool;
 mod quorum;
@@ -33,6 +36,8 @@ use crate::report::{Finding, Status};
 
 /// Maximum number of members or tokens that are named for one condition.
 const MAX_LISTED: usize = 10;
+/// Maximum length of a quoted error, in characters.
+const MAX_LINE_CHARS: usize = 600;
 
 /// The observations of the agent that was asked.
 #[derive(Clone, Debug, Default)]
@@ -42,6 +47,9 @@ pub struct ClusterFacts {
     /// The agent itself, and every server that it knows.
     pub probes: Vec<Probe>,
     pub pool: pool::PoolFacts,
+    /// Names of the servers that respond on their gossip port.
+    pub running: Vec<String>,
+    pub clients: clients::ClientSurvey,
 }
 
 /// The response of `/v1/operator/doctor`.
@@ -78,15 +86,31 @@ pub struct ServerSummary {
 /// Evaluates the cluster.
 pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
     let quorum::Quorum { leader, failure_tolerance, servers, mut findings } =
-        quorum::assess(&facts.agent, &facts.probes);
+        quorum::assess(&facts.agent, &facts.probes, &facts.running);
     findings.extend(facts.probes.iter().flat_map(|probe| own_findings(probe, &facts.agent)));
+    findings.extend(clients::findings(&facts.clients, &facts.agent));
+    findings.extend(network::link_finding(&facts.probes));
     findings.extend(clock::findings(&facts.probes, leader.as_deref()));
-    findings.extend(versions::finding(&facts.probes));
-    findings.extend(versions::acl_finding(&facts.probes));
+    findings.extend(clock::client_findings(facts, leader.as_deref()));
+    let clients = facts.clients.probes.iter().filter(|probe| probe.name != facts.agent);
+    let agents: Vec<Probe> = facts.probes.iter().chain(clients).cloned().collect();
+    findings.extend(versions::finding(&agents));
+    findings.extend(versions::acl_finding(&agents));
+    let udp_blocked = network::udp_blocked(&agents);
+    findings.extend(network::udp_finding(&udp_blocked));
     findings.extend(default_intention::finding(&facts.probes, &facts.pool));
     let is_listed = |probe: &&Probe| servers.iter().any(|server| server.name == probe.name);
     let listed: Vec<&Probe> = facts.probes.iter().filter(is_listed).collect();
-    findings.extend(pool::findings(&facts.pool, &listed));
+    let is_explained = |name: &str| {
+        udp_blocked.contains(&name)
+            || udp_blocked.contains(&facts.agent.as_str())
+            || agents.iter().any(|probe| probe.name == name && probe.is_unreachable())
+    };
+    findings.extend(pool::findings(&facts.pool, &listed, &is_explained));
+    failures::drop_consequences(&mut findings);
+    if leader.is_some() {
+        sync::add_stale_agents(&mut findings, &facts.pool.stale, &agents);
+    }
     findings.sort_by_key(|finding| Reverse(finding.status.severity()));
     let status = Status::of(&findings);
     let agent = facts.agent.clone();
@@ -131,6 +155,11 @@ pub fn unverified(agent: &str, outage: Outage) -> ClusterReport {
     let agent = agent.to_owned();
     let findings = vec![finding];
     ClusterReport { status: Status::Broken, agent, findings, ..ClusterReport::default() }
+}
+
+/// Shortens text from a log or from another agent, and replaces its control characters.
+pub fn one_line(text: &str) -> String {
+    text.chars().take(MAX_LINE_CHARS).map(|it| if it.is_control() { ' ' } else { it }).collect()
 }
 
 /// Joins the first [`MAX_LISTED`] names, and counts the others.

@@ -13,6 +13,7 @@ pub(crate) mod doctor;
 pub(crate) mod event_delivery;
 mod followed_cluster;
 pub(crate) mod https;
+pub(crate) mod member_calls;
 mod options;
 mod proxy_reports;
 mod reload;

@@ -176,6 +176,10 @@ impl LanPool {
         self.members().get(&self.0.name).cloned()
     }
 
+    pub(crate) fn set_stale(&self, is_stale: bool) {
+        self.0.role.set_stale(&self.0.serf, is_stale);
+    }
+
     /// Returns `true` if no other member is alive.
     pub fn is_alone(&self) -> bool {
         let is_other =

@@ -64,6 +64,7 @@ pub use error::StartError;
 pub use events::Events;
 pub use gossip::{JoinFailure, LanPool, PoolFailure, wan::WanPool};
 pub use logging::audit::{AuditGuard, AuditIdentity, AuditLog};
+pub use logging::failures::LoggedFailures;
 pub use logging::feed::{LogFeed, LogReader};
 pub use logging::file::LogFile;
 pub use model::release::COMPATIBLE_VERSION;

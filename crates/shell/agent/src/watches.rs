@@ -45,6 +45,8 @@ pub fn run(agent: Agent, source: Arc<dyn WatchSource>) -> BoxFuture<'static, ()>
             }
             let changed = agent.stopping().run_until_cancelled(configs.changed()).await;
             replaced.cancel();
+            tracing::info!(target: "recovered", code = "failure.watch");
+            tracing::info!(target: "recovered", code = "failure.watch-handler");
             if !matches!(changed, Some(Ok(()))) {
                 return;
             }
@@ -55,21 +57,32 @@ pub fn run(agent: Agent, source: Arc<dyn WatchSource>) -> BoxFuture<'static, ()>
 async fn run_watch(watch: Watch, source: Arc<dyn WatchSource>, replaced: CancellationToken) {
     let mut tracker = ChangeTracker::default();
     let mut failures = 0_u32;
+    // Watches have no names, and one must not end the failure of another.
+    let id = &*rand::random::<u64>().to_string();
     while let Some(response) =
         replaced.run_until_cancelled(source.fetch(&watch, tracker.index())).await
     {
         match response {
             Ok((index, response)) => {
-                failures = 0;
+                if std::mem::take(&mut failures) > 0 {
+                    tracing::info!(target: "recovered", code = "failure.watch", subject = id);
+                }
                 if let Some(update) = tracker.observe(&watch.query, index, response) {
-                    handler::invoke(&watch, index, &update).await;
+                    handler::invoke(&watch, id, index, &update).await;
                 }
             }
             Err(error) => {
                 failures = failures.saturating_add(1);
                 tracker.reset_index();
                 let retry = backoff(failures);
-                tracing::error!(watch = watch.kind, error, ?retry, "Watch errored");
+                tracing::error!(
+                    doctor.code = "failure.watch",
+                    doctor.subject = id,
+                    watch = watch.kind,
+                    error,
+                    ?retry,
+                    "Watch errored"
+                );
                 replaced.run_until_cancelled(tokio::time::sleep(retry)).await;
             }
         }

@@ -54,11 +54,11 @@ impl Runners {
     /// staggered by a random fraction of the interval, at most ten seconds. Requires a Tokio
     /// runtime.
     pub fn start(&self, id: &ScopedId, generation: Generation, plan: Plan, sink: Arc<dyn Sink>) {
-        if let Some(reason) = plan.unavailable_reason() {
-            tracing::warn!(check = %id, "check will always fail: {reason}");
-        }
         let runner = Runner { stop: self.stop.child_token(), wake: Arc::default() };
         self.replace(id, Some(runner.clone()));
+        if let Some(reason) = plan.unavailable_reason() {
+            tracing::warn!(doctor.code = "failure.check", doctor.subject = %id, check = %id, "check will always fail: {reason}");
+        }
         let (id, Runner { stop, wake }) = (id.clone(), runner);
         self.tasks.spawn(stop.run_until_cancelled_owned(async move {
             run_periodically(&id, generation, &plan, &*sink, &wake).await;
@@ -96,6 +96,7 @@ impl Runners {
             None => running.remove(id),
         };
         if let Some(previous) = previous {
+            tracing::info!(target: "recovered", code = "failure.check", subject = %id);
             previous.stop.cancel();
         }
     }

@@ -199,9 +199,8 @@ async fn wait_for_shutdown(
             () = recv_signal(&mut hangup) => {
                 tracing::info!(signal = "hangup", "Caught");
                 manager.notify_reloading();
-                if let Err(error) = agent.reload().await {
-                    tracing::error!(%error, "reload failed; keeping the previous configuration");
-                }
+                // The agent logs a failure.
+                drop(agent.reload().await);
                 manager.notify_reloaded();
             }
             () = recv_signal(&mut sigusr1) => banner::print_metrics(&http_api::metrics_dump(agent).await),

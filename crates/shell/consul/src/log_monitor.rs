@@ -49,7 +49,9 @@ impl<S> Filter<S> for MonitorFilter {
 /// libraries are limited to the same levels as in the main log.
 fn is_enabled(target: &str, level: Level, requested: LevelFilter) -> bool {
     let name = target.split("::").next().unwrap_or(target);
-    let cap = if name == RAFT_CRATE {
+    let cap = if name == agent::LoggedFailures::RECOVERED {
+        LevelFilter::OFF
+    } else if name == RAFT_CRATE {
         LevelFilter::ERROR
     } else if WARN_ONLY_CRATES.contains(&name) {
         LevelFilter::WARN

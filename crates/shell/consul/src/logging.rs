@@ -7,12 +7,16 @@ use crate::{
     log_monitor::{MonitorFilter, MonitorLayer},
     noisy_crates::{RAFT_CRATE, WARN_ONLY_CRATES},
 };
-use agent::{LogFeed, LogFile};
+use agent::{LogFeed, LogFile, LoggedFailures};
 use config::{LogConfig, LogLevel};
 use log_lines::{OutputLayer, Syslog};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{
-    Layer, Registry, filter::Targets, layer::SubscriberExt, reload, util::SubscriberInitExt,
+    Layer, Registry,
+    filter::Targets,
+    layer::{Context, SubscriberExt},
+    reload,
+    util::SubscriberInitExt,
 };
 
 const SYSLOG_SOCKETS: [&str; 3] = ["/dev/log", "/var/run/syslog", "/var/run/log"];
@@ -41,6 +45,15 @@ impl LogHandle {
     }
 }
 
+/// A layer that records warnings and errors for `consul doctor`.
+struct FailureLayer(LoggedFailures);
+
+impl<S: tracing::Subscriber> Layer<S> for FailureLayer {
+    fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
+        self.0.observe(event);
+    }
+}
+
 /// Installs the global log subscriber.
 ///
 /// # Errors
@@ -63,7 +76,14 @@ pub(crate) fn init(config: &LogConfig) -> Result<LogHandle, LogError> {
     let (filter, handle) = reload::Layer::new(targets_for_level(config.level));
     let feed = LogFeed::default();
     let monitor = MonitorLayer(feed.clone()).with_filter(MonitorFilter(feed.clone()));
-    tracing_subscriber::registry().with(output.with_filter(filter)).with(monitor).init();
+    let failures =
+        targets_for_level(LogLevel::Warn).with_target(LoggedFailures::RECOVERED, LevelFilter::INFO);
+    let failures = FailureLayer(feed.failures().clone()).with_filter(failures);
+    tracing_subscriber::registry()
+        .with(output.with_filter(filter))
+        .with(monitor)
+        .with(failures)
+        .init();
     if lacks_syslog {
         tracing::warn!("enable_syslog: cannot connect to /dev/log; start the syslog daemon");
     }
@@ -82,5 +102,6 @@ fn targets_for_level(level: LogLevel) -> Targets {
     Targets::new()
         .with_default(level)
         .with_targets(capped_targets)
+        .with_target(LoggedFailures::RECOVERED, LevelFilter::OFF)
         .with_target(RAFT_CRATE, level.min(LevelFilter::ERROR))
 }

@@ -169,6 +169,8 @@ fn parse_header(name: &str, value: &str) -> Option<(HeaderName, HeaderValue)> {
         (Ok(name), Ok(value)) => Some((name, value)),
         _ => {
             tracing::warn!(
+                doctor.code = "failure.startup",
+                doctor.subject = name,
                 header = name,
                 "ignoring invalid header in http_config.response_headers"
             );

@@ -10,8 +10,19 @@ use tracing::{
 
 use crate::{Line, module};
 
+/// The fields `doctor.code` and `doctor.subject`, which classify a failure and are not printed.
+#[derive(Debug, Default)]
+pub struct Annotations {
+    pub code: Option<String>,
+    pub subject: Option<String>,
+}
+
 /// Converts an event to a log line, using the current time as its timestamp.
 pub fn line_from_event(event: &Event<'_>) -> Line {
+    line_with_annotations(event).0
+}
+
+pub fn line_with_annotations(event: &Event<'_>) -> (Line, Annotations) {
     let metadata = event.metadata();
     let mut line = Line {
         timestamp: SystemTime::now(),
@@ -20,12 +31,13 @@ pub fn line_from_event(event: &Event<'_>) -> Line {
         message: String::new(),
         fields: Vec::new(),
     };
-    event.record(&mut FieldVisitor(&mut line));
-    line
+    let mut annotations = Annotations::default();
+    event.record(&mut FieldVisitor(&mut line, &mut annotations));
+    (line, annotations)
 }
 
 /// Visitor that records an event's fields into a line.
-struct FieldVisitor<'a>(&'a mut Line);
+struct FieldVisitor<'a>(&'a mut Line, &'a mut Annotations);
 
 impl FieldVisitor<'_> {
     fn push_field(&mut self, field: &Field, value: Value) {
@@ -37,6 +49,8 @@ impl Visit for FieldVisitor<'_> {
     fn record_str(&mut self, field: &Field, value: &str) {
         match field.name() {
             "message" => value.clone_into(&mut self.0.message),
+            "doctor.code" => self.1.code = Some(value.to_owned()),
+            "doctor.subject" => self.1.subject = Some(value.to_owned()),
             // Events bridged from the `log` crate carry their source location in `log.*` fields.
             "log.target" => self.0.module = module::logger_name(value),
             name if name.starts_with("log.") => {}

@@ -396,8 +396,11 @@ impl Pool {
             Ok(Ok(established)) => Ok(established),
             Ok(Err(ConnectError::Unreachable(reason))) => Err(reason),
             Ok(Err(ConnectError::Handshake(reason))) => {
-                self.handshake_warnings
-                    .warn(format_args!("failed to connect to the server at {address}: {reason}"));
+                // The diagnosis tests outgoing connections itself.
+                self.handshake_warnings.warn_as(
+                    "none",
+                    format_args!("failed to connect to the server at {address}: {reason}"),
+                );
                 Err(reason)
             }
             Err(_) => Err(format!("no response for {}s", SILENCE_TIMEOUT.as_secs())),

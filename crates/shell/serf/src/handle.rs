@@ -23,6 +23,7 @@ use crate::{
     keyring,
     options::{KnownMember, SerfOptions, SharedKeys},
     rejoin,
+    requests::{self, Responder},
     shared::Shared,
     stream,
 };
@@ -128,6 +129,41 @@ impl Serf {
         relay_factor: u8,
     ) -> Result<KeyReport, QueryError> {
         keyring::run(&self.0, operation, relay_factor).await
+    }
+
+    /// Lists the keys of the members that respond within `limit`.
+    pub async fn list_keys(&self, limit: Duration) -> Result<KeyReport, QueryError> {
+        keyring::list(&self.0, limit).await
+    }
+
+    /// Serves the [requests](Self::request) of other members. Only the first call has an effect.
+    pub fn set_responder(&self, responder: Arc<dyn Responder>) {
+        self.0.responder.get_or_init(|| responder);
+    }
+
+    /// Returns the response of the member at `address`, or `None` if it serves no requests.
+    pub async fn request(
+        &self,
+        address: SocketAddr,
+        payload: &[u8],
+        limit: Duration,
+    ) -> Result<Option<Vec<u8>>, JoinError> {
+        let response =
+            Box::pin(stream::exchange(&self.0, address, || requests::wrap(payload), limit)).await;
+        requests::read_response(address, response.map(|it| it.message))
+    }
+
+    /// Returns `true` if a living member acknowledges a ping over TCP within `limit`.
+    pub async fn responds(&self, name: &str, limit: Duration) -> bool {
+        let Some((address, ping)) = self.0.update(|pool, _| pool.ping_for(name)) else {
+            return false;
+        };
+        Box::pin(stream::is_acked(&self.0, address, ping, limit)).await
+    }
+
+    /// Returns the target of each recent probe that was acknowledged only over TCP.
+    pub fn udp_failures(&self) -> Vec<String> {
+        self.0.warnings.udp_failures(self.0.options.config.timing.probe_interval)
     }
 
     /// Returns this member's network coordinate, or `None` if coordinates are disabled.

@@ -1,6 +1,6 @@
 //! Keyring operations: sending them to the pool, and applying those that arrive.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use gossip::{IncomingQuery, KeyOperation, KeyReport, KeyResponse, QueryError, QueryOptions};
 use tokio::sync::mpsc;
@@ -16,7 +16,7 @@ pub(crate) async fn run(
     let _permit = shared.keyring_permit.acquire().await;
     let ask = |operation: &KeyOperation| {
         let (name, payload) = operation.to_query();
-        shared.query(name, payload, QueryOptions { relay_factor, wants_ack: false })
+        shared.query(name, payload, QueryOptions { relay_factor, wants_ack: false }, Duration::MAX)
     };
     // A member without the new primary key could no longer read the others' messages. Without
     // encryption there is nothing to check, and the members' own error is the more useful one.
@@ -29,6 +29,12 @@ pub(crate) async fn run(
         }
     }
     Ok(KeyReport::new(ask(&operation).await?.responses.expose()))
+}
+
+pub(crate) async fn list(shared: &Shared, limit: Duration) -> Result<KeyReport, QueryError> {
+    let (name, payload) = KeyOperation::List.to_query();
+    let options = QueryOptions { relay_factor: 0, wants_ack: false };
+    Ok(KeyReport::new(shared.query(name, payload, options, limit).await?.responses.expose()))
 }
 
 /// Applies key queries in order. Consul sends no other queries that need a response.

@@ -14,6 +14,7 @@ mod keyring;
 mod log;
 mod options;
 mod rejoin;
+mod requests;
 mod shared;
 mod stream;
 mod undecryptable;
@@ -26,3 +27,4 @@ pub use gossip::{
 pub use handle::Serf;
 pub use log::reword_for_wan;
 pub use options::{KeyringStore, KnownMember, SerfOptions, SharedKeys};
+pub use requests::Responder;

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -26,6 +26,7 @@ use crate::{
     cipher::AesGcm,
     log::{self, Warnings},
     options::{KnownMember, SerfOptions, SharedKeys},
+    requests::Responder,
     undecryptable::UndecryptableSenders,
 };
 
@@ -64,6 +65,7 @@ pub(crate) struct Shared {
     /// Serializes keyring operations, so that none changes keys that another has just checked.
     pub(crate) keyring_permit: Semaphore,
     pub(crate) warnings: Warnings,
+    pub(crate) responder: OnceLock<Arc<dyn Responder>>,
     pub(crate) undecryptable: UndecryptableSenders,
     pub(crate) tasks: TaskTracker,
     pub(crate) stop: CancellationToken,
@@ -133,6 +135,7 @@ impl Shared {
             keyring_permit: Semaphore::new(1),
             warnings: Warnings::new(options.config.is_wan()),
             undecryptable: UndecryptableSenders::default(),
+            responder: OnceLock::new(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
             options,
@@ -183,10 +186,12 @@ impl Shared {
         name: &str,
         payload: Vec<u8>,
         options: QueryOptions,
+        limit: Duration,
     ) -> Result<QueryResult, QueryError> {
         let (sender, result) = oneshot::channel();
         self.with_state(|state, now| {
             let id = state.pool.query(name, payload, options, now)?;
+            state.pool.limit_query(id, now.saturating_add(limit));
             state.query_waiters.insert(id, sender);
             Ok(())
         })?;

@@ -18,6 +18,7 @@ use tracing::debug;
 use crate::{
     error::JoinError,
     incoming::{Eviction, Incoming},
+    requests,
     shared::Shared,
 };
 
@@ -47,8 +48,8 @@ struct Frame {
 }
 
 /// A received message, which counts against the buffer budget until it is dropped.
-struct Received {
-    message: StreamMessage,
+pub(crate) struct Received {
+    pub(crate) message: StreamMessage,
     _budget: Option<OwnedSemaphorePermit>,
 }
 
@@ -114,14 +115,22 @@ async fn serve(
         StreamMessage::PushPull(remote) => match admit(shared, &remote).await {
             Ok(local) => StreamMessage::PushPull(local),
             Err(rejection) => {
-                warn(&rejection);
+                let is_sender = |name| remote.sender.as_ref().is_none_or(|sender| sender == name);
+                let sender = remote.nodes.iter().find(|(alive, _)| is_sender(&alive.name));
+                match sender.filter(|_| remote.join && rejection != Rejection::Stopped) {
+                    Some((joiner, _)) => shared.warnings.refused_join(source, joiner, &rejection),
+                    None => warn(&rejection),
+                }
                 error_response(shared, rejection)
             }
         },
-        StreamMessage::User(body) => {
-            let handled = shared.update(|pool, now| pool.handle_stream_user(body, now));
-            return handled.map_err(io::Error::other);
-        }
+        StreamMessage::User(body) => match shared.responder.get().zip(requests::payload(&body)) {
+            Some((responder, payload)) => requests::wrap(&responder.respond(payload).await),
+            None => {
+                let handled = shared.update(|pool, now| pool.handle_stream_user(body, now));
+                return handled.map_err(io::Error::other);
+            }
+        },
         _ => return Ok(()),
     };
     send(shared, &mut socket, response, false).await
@@ -234,7 +243,7 @@ pub(crate) async fn is_acked(
     response.is_ok_and(|response| response.message == expected)
 }
 
-async fn exchange(
+pub(crate) async fn exchange(
     shared: &Shared,
     address: SocketAddr,
     request: impl FnOnce() -> StreamMessage,

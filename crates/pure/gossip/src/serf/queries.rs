@@ -126,6 +126,13 @@ impl Pool {
         Ok(id)
     }
 
+    /// Ends the wait for the responses to a query at `deadline`, unless it ends earlier.
+    pub fn limit_query(&mut self, id: u32, deadline: Duration) {
+        if let Some(query) = self.queries.open.get_mut(&id) {
+            query.deadline = query.deadline.min(deadline);
+        }
+    }
+
     /// Responds to a query. The encoded response may have 1,024 bytes.
     pub fn respond(&mut self, query: &IncomingQuery, payload: Vec<u8>) -> Result<(), QueryError> {
         self.send_response(query, Some(payload))

@@ -2,7 +2,9 @@
 //! status but not the individual checks.
 
 use model::CheckServiceNode;
-use model::catalog::{CheckStatus, NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX};
+use model::catalog::{
+    CheckStatus, NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX, stale_health::STALE_HEALTH_NOTES,
+};
 use wire::service::{HealthCheck, NodeService};
 
 const OVERALL_CHECK_NAME: &str = "overall-check";
@@ -22,6 +24,7 @@ pub(super) fn aggregate(
         check_id: format!("{owner}:{OVERALL_CHECK_NAME}"),
         name: OVERALL_CHECK_NAME.to_owned(),
         status: status.to_owned(),
+        notes: if instance.is_health_stale() { STALE_HEALTH_NOTES } else { "" }.to_owned(),
         service_id: wire_service.id.clone(),
         service_name: wire_service.service.clone(),
         enterprise_meta: wire_service.enterprise_meta.clone(),

@@ -2,9 +2,18 @@
 //!
 //! Agents of different releases exchange the description, so every field has a default.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
+use super::one_line;
 use crate::report::Finding;
+
+/// Limits of a client agent's report.
+const MAX_FINDINGS: usize = 24;
+const MAX_DETAILS: usize = 12;
+const MAX_TEXT_BYTES: usize = 12 << 10;
+const MAX_UDP_FAILURES: usize = 16;
 
 /// An agent's description of itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +33,48 @@ pub struct AgentReport {
     pub raft: Option<RaftView>,
     /// The problems that the agent found in itself, as far as the caller may see them.
     pub findings: Vec<Finding>,
+    /// The errors of this server's new connections to the other servers, by node ID.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unreachable_servers: BTreeMap<String, String>,
+    /// The target of each recent gossip probe that was acknowledged only over TCP.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub udp_failures: Vec<String>,
+}
+
+impl AgentReport {
+    /// Limits the report of the client agent `name`, which is not trusted. It cannot offer a
+    /// command, pose as a server, or make a finding that does not name it.
+    #[must_use]
+    pub fn bounded(mut self, name: &str) -> Self {
+        self.findings.sort_by_key(|finding| std::cmp::Reverse(finding.status.severity()));
+        let mut findings = Vec::new();
+        let mut bytes = 0;
+        for found in self.findings.iter().take(MAX_FINDINGS) {
+            let summary = one_line(&found.summary);
+            let summary =
+                if summary.contains(name) { summary } else { format!("{name}: {summary}") };
+            let mut finding = Finding::new(found.status, one_line(&found.code), summary);
+            for line in found.details.iter().take(MAX_DETAILS).map(|line| one_line(line)) {
+                bytes += line.len();
+                finding.details.extend((bytes <= MAX_TEXT_BYTES).then_some(line));
+            }
+            if !found.commands.is_empty() {
+                finding
+                    .details
+                    .push(format!("For a command to paste, run consul doctor on {name}."));
+            }
+            findings.push(finding);
+        }
+        let udp_failures = self.udp_failures.iter().take(MAX_UDP_FAILURES);
+        Self {
+            release: one_line(&self.release),
+            clock_ms: self.clock_ms,
+            acl_settings: self.acl_settings.as_deref().map(one_line),
+            findings,
+            udp_failures: udp_failures.map(|name| one_line(name)).collect(),
+            ..Self::default()
+        }
+    }
 }
 
 /// A server's own view of Raft.
@@ -68,7 +119,7 @@ pub struct RaftProblem {
 }
 
 /// The attempt to get the report of one agent.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
     pub node_id: String,
     pub name: String,
@@ -77,7 +128,8 @@ pub struct Probe {
     pub outcome: Outcome,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(clippy::large_enum_variant, reason = "nearly every agent responds")]
 pub enum Outcome {
     /// The times are those of the asking agent's system clock, in milliseconds.
     Responded { report: AgentReport, sent_ms: i64, received_ms: i64 },

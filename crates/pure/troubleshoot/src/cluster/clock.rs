@@ -1,6 +1,7 @@
 //! Compares the system clocks of the agents that responded.
 
 use super::{
+    ClusterFacts, MAX_LISTED,
     agents::{Outcome, Probe},
     format_span,
 };
@@ -38,12 +39,31 @@ impl<'a> Reading<'a> {
 /// Reports the agents that disagree with the majority. A tie is decided in favor of the leader.
 pub(super) fn findings(probes: &[Probe], leader: Option<&str>) -> Vec<Finding> {
     let readings: Vec<Reading<'_>> = probes.iter().filter_map(Reading::of).collect();
-    let reference = readings.iter().max_by_key(|reading| {
+    let Some(reference) = majority(&readings, leader) else { return Vec::new() };
+    readings.iter().filter_map(|reading| finding(reading, reference)).collect()
+}
+
+/// Compares the other client agents, whose clocks a server has read, with the same majority.
+pub(super) fn client_findings(facts: &ClusterFacts, leader: Option<&str>) -> Vec<Finding> {
+    let readings: Vec<Reading<'_>> = facts.probes.iter().filter_map(Reading::of).collect();
+    let server = readings.iter().find(|it| it.probe.name == facts.clients.server);
+    let Some((server, reference)) = server.zip(majority(&readings, leader)) else {
+        return Vec::new();
+    };
+    let others = facts.clients.probes.iter().filter(|probe| probe.name != facts.agent);
+    let compare = |reading: Reading<'_>| {
+        let offset_ms = reading.offset_ms.saturating_add(server.offset_ms);
+        let error_ms = reading.error_ms.saturating_add(server.error_ms);
+        finding(&Reading { offset_ms, error_ms, ..reading }, reference)
+    };
+    others.filter_map(Reading::of).filter_map(compare).take(MAX_LISTED).collect()
+}
+
+fn majority<'a>(readings: &'a [Reading<'a>], leader: Option<&str>) -> Option<&'a Reading<'a>> {
+    readings.iter().max_by_key(|reading| {
         let agreeing = readings.iter().filter(|it| it.proven_skew_ms(reading) < WARNING_SKEW_MS);
         (agreeing.count(), leader == Some(reading.probe.name.as_str()))
-    });
-    let Some(reference) = reference else { return Vec::new() };
-    readings.iter().filter_map(|reading| finding(reading, reference)).collect()
+    })
 }
 
 fn finding(reading: &Reading<'_>, reference: &Reading<'_>) -> Option<Finding> {

@@ -12,6 +12,8 @@ use crate::report::{Finding, Status};
 pub struct PoolFacts {
     /// Failed members that the caller may read.
     pub failed: Vec<FailedMember>,
+    /// Living members that the caller may read and that say that they cannot sync.
+    pub stale: Vec<String>,
     /// Living HashiCorp Consul servers that the caller may read.
     pub consul_servers: Vec<String>,
     /// Living Consul client agents of an unsupported version that the caller may read.
@@ -68,8 +70,13 @@ pub struct KeySpread {
     pub missing: Vec<String>,
 }
 
-/// Evaluates the pool. The unreachable ones of the `servers` have their own findings.
-pub(super) fn findings(pool: &PoolFacts, servers: &[&Probe]) -> Vec<Finding> {
+/// Evaluates the pool. The unreachable ones of the `servers` have their own findings, and so have
+/// the members whose silence `is_explained`.
+pub(super) fn findings(
+    pool: &PoolFacts,
+    servers: &[&Probe],
+    is_explained: &dyn Fn(&str) -> bool,
+) -> Vec<Finding> {
     let unreachable = servers.iter().filter(|server| server.is_unreachable());
     let unreachable: Vec<&str> = unreachable.map(|server| server.name.as_str()).collect();
     let is_new = |member: &&FailedMember| !unreachable.contains(&member.name.as_str());
@@ -113,7 +120,7 @@ pub(super) fn findings(pool: &PoolFacts, servers: &[&Probe]) -> Vec<Finding> {
         }
         Keys::Failed(cause) => findings
             .push(Finding::unknown("gossip.not-checked", format!("{subject} is unknown: {cause}"))),
-        Keys::Listed(survey) => findings.extend(key_findings(survey, &unreachable)),
+        Keys::Listed(survey) => findings.extend(key_findings(survey, is_explained)),
     }
     findings
 }
@@ -158,7 +165,7 @@ fn failed_member(member: &FailedMember, is_running: bool) -> Finding {
         .command(format!("consul force-leave{partition} {name}"))
 }
 
-fn key_findings(survey: &KeySurvey, unreachable: &[&str]) -> Vec<Finding> {
+fn key_findings(survey: &KeySurvey, is_explained: &dyn Fn(&str) -> bool) -> Vec<Finding> {
     let mut findings = Vec::new();
     for key in survey.keys.iter().filter(|key| !key.missing.is_empty()) {
         let (status, effect) = match key.primary {
@@ -185,14 +192,13 @@ fn key_findings(survey: &KeySurvey, unreachable: &[&str]) -> Vec<Finding> {
                 .detail("Finish the rotation: pass the new key to consul keyring -use."),
         );
     }
-    let silent: Vec<&String> =
-        survey.silent.iter().filter(|name| !unreachable.contains(&name.as_str())).collect();
+    let silent: Vec<&String> = survey.silent.iter().filter(|name| !is_explained(name)).collect();
     if !silent.is_empty() {
         let summary =
             format!("the gossip keys of {} are unknown: no response", list_names(&silent));
         findings.push(
             Finding::unknown("gossip.not-checked", summary)
-                .detail("They have just failed, UDP is blocked, or they lack the primary key."),
+                .detail("The query uses UDP. If this persists, allow UDP on their gossip port."),
         );
     }
     findings

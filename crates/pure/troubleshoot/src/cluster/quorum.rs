@@ -4,8 +4,9 @@ use model::autopilot::failure_tolerance;
 
 use super::{
     ServerSummary,
+    admission::connection_remedy,
     agents::{Outcome, Probe, RaftProblem, RaftServer, RaftView},
-    format_span, list_names,
+    format_span, list_names, network,
 };
 use crate::report::{Finding, Status};
 
@@ -64,7 +65,7 @@ pub fn is_electing(probes: &[Probe]) -> bool {
     !probes.iter().any(may_lead) && probes.iter().filter_map(Probe::raft).any(has_quorum)
 }
 
-pub(super) fn assess(agent: &str, probes: &[Probe]) -> Quorum {
+pub(super) fn assess(agent: &str, probes: &[Probe], running: &[String]) -> Quorum {
     let views = probes.iter().filter_map(|source| Some(Reference { source, view: source.raft()? }));
     // Of two clusters in one gossip pool, the larger one is taken for the intended one.
     let rank = |it: &Reference<'_>| {
@@ -74,7 +75,7 @@ pub(super) fn assess(agent: &str, probes: &[Probe]) -> Quorum {
     };
     let mut quorum = match views.max_by_key(rank) {
         Some(reference) if !reference.view.servers.is_empty() => {
-            assess_configuration(agent, probes, reference)
+            assess_configuration(agent, probes, reference, running)
         }
         reference => assess_without_configuration(agent, probes, reference.is_some()),
     };
@@ -112,7 +113,12 @@ fn assess_without_configuration(agent: &str, probes: &[Probe], has_response: boo
     quorum
 }
 
-fn assess_configuration(agent: &str, probes: &[Probe], reference: Reference<'_>) -> Quorum {
+fn assess_configuration(
+    agent: &str,
+    probes: &[Probe],
+    reference: Reference<'_>,
+    running: &[String],
+) -> Quorum {
     // Followers still name a leader that has lost its lease.
     let is_deposed = |name: &&str| {
         probes.iter().any(|it| it.name == *name && it.raft().is_some_and(|view| !view.is_leader))
@@ -121,6 +127,8 @@ fn assess_configuration(agent: &str, probes: &[Probe], reference: Reference<'_>)
     let mut quorum = Quorum { leader: leader.map(str::to_owned), ..Quorum::default() };
     let mut voters = 0;
     let mut failing = Vec::new();
+    let mut working = Vec::new();
+    let mut blocked = Vec::new();
     for server in &reference.view.servers {
         let absent = Probe {
             node_id: server.node_id.clone(),
@@ -131,12 +139,22 @@ fn assess_configuration(agent: &str, probes: &[Probe], reference: Reference<'_>)
         let probe = probes.iter().find(|it| it.node_id == server.node_id).unwrap_or(&absent);
         let is_leader = leader == Some(server.name.as_str());
         let is_heard = is_leader || reference.view.is_leader && server.problem.is_none();
-        let findings = server_findings(agent, server, probe, is_heard);
+        let mut findings = server_findings(agent, server, probe, is_heard);
+        if let Outcome::Unreachable(cause) = &probe.outcome
+            && !is_heard
+            && !fails_handshake(probe)
+            && running.contains(&server.name)
+        {
+            findings = vec![running_but_unreachable(agent, server, cause)];
+            blocked.push(server.name.as_str());
+        }
         let is_working = findings.iter().all(|finding| finding.status == Status::Unknown)
             && probe.raft().is_none_or(|raft| raft.can_write);
         voters += usize::from(server.is_voter);
         if server.is_voter && !is_working {
             failing.push(server.name.as_str());
+        } else if server.is_voter {
+            working.push(server.node_id.as_str());
         }
         let role = match (is_leader, server.is_voter) {
             (true, _) => "leader",
@@ -152,11 +170,13 @@ fn assess_configuration(agent: &str, probes: &[Probe], reference: Reference<'_>)
         let findings = finding.into_iter().chain(response_finding(agent, probe, false));
         quorum.add(summarize(probe, "unknown"), findings);
     }
-    let tolerance = failure_tolerance(voters, voters.saturating_sub(failing.len()));
+    let tolerance = network::tolerance(probes, &working, voters);
     quorum.failure_tolerance = leader.map(|_| tolerance);
     // A single server tolerates no failure by design.
     if leader.is_none() && probes.iter().any(fails_handshake) {
         quorum.findings.insert(0, no_visible_leader(agent));
+    } else if leader.is_none() && !blocked.is_empty() {
+        quorum.findings.insert(0, partitioned(agent, &blocked));
     } else if leader.is_none() {
         quorum.findings.insert(0, no_leader(voters, &failing));
     } else if tolerance == 0 && voters > 1 {
@@ -245,6 +265,21 @@ fn response_finding(agent: &str, probe: &Probe, is_heard: bool) -> Option<Findin
     })
 }
 
+fn running_but_unreachable(agent: &str, server: &RaftServer, cause: &str) -> Finding {
+    let RaftServer { name, address, .. } = server;
+    let summary = format!("server {name} responds to gossip, but {agent} cannot reach {address}");
+    Finding::broken("server.unreachable", summary)
+        .detail(format!("Cause: {cause}"))
+        .detail(connection_remedy(cause))
+}
+
+/// Like [`no_visible_leader`], for servers that run behind a blocked port.
+fn partitioned(agent: &str, blocked: &[&str]) -> Finding {
+    Finding::broken("quorum.no-leader", format!("{agent} reaches no leader"))
+        .detail(format!("These servers run, and may have a leader: {}.", list_names(blocked)))
+        .detail("Restore the connections as described below.")
+}
+
 fn lagging(server: &RaftServer, problem: &RaftProblem) -> Finding {
     let RaftProblem { reason, seconds, missing_entries, .. } = problem;
     let name = &server.name;
@@ -308,6 +343,9 @@ fn no_tolerance(voters: usize, failing: &[&str]) -> Finding {
     let working = voters.saturating_sub(failing.len());
     let summary = format!("the failure tolerance is 0: {working} of {voters} voters work");
     let remedy = match failing {
+        _ if failure_tolerance(voters, working) > 0 => {
+            "Restore the connections between the servers before you restart one.".to_owned()
+        }
         [] => "Add a server: three voters tolerate one failure.".to_owned(),
         _ => format!("Repair or replace {} before you restart a server.", list_names(failing)),
     };

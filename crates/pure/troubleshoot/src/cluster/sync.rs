@@ -2,7 +2,7 @@
 
 use syntax::shell::quoted;
 
-use super::{list_names, partition_flag};
+use super::{agents::Probe, list_names, partition_flag};
 use crate::report::Finding;
 
 const BLOCKED: &str = "sync.blocked";
@@ -48,6 +48,44 @@ pub fn finding(node: &str, rows: &[BlockedRow]) -> Option<Finding> {
         finding.details.push(format!("{name}: {}.{effect}", row.reason));
     }
     Some(finding)
+}
+
+/// Reports the nodes whose health is marked as stale.
+pub fn stale_health<T: AsRef<str>>(nodes: &[T]) -> Option<Finding> {
+    let names = list_names(nodes);
+    (!nodes.is_empty()).then(|| {
+        let summary = format!("the health of {names} is stale: the agent is alive but cannot sync");
+        Finding::warning("health.stale", summary)
+            .detail("A failed instance there can still appear healthy, and get calls.")
+            .detail("consul doctor, in the cluster of that node, gives the cause.")
+    })
+}
+
+/// Adds the stale health of each agent to the finding with its cause, or else reports it alone.
+pub(super) fn add_stale_agents(findings: &mut Vec<Finding>, stale: &[String], agents: &[Probe]) {
+    let causes = [
+        "agent.disconnected",
+        "agent-token.rejected",
+        "agent-token.denied",
+        BLOCKED,
+        "failure.sync",
+    ];
+    let mut unexplained = Vec::new();
+    for name in stale {
+        let report = agents.iter().find(|probe| probe.name == *name).and_then(Probe::report);
+        let mut own = report.into_iter().flat_map(|report| &report.findings);
+        let Some(cause) = own.find(|finding| causes.contains(&finding.code.as_str())) else {
+            unexplained.push(name);
+            continue;
+        };
+        if let Some(finding) = findings.iter_mut().find(|it| it.summary == cause.summary) {
+            finding.details.push("Until then, its health in the catalog is marked stale.".into());
+        }
+    }
+    if let Some(mut finding) = stale_health(&unexplained) {
+        finding.details.pop();
+        findings.push(finding.detail("If no other finding explains it, run consul doctor there."));
+    }
 }
 
 /// Returns the further needs of an agent token outside the default partition.

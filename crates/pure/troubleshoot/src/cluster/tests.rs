@@ -38,7 +38,7 @@ fn cluster(count: usize) -> ClusterFacts {
             acl_settings: Some("deny".into()),
             denies_calls_by_default: Some(true),
             raft: Some(raft),
-            findings: Vec::new(),
+            ..AgentReport::default()
         };
         Probe {
             node_id: server.node_id.clone(),

@@ -66,8 +66,9 @@ pub(super) fn spawn_auto_reload(agent: &Agent, watcher: Option<FileWatcher>) {
     spawn(agent, |agent| async move {
         let tls = || agent.config().tls.clone();
         while let Some(is_due) = agent.stopping().run_until_cancelled(watcher.poll(tls())).await {
-            if is_due && let Err(error) = agent.reload().await {
-                tracing::error!(%error, "automatic reload failed; keeping the previous configuration");
+            if is_due {
+                // The reload logs its failure.
+                drop(agent.reload().await);
             }
         }
     });
@@ -117,7 +118,9 @@ pub(super) fn spawn_last_seen_updates(agent: &Agent) {
             let directory = directory.clone();
             let record = move || last_seen::record(&directory, has_peers, unix_seconds());
             if let Ok(Err(error)) = tokio::task::spawn_blocking(record).await {
-                tracing::warn!(%error, "failed to record that this server is running");
+                tracing::warn!(doctor.code = "failure.storage", doctor.subject = "last-seen", %error, "failed to record that this server is running");
+            } else {
+                tracing::info!(target: "recovered", code = "failure.storage", subject = "last-seen");
             }
             if agent.stopping().is_cancelled() {
                 return;
@@ -160,8 +163,12 @@ pub(super) fn spawn_proxy_reports(agent: &Agent) {
 }
 
 /// Requests a full sync when a server appears or an agent token changes, and keeps anti-entropy
-/// informed of the cluster's size.
+/// informed of the cluster's size. Tells the other members while syncing fails.
 pub(super) fn spawn_sync_triggers(agent: &Agent) {
+    spawn(agent, |agent| async move {
+        let monitor = Box::pin(super::doctor::sync_monitor::run(&agent));
+        agent.stopping().run_until_cancelled(monitor).await;
+    });
     spawn(agent, |agent| async move {
         let control = agent.local().sync_control();
         let mut members = agent.shared.node.links.gossip.members();

@@ -33,6 +33,7 @@ pub(super) struct ClusterNode {
     pub(super) wan_pool: WanPool,
     pub(super) links: ClusterLinks,
     pub(super) doctor: Arc<DoctorState>,
+    pub(super) tickets: Arc<super::member_calls::Tickets>,
     /// `None` on a client agent.
     pub(super) rpc_listener: Option<RpcListener>,
     /// Memory for the unauthorized requests of the RPC and gRPC ports together.
@@ -70,6 +71,7 @@ impl ClusterNode {
         links.secret_store = config.state_dir().map(|path| Arc::new(SecretFile::new(path)) as _);
         links.admits_any_server = config.raft.admits_any_server;
         let doctor = DoctorState::new();
+        pool.serf().set_responder(Arc::clone(&doctor) as _);
         let Some(rpc_socket) = rpc_socket else {
             let cluster = ClusterClient::remote(client_options(config, &links, metrics));
             let certificate = Arc::default();
@@ -82,6 +84,7 @@ impl ClusterNode {
                 wan_pool,
                 links,
                 doctor,
+                tickets: Arc::default(),
                 rpc_listener: None,
                 budget: Budget::default(),
             });
@@ -113,6 +116,7 @@ impl ClusterNode {
             wan_pool,
             links,
             doctor,
+            tickets: Arc::default(),
             rpc_listener,
             budget,
         })

@@ -2,12 +2,15 @@
 //!
 //! The agent asks every server directly, so that the diagnosis needs no leader. Each server
 //! authorizes the caller's token against its own store, and reports only what the token may read.
+//! It also tests its connections to the other servers, and one server asks all client agents.
 //! During an election and just after startup, the diagnosis is repeated until there is a leader.
 
+mod clients;
 pub(crate) mod local;
 mod pool;
 mod remote;
 pub(super) mod stored_data;
+pub(super) mod sync_monitor;
 
 use std::{
     sync::{Arc, OnceLock, Weak},
@@ -25,9 +28,10 @@ use tokio::{sync::Semaphore, time::Instant};
 use troubleshoot::cluster::{
     self, ClusterFacts, ClusterReport, Outage,
     admission::AdmissionErrors,
-    agents::{Outcome, Probe},
+    agents::{AgentReport, Outcome, Probe},
 };
 
+use self::local::TokenLookup;
 use super::{Agent, Shared};
 pub(super) use remote::ReportService;
 
@@ -46,6 +50,8 @@ pub(super) struct DoctorState {
     /// The datacenter in which a server's data was written.
     stored_datacenter: OnceLock<String>,
     keys: pool::KeyCache,
+    clients: clients::SurveyCache,
+    connection_error: Mutex<Option<String>>,
     created: Instant,
     pub(super) auto_encrypt_error: Arc<Mutex<Option<String>>>,
 }
@@ -57,6 +63,8 @@ impl DoctorState {
             disk_permit: Arc::new(Semaphore::new(1)),
             stored_datacenter: OnceLock::new(),
             keys: pool::KeyCache::default(),
+            clients: clients::SurveyCache::default(),
+            connection_error: Mutex::default(),
             created: Instant::now(),
             auto_encrypt_error: Arc::default(),
         })
@@ -96,6 +104,10 @@ async fn diagnose(
     let startup_deadline = agent.shared.node.doctor.created + STARTUP_WAIT;
     loop {
         let (mut report, is_electing) = attempt(agent, caller, allow_cached).await?;
+        if report.leader.is_none() && admission_errors(agent).is_empty() {
+            // The connection may have failed since the monitor's last test.
+            Box::pin(sync_monitor::test_connection(agent)).await;
+        }
         let now = Instant::now();
         let is_starting = report.leader.is_none() && now < startup_deadline;
         if !(is_starting || is_electing && now < election_deadline) {
@@ -133,7 +145,7 @@ async fn attempt(
         authorized => authorized?,
     }
     let own = async {
-        let report = Box::pin(local::report(agent, caller)).await;
+        let report = own_report(agent, caller, TokenLookup::Current).await;
         let sent_ms = report.clock_ms;
         let received_ms = report.clock_ms;
         Probe {
@@ -145,16 +157,45 @@ async fn attempt(
     };
     let servers = Box::pin(remote::ask_servers(agent, caller));
     let pool = Box::pin(pool::facts(agent, caller, &identity, allow_cached));
-    let (own, mut probes, pool) = tokio::join!(own, servers, pool);
+    let clients = remote::survey_clients(agent, caller, allow_cached);
+    let running = remote::running_servers(agent);
+    let (own, mut probes, pool, clients, running) =
+        tokio::join!(own, servers, pool, clients, running);
     probes.push(own);
     probes.sort_by(|a, b| a.name.cmp(&b.name));
     let is_electing = cluster::is_electing(&probes);
-    Ok((cluster::diagnose(&ClusterFacts { agent: name, probes, pool }), is_electing))
+    Ok((
+        cluster::diagnose(&ClusterFacts { agent: name, probes, pool, running, clients }),
+        is_electing,
+    ))
+}
+
+/// Describes this agent, with the lasting failures in its log and the state of its connections.
+fn own_report<'a>(
+    agent: &'a Agent,
+    caller: &'a Caller,
+    lookup: TokenLookup,
+) -> BoxFuture<'a, AgentReport> {
+    Box::pin(async move {
+        let report = local::report(agent, caller, lookup);
+        let (mut report, unreachable) = tokio::join!(report, remote::test_servers(agent));
+        report.unreachable_servers = unreachable;
+        // The log needs the same permission.
+        if require_read(agent, caller, Resource::Agent).is_ok() {
+            let name = agent.local().node().node.as_str();
+            report
+                .findings
+                .extend(agent.log().into_iter().flat_map(|it| it.failures().findings(name)));
+            report.udp_failures = agent.pool().serf().udp_failures();
+        }
+        report
+    })
 }
 
 fn admission_errors(agent: &Agent) -> AdmissionErrors {
     let auto_encrypt = agent.shared.node.doctor.auto_encrypt_error.lock().clone();
-    AdmissionErrors { join: agent.pool().join_error(), auto_encrypt }
+    let connection = agent.shared.node.doctor.connection_error.lock().clone();
+    AdmissionErrors { join: agent.pool().join_error(), auto_encrypt, connection }
 }
 
 /// Requires read access to `operator`, to `keyring`, or to `agent` on this node.

@@ -17,6 +17,19 @@ impl Agent {
     /// Fails if the new configuration is invalid; the old one stays in effect.
     pub fn reload(&self) -> BoxFuture<'_, Result<(), LoadError>> {
         Box::pin(async move {
+            let result = self.apply_files().await;
+            match &result {
+                Ok(()) => tracing::info!(target: "recovered", code = "failure.reload"),
+                Err(error) => {
+                    tracing::error!(doctor.code = "failure.reload", %error, "reload failed; keeping the previous configuration")
+                }
+            }
+            result
+        })
+    }
+
+    fn apply_files(&self) -> BoxFuture<'_, Result<(), LoadError>> {
+        Box::pin(async move {
             // Serialize reloads. Otherwise a slower reload could apply an older configuration over
             // a newer one.
             let _guard = self.shared.reload_lock.lock().await;
@@ -46,8 +59,10 @@ impl Agent {
             for warning in warnings.chain(tls.warnings.iter().cloned()) {
                 tracing::warn!("{warning}");
             }
-            for restart in config::needs_restart(&self.config(), &next) {
-                tracing::warn!("{restart}");
+            tracing::info!(target: "recovered", code = "failure.definition");
+            tracing::info!(target: "recovered", code = "failure.restart-needed");
+            for restart in config::needs_restart(self.startup_config(), &next) {
+                tracing::warn!(doctor.code = "failure.restart-needed", doctor.subject = %restart, "{restart}");
             }
             self.shared
                 .dns
@@ -75,7 +90,7 @@ impl Agent {
             // that requested the reload disconnects.
             let registering = self.shared.tasks.spawn(async move {
                 for problem in local.register_file_definitions(services, checks).await {
-                    tracing::error!("{problem}");
+                    tracing::error!(doctor.code = "failure.definition", doctor.subject = %problem, "{problem}");
                 }
             });
             registering.await.map_err(|_| LoadError::Stopping)?;

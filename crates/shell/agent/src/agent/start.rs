@@ -305,7 +305,9 @@ async fn start_local_state(agent: &Agent, definitions: FileDefinitions) -> Resul
         match problem.error {
             // A storage error, such as a full disk, fails only this registration and does not
             // prevent startup.
-            LocalError::Store(_) => tracing::error!("{problem}"),
+            LocalError::Store(_) => {
+                tracing::error!(doctor.code = "failure.definition", doctor.subject = %problem, "{problem}")
+            }
             _ => return Err(problem.into()),
         }
     }

@@ -74,6 +74,7 @@ impl Requester {
                         serial = leaf.serial_hex,
                         "auto_encrypt: obtained a certificate"
                     );
+                    tracing::info!(target: "recovered", code = "failure.auto-encrypt");
                     delay = BACKOFF.initial;
                     sleep(MIN_RENEWAL_INTERVAL).await;
                     tokio::select! {
@@ -86,6 +87,7 @@ impl Requester {
                 }
                 Err(error) => {
                     tracing::warn!(
+                        doctor.code = "failure.auto-encrypt",
                         "auto_encrypt: failed to obtain a certificate; will retry: {error}"
                     );
                     sleep(delay.mul_f64(0.5 + rand::random::<f64>())).await;

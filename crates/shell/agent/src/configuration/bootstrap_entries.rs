@@ -57,13 +57,17 @@ impl PendingEntry {
             return true;
         }
         match cluster.command(&Caller::Agent, command.clone()).await {
-            Ok(Accepted::Bool(false)) => {}
-            Ok(_) => tracing::info!(%kind, %name, "wrote a bootstrap config entry"),
+            Ok(accepted) => {
+                tracing::info!(target: "recovered", code = "failure.definition", subject = %format_args!("{kind}/{name}"));
+                if !matches!(accepted, Accepted::Bool(false)) {
+                    tracing::info!(%kind, %name, "wrote a bootstrap config entry");
+                }
+            }
             // Retry until the partition exists. It may be the agent's own partition, which node
             // registration is also waiting for.
             Err(RpcError::Rejected(ApplyError::UnknownPartition(partition))) => {
                 if !std::mem::replace(has_warned, true) {
-                    tracing::warn!(%kind, %name, %partition, "an entry of config_entries.bootstrap is waiting for its partition to be created");
+                    tracing::warn!(doctor.code = "failure.definition", doctor.subject = %format_args!("{kind}/{name}"), %kind, %name, %partition, "an entry of config_entries.bootstrap is waiting for its partition to be created");
                 }
                 return false;
             }
@@ -79,7 +83,7 @@ impl PendingEntry {
             // The write is a check-and-set, so it is safe to retry even if it was committed.
             Err(RpcError::OutcomeUnknown(_) | RpcError::Internal(_)) => return false,
             Err(reason) => {
-                tracing::error!(%kind, %name, %reason, "an entry of config_entries.bootstrap was rejected");
+                tracing::error!(doctor.code = "failure.definition", doctor.subject = %format_args!("{kind}/{name}"), %kind, %name, %reason, "an entry of config_entries.bootstrap was rejected");
             }
         }
         true

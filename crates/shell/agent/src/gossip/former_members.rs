@@ -93,8 +93,16 @@ impl FormerMembers {
         let file = path.to_owned();
         let written = tokio::task::spawn_blocking(move || write(&file, &record).map(|()| record));
         match written.await.unwrap_or_else(|error| Err(error.to_string())) {
-            Ok(record) => self.stored = record,
-            Err(error) => tracing::warn!(error, "failed to persist the list of members"),
+            Ok(record) => {
+                tracing::info!(target: "recovered", code = "failure.storage", subject = "members");
+                self.stored = record;
+            }
+            Err(error) => tracing::warn!(
+                doctor.code = "failure.storage",
+                doctor.subject = "members",
+                error,
+                "failed to persist the list of members"
+            ),
         }
     }
 }

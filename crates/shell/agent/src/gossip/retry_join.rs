@@ -38,6 +38,9 @@ pub(super) async fn run<F: Future<Output = Result<usize, String>>>(
     loop {
         let outcome = attempt().await;
         let is_connected = knows_server(&members.borrow());
+        if outcome.is_ok() {
+            tracing::info!(target: "recovered", code = "failure.join");
+        }
         match outcome {
             Ok(num_agents) if is_connected || !has_joined => {
                 has_joined = true;
@@ -53,7 +56,7 @@ pub(super) async fn run<F: Future<Output = Result<usize, String>>>(
             }
             Err(error) => {
                 retries = retries.saturating_add(1);
-                tracing::warn!(%retry_interval, error, "Join cluster failed, will retry");
+                tracing::warn!(doctor.code = "failure.join", %retry_interval, error, "Join cluster failed, will retry");
             }
         }
         let due = Instant::now() + interval;
@@ -63,6 +66,7 @@ pub(super) async fn run<F: Future<Output = Result<usize, String>>>(
         };
         if is_connected {
             has_joined = true;
+            tracing::info!(target: "recovered", code = "failure.join");
             wait_for(&mut members, |members| !knows_server(members)).await;
             tracing::warn!("no other server is alive; joining the retry_join addresses again");
         }

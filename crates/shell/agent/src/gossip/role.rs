@@ -29,6 +29,7 @@ struct State {
     /// This server takes or took part in a migration.
     keeps_role: bool,
     is_standby: bool,
+    is_stale: bool,
 }
 
 /// A join in progress.
@@ -66,6 +67,10 @@ impl Role {
             state.is_standby = is_standby;
             state.keeps_role |= is_standby;
         });
+    }
+
+    pub(super) fn set_stale(&self, serf: &Serf, is_stale: bool) {
+        self.change(serf, |state| state.is_stale = is_stale);
     }
 
     pub(super) fn update(&self, serf: &Serf) {
@@ -130,6 +135,7 @@ impl State {
 
     fn tags(self, base: &Tags) -> Tags {
         let mut tags = base.clone();
+        tags.extend(self.is_stale.then(|| (tag::STALE.into(), "1".into())));
         if self.keeps_role {
             tags.extend(self.is_standby.then(|| (tag::STANDBY.into(), "1".into())));
         } else if is_server(base)

@@ -140,6 +140,9 @@ async fn sync_forever(local: &Local, catalog: &impl Catalog) {
         match result {
             Ok(version) => {
                 control.synced.send_replace(version);
+                *control.error.lock() = None;
+                let is_denied = progress.rejected.iter().any(|it| it.author == Author::Agent);
+                control.is_node_denied.store(is_denied, std::sync::atomic::Ordering::Relaxed);
                 failures = 0;
                 if progress.is_blocked {
                     // The token or its policy may be about to be created.
@@ -155,6 +158,7 @@ async fn sync_forever(local: &Local, catalog: &impl Catalog) {
                 progress.warn(format!(
                     "failed to sync local services and checks to the catalog; will retry: {error}"
                 ));
+                *control.error.lock() = Some(error);
                 next_full_sync = retry_at(failures);
                 failures = failures.saturating_add(1);
                 sleep(BACKOFF.initial).await;

@@ -1,7 +1,7 @@
 //! The progress of anti-entropy, and the means to schedule, await and stop it.
 
 use std::{
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering},
     time::Duration,
 };
 
@@ -40,6 +40,10 @@ pub struct SyncControl {
     pub(super) full_sync_requested: Notify,
     /// `true` from a failed or overdue sync until the next successful one.
     pub(super) is_failing: watch::Sender<bool>,
+    /// The error of the last sync.
+    pub(super) error: parking_lot::Mutex<Option<String>>,
+    /// `true` if ACLs denied the write of the node in the last complete sync.
+    pub(super) is_node_denied: AtomicBool,
     /// Held during each sync.
     pub(super) in_progress: Mutex<()>,
     pub(super) stopped: CancellationToken,
@@ -83,6 +87,18 @@ impl SyncControl {
 
     pub fn set_cluster_size(&self, members: usize) {
         self.members.store(members, Ordering::Relaxed);
+    }
+
+    pub(crate) fn error(&self) -> Option<String> {
+        self.error.lock().clone()
+    }
+
+    pub(crate) fn is_failing(&self) -> bool {
+        self.error.lock().is_some()
+    }
+
+    pub(crate) fn is_node_denied(&self) -> bool {
+        self.is_node_denied.load(Ordering::Relaxed)
     }
 
     /// Returns the rows that the last sync could not write or remove.

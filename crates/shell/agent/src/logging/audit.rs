@@ -75,12 +75,17 @@ impl AuditLog {
         if shared.queued_bytes.fetch_add(size, Ordering::Relaxed) + size > MAX_QUEUED_BYTES {
             shared.queued_bytes.fetch_sub(size, Ordering::Relaxed);
             if shared.dropped.fetch_add(1, Ordering::Relaxed) == 0 {
-                tracing::error!("the audit log queue is full; dropping lines");
+                tracing::error!(
+                    doctor.code = "failure.audit",
+                    doctor.subject = "",
+                    "the audit log queue is full; dropping lines"
+                );
             }
             return;
         }
         let dropped = shared.dropped.swap(0, Ordering::Relaxed);
         if dropped > 0 {
+            tracing::info!(target: "recovered", code = "failure.audit", subject = "");
             tracing::warn!(lost = dropped, "the audit log queue has recovered");
         }
         // Sending fails only if the worker is closed, and it closes only after the agent has

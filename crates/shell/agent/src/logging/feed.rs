@@ -13,6 +13,8 @@ use parking_lot::Mutex;
 use tokio::sync::broadcast;
 use tracing::{Level, level_filters::LevelFilter};
 
+use super::failures::LoggedFailures;
+
 /// Maximum number of lines that a slow reader can lag behind before it misses lines.
 const CAPACITY: usize = 512;
 /// Log levels, from least to most verbose.
@@ -23,6 +25,7 @@ const LEVELS: [Level; 5] = [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG
 #[derive(Clone, Debug)]
 pub struct LogFeed {
     shared: Arc<Shared>,
+    failures: LoggedFailures,
 }
 
 #[derive(Debug)]
@@ -47,11 +50,18 @@ impl Default for LogFeed {
         let (sender, _) = broadcast::channel(CAPACITY);
         let readers = Mutex::default();
         let enabled_levels = AtomicUsize::new(0);
-        Self { shared: Arc::new(Shared { sender, readers, enabled_levels }) }
+        Self {
+            shared: Arc::new(Shared { sender, readers, enabled_levels }),
+            failures: LoggedFailures::default(),
+        }
     }
 }
 
 impl LogFeed {
+    pub const fn failures(&self) -> &LoggedFailures {
+        &self.failures
+    }
+
     /// Returns the most verbose level of any subscriber.
     pub fn max_level(&self) -> LevelFilter {
         let count = self.shared.enabled_levels.load(Ordering::Relaxed);

@@ -150,7 +150,7 @@ fn bind_wan(config: &AgentConfig) -> Option<(AsyncUdpSocket, TcpListener)> {
          port, or to -1"
     );
     if config.settings.is_explicit("ports.serf_wan") {
-        tracing::warn!("{text}")
+        tracing::warn!(doctor.code = "failure.startup", "{text}")
     } else {
         tracing::info!("{text}")
     }

@@ -165,12 +165,13 @@ impl Sink {
         match sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(()) if self.is_down && was_connected => {
                 tracing::info!(setting, "metrics sink has recovered");
+                tracing::info!(target: "recovered", code = "failure.telemetry", subject = setting);
                 self.is_down = false;
             }
             Ok(()) => {}
             Err(error) => {
                 if !self.is_down {
-                    tracing::warn!(%error, setting, address, "failed to send metrics; retrying");
+                    tracing::warn!(doctor.code = "failure.telemetry", doctor.subject = setting, %error, setting, address, "failed to send metrics; retrying");
                 }
                 self.is_down = true;
                 self.connection = None;

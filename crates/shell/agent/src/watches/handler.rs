@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 const MAX_OUTPUT_BYTES: usize = 4 * 1024;
 
 /// Invokes the handler and waits for it. Failures are logged and do not stop the watch.
-pub(super) async fn invoke(watch: &Watch, index: u64, update: &Value) {
+pub(super) async fn invoke(watch: &Watch, id: &str, index: u64, update: &Value) {
     let mut text = update.to_string();
     text.push('\n');
     match &watch.handler {
@@ -20,29 +20,45 @@ pub(super) async fn invoke(watch: &Watch, index: u64, update: &Value) {
             let shell = std::env::var("SHELL").ok().filter(|shell| !shell.is_empty());
             let shell = shell.unwrap_or_else(|| "/bin/sh".to_owned());
             let args = [shell.as_str(), "-c", line.expose()].map(Str::from);
-            invoke_program(watch, &args, index, text).await;
+            invoke_program(watch, id, &args, index, text).await;
         }
         WatchHandler::Program(args) => {
             let args: Vec<Str> = args.expose().iter().map(|arg| arg.as_str().into()).collect();
-            invoke_program(watch, &args, index, text).await;
+            invoke_program(watch, id, &args, index, text).await;
         }
-        WatchHandler::Http(http_handler) => invoke_http(watch, http_handler, index, text).await,
+        WatchHandler::Http(http_handler) => invoke_http(watch, id, http_handler, index, text).await,
     }
 }
 
 /// Runs a script handler. Only the program is logged, because its arguments may contain secrets.
-async fn invoke_program(watch: &Watch, args: &[Str], index: u64, text: String) {
+async fn invoke_program(watch: &Watch, id: &str, args: &[Str], index: u64, text: String) {
     let kind = &*watch.kind;
     let handler = args.first().map_or("", |program| &**program);
     match run_program(args, index, text).await {
         Ok((failure, output)) => {
             if let Some(error) = failure {
-                tracing::error!(watch = kind, handler, error, "Failed to run watch handler");
+                tracing::error!(
+                    doctor.code = "failure.watch-handler",
+                    doctor.subject = id,
+                    watch = kind,
+                    handler,
+                    error,
+                    "Failed to run watch handler"
+                );
+            } else {
+                tracing::info!(target: "recovered", code = "failure.watch-handler", subject = id);
             }
             tracing::debug!(watch = kind, handler, output, "watch handler output");
         }
         Err(error) => {
-            tracing::error!(watch = kind, handler, error, "Failed to run watch handler");
+            tracing::error!(
+                doctor.code = "failure.watch-handler",
+                doctor.subject = id,
+                watch = kind,
+                handler,
+                error,
+                "Failed to run watch handler"
+            );
         }
     }
 }
@@ -81,7 +97,13 @@ async fn run_program(
     Ok((failure, tail.text_with_notice()))
 }
 
-async fn invoke_http(watch: &Watch, http_handler: &HttpHandler, index: u64, text: String) {
+async fn invoke_http(
+    watch: &Watch,
+    id: &str,
+    http_handler: &HttpHandler,
+    index: u64,
+    text: String,
+) {
     let mut header = http_handler.header.expose().clone();
     for (name, value) in [
         ("Content-Type", "application/json".to_owned()),
@@ -99,8 +121,15 @@ async fn invoke_http(watch: &Watch, http_handler: &HttpHandler, index: u64, text
     let kind = &*watch.kind;
     let output = &*outcome.output;
     if outcome.status == CheckStatus::Passing {
+        tracing::info!(target: "recovered", code = "failure.watch-handler", subject = id);
         tracing::trace!(watch = kind, output, "http watch handler output");
     } else {
-        tracing::error!(watch = kind, output, "http watch handler failed with output");
+        tracing::error!(
+            doctor.code = "failure.watch-handler",
+            doctor.subject = id,
+            watch = kind,
+            output,
+            "http watch handler failed with output"
+        );
     }
 }

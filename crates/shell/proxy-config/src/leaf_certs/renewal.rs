@@ -26,9 +26,15 @@ pub fn run_renewals(cache: &LeafCertCache) -> BoxFuture<'_, ()> {
         let mut last_index = 0;
         loop {
             let pause = match renew_due_certificates(cache, &mut root).await {
-                Ok(next) => next,
+                Ok(next) => {
+                    tracing::info!(target: "recovered", code = "failure.leaf");
+                    next
+                }
                 Err(error) => {
-                    tracing::warn!("failed to renew leaf certificates; will retry: {error}");
+                    tracing::warn!(
+                        doctor.code = "failure.leaf",
+                        "failed to renew leaf certificates; will retry: {error}"
+                    );
                     RETRY_DELAY.mul_f64(1.0 + rand::random::<f64>())
                 }
             };

@@ -84,10 +84,11 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
         });
         match written.await {
             Ok(Ok(())) => {
+                tracing::info!(target: "recovered", code = "failure.storage", subject = "snapshot");
                 self.written_count.fetch_add(1, Ordering::Relaxed);
             }
             Ok(Err(error)) => {
-                tracing::error!(%error, "failed to write a snapshot; the log is retained and the snapshot will be retried; free disk space or fix the disk");
+                tracing::error!(doctor.code = "failure.storage", doctor.subject = "snapshot", %error, "failed to write a snapshot; the log is retained and the snapshot will be retried; free disk space or fix the disk");
             }
             Err(closed) => tracing::error!(%closed, "failed to write a snapshot"),
         }

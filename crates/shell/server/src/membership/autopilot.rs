@@ -204,7 +204,7 @@ impl Autopilot {
                         }
                     }
                     if self.log.is_due(&problem, rt::now()) {
-                        tracing::error!(recovery, "not adding Raft peer: {problem}");
+                        tracing::error!(doctor.code = "failure.membership", doctor.subject = %name, recovery, "not adding Raft peer: {problem}");
                     }
                     Ok(())
                 }

@@ -106,7 +106,7 @@ impl Reconciler<'_> {
         });
         for (member, conflict) in &plan.conflicts {
             if self.log.is_due(member, rt::now()) {
-                tracing::warn!(%member, "failed to register a member: {conflict}");
+                tracing::warn!(doctor.code = "failure.membership", doctor.subject = %member, %member, "failed to register a member: {conflict}");
             }
         }
         let failed = self.commit(plan.changes).await;
@@ -132,6 +132,7 @@ impl Reconciler<'_> {
                 }
             }
             tracing::info!(member = %node, "{event}");
+            tracing::info!(target: "recovered", code = "failure.membership", subject = %node);
             None
         };
         let results = stream::iter(changes).map(commit).buffered(MAX_CONCURRENT_CHANGES);

@@ -32,7 +32,7 @@ use crate::{
 
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum wait of a client agent for the verification of its tokens, in a report.
-const REPORT_TOKEN_WAIT: Duration = Duration::from_secs(4);
+const REPORT_TOKEN_WAIT: Duration = Duration::from_secs(3);
 /// The same for gauges, which wait only for a token that has never been used.
 const GAUGE_TOKEN_WAIT: Duration = Duration::from_millis(500);
 /// Age of a server's state above which it may lack a new token.
@@ -76,9 +76,8 @@ pub(crate) fn clock_ms() -> i64 {
     wall_clock::now().0 / 1_000_000
 }
 
-pub(super) async fn report(agent: &Agent, caller: &Caller) -> AgentReport {
-    let Inspection { status, mut findings, .. } =
-        inspect(agent, caller, TokenLookup::Current).await;
+pub(super) async fn report(agent: &Agent, caller: &Caller, lookup: TokenLookup) -> AgentReport {
+    let Inspection { status, mut findings, .. } = inspect(agent, caller, lookup).await;
     // This scans the catalog, which is too costly for the gauges.
     if let Some(server) = agent.server().filter(|_| status.as_ref().is_some_and(is_leader)) {
         findings.extend(troubleshoot::cluster::catalog::findings(&server.store(), &|required| {
@@ -96,6 +95,7 @@ pub(super) async fn report(agent: &Agent, caller: &Caller) -> AgentReport {
             .map(|()| acl_settings(agent)),
         raft: agent.server().zip(status).map(|(server, status)| raft_view(server, &status)),
         findings,
+        ..AgentReport::default()
     }
 }
 

@@ -8,7 +8,7 @@ use model::{
     acl::{Access, Names, Permission, Resource},
     member::{MemberStatus, tag},
 };
-use serf::{KeyOperation, KeyReport, KeyUsage};
+use serf::{KeyReport, KeyUsage};
 use server::{Identity, ReadOptions};
 use tokio::{sync::Mutex, time::Instant};
 use troubleshoot::cluster::pool::{
@@ -18,17 +18,17 @@ use troubleshoot::cluster::pool::{
 use super::require_read;
 use crate::Agent;
 
-/// Exceeds the time for which the query waits for a silent member of a pool of thousands.
-const KEY_TIMEOUT: Duration = Duration::from_secs(15);
+/// Maximum wait for a silent member.
+const KEY_TIMEOUT: Duration = Duration::from_secs(4);
 const RULES_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_CACHED_AGE: Duration = Duration::from_secs(60);
 
-/// The last survey. It is locked during a query, so that concurrent diagnoses share the next one.
+/// The last survey. It is locked during a query, so that concurrent diagnoses share it.
 pub(super) type KeyCache = Mutex<Option<CachedSurvey>>;
 
 #[derive(Debug)]
 pub(super) struct CachedSurvey {
-    start: Instant,
+    end: Instant,
     /// Number of living members at the start. After a change, the survey may omit a member.
     members: usize,
     keys: Keys,
@@ -57,6 +57,9 @@ pub(super) async fn facts(
         {
             facts.default_intentions.push((name(), policy.to_owned()));
         }
+        if member.status == MemberStatus::Alive && member.tag(tag::STALE).is_some() {
+            facts.stale.push(name());
+        }
         match member.status {
             MemberStatus::Failed => {
                 let partition = member.partition().to_owned();
@@ -83,8 +86,7 @@ pub(super) async fn facts(
     } else if require_read(agent, caller, Resource::Keyring).is_err() {
         Keys::Denied
     } else {
-        let keys = tokio::time::timeout(KEY_TIMEOUT, list_keys(agent, allow_cached)).await;
-        keys.unwrap_or_else(|_| Keys::Failed(format!("no result within {KEY_TIMEOUT:?}")))
+        list_keys(agent, allow_cached).await
     };
     facts
 }
@@ -95,17 +97,17 @@ async fn list_keys(agent: &Agent, allow_cached: bool) -> Keys {
     let members =
         agent.pool().members().values().filter(|it| it.status == MemberStatus::Alive).count();
     if let Some(last) = &*cache {
-        let is_recent = arrival < last.start + MAX_CACHED_AGE && members == last.members;
-        if last.start > arrival || allow_cached && is_recent {
+        let is_recent = arrival < last.end + MAX_CACHED_AGE && members == last.members;
+        if last.end > arrival || allow_cached && is_recent {
             return last.keys.clone();
         }
     }
-    let start = Instant::now();
-    let keys = match Box::pin(agent.pool().serf().keyring(KeyOperation::List, 0)).await {
+
+    let keys = match Box::pin(agent.pool().serf().list_keys(KEY_TIMEOUT)).await {
         Ok(report) => Keys::Listed(survey(&report)),
         Err(error) => return Keys::Failed(error.to_string()),
     };
-    *cache = Some(CachedSurvey { start, members, keys: keys.clone() });
+    *cache = Some(CachedSurvey { end: Instant::now(), members, keys: keys.clone() });
     keys
 }
 

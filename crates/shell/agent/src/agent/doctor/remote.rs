@@ -1,19 +1,39 @@
-//! The RPC method with which an agent asks a server for its report.
+//! The RPC methods with which an agent asks a server for its report and for its survey of the
+//! client agents, and the tests of the connections to the servers.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::{StreamExt, future::BoxFuture, stream};
+use futures_util::{
+    StreamExt,
+    future::{BoxFuture, join_all},
+    stream::{self, FuturesUnordered},
+};
 use model::{Caller, Secret, Str, acl::Resource, member::MemberStatus};
 use rpc::{Body, CallError, Handler, Lane, Peer, Rejection, RejectionKind};
 use serde::{Deserialize, Serialize};
 use state::msgpack;
-use troubleshoot::cluster::agents::{AgentReport, Outcome, Probe};
+use troubleshoot::cluster::{
+    agents::{AgentReport, Outcome, Probe},
+    clients::ClientSurvey,
+};
 
-use super::{DoctorState, local, require_read};
-use crate::Agent;
+use super::{
+    DoctorState, clients,
+    local::{self, TokenLookup},
+    own_report, require_read,
+};
+use crate::{Agent, agent::member_calls::REDEEM_METHOD};
 
 const METHOD: &str = "agent.doctor";
+/// These take the same request, and respond with a [`ClientSurvey`] in JSON.
+const SURVEY_METHOD: &str = "agent.survey";
+const CACHED_SURVEY_METHOD: &str = "agent.survey.cached";
+/// Responds at once, which shows that a server is reachable and has the survey.
+const PING_METHOD: &str = "agent.ping";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const SURVEY_TIMEOUT: Duration = Duration::from_millis(4_500);
+const MAX_SURVEY_BYTES: usize = 64 << 20;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_CONCURRENT_PROBES: usize = 32;
 /// Size limit of a request, which is read before its sender is authorized.
@@ -39,9 +59,10 @@ impl Handler for ReportService {
         method: &str,
         request: Body,
     ) -> BoxFuture<'static, Result<Body, Rejection>> {
-        match method {
-            METHOD => Box::pin(async move { self.respond(request).await }),
-            _ => Arc::clone(&self.next).handle(peer, method, request),
+        let methods = [METHOD, SURVEY_METHOD, CACHED_SURVEY_METHOD, PING_METHOD, REDEEM_METHOD];
+        match methods.into_iter().find(|known| *known == method) {
+            Some(method) => Box::pin(async move { self.respond(method, request).await }),
+            None => Arc::clone(&self.next).handle(peer, method, request),
         }
     }
 
@@ -51,19 +72,110 @@ impl Handler for ReportService {
 }
 
 impl ReportService {
-    async fn respond(&self, request: Body) -> Result<Body, Rejection> {
+    async fn respond(&self, method: &str, request: Body) -> Result<Body, Rejection> {
         let request = request.bytes_up_to(MAX_REQUEST_BYTES).await?;
+        let agent = self.state.agent();
+        let agent = agent.ok_or_else(|| Rejection::unavailable("it is starting or stopping"))?;
+        match method {
+            PING_METHOD => return json(&()),
+            REDEEM_METHOD => return json(&agent.shared.node.tickets.redeem(&request)?),
+            _ => {}
+        }
         // The decoder's message could quote the token.
         let Request { token } =
             msgpack::read(&request).map_err(|_| Rejection::invalid("malformed doctor request"))?;
-        let agent = self.state.agent();
-        let agent = agent.ok_or_else(|| Rejection::unavailable("it is starting or stopping"))?;
         let caller = Caller::Client(token);
         agent.cluster().prepare(&caller).await;
         require_read(&agent, &caller, Resource::Operator).map_err(Rejection::forbidden)?;
-        let report = Box::pin(local::report(&agent, &caller)).await;
-        Ok(serde_json::to_vec(&report).map_err(Rejection::internal)?.into())
+        if method == METHOD {
+            return json(&own_report(&agent, &caller, TokenLookup::Current).await);
+        }
+        json(&survey_clients(&agent, &caller, method == CACHED_SURVEY_METHOD).await)
     }
+}
+
+fn json(response: &impl Serialize) -> Result<Body, Rejection> {
+    Ok(serde_json::to_vec(response).map_err(Rejection::internal)?.into())
+}
+
+/// Surveys the client agents, on a client agent through the first server that responds.
+pub(super) fn survey_clients<'a>(
+    agent: &'a Agent,
+    caller: &'a Caller,
+    allow_cached: bool,
+) -> BoxFuture<'a, ClientSurvey> {
+    Box::pin(async move {
+        if agent.server().is_some() {
+            return clients::survey(agent, caller, allow_cached).await;
+        }
+        // Without such a server, other findings say that they are unreachable or too old.
+        let Ok(Some(server)) = tokio::time::timeout(RESPONSE_TIMEOUT, first_server(agent)).await
+        else {
+            return ClientSurvey::default();
+        };
+        let method = if allow_cached { CACHED_SURVEY_METHOD } else { SURVEY_METHOD };
+        let call = async {
+            let request = Request { token: caller.token().cloned() };
+            let request =
+                msgpack::write(Vec::new(), &request).map_err(|_| "invalid request".to_owned())?;
+            let rpc = &agent.shared.node.links.rpc;
+            let response = rpc.stream(server, Lane::Request, method, request.into()).await;
+            let response = response.map_err(|error| error.to_string())?;
+            let bytes =
+                response.bytes_up_to(MAX_SURVEY_BYTES).await.map_err(|it| it.to_string())?;
+            serde_json::from_slice::<ClientSurvey>(&bytes).map_err(|error| error.to_string())
+        };
+        let survey = tokio::time::timeout(SURVEY_TIMEOUT, call).await;
+        let survey = survey.unwrap_or_else(|_| Err(format!("no result from {server} in time")));
+        survey
+            .unwrap_or_else(|error| ClientSurvey { error: Some(error), ..ClientSurvey::default() })
+    })
+}
+
+async fn first_server(agent: &Agent) -> Option<SocketAddr> {
+    let rpc = &agent.shared.node.links.rpc;
+    let mut pings = FuturesUnordered::new();
+    for (_, address) in other_servers(agent).into_values() {
+        pings.push(async move {
+            rpc.call(address, Lane::Request, PING_METHOD, Bytes::new()).await.map(|_| address)
+        });
+    }
+    loop {
+        if let Ok(address) = pings.next().await? {
+            return Some(address);
+        }
+    }
+}
+
+/// Returns the errors of this server's connections to the others, by node ID. They are new ones,
+/// because an election may need those, and a firewall may pass only established ones.
+pub(super) async fn test_servers(agent: &Agent) -> BTreeMap<String, String> {
+    if agent.server().is_none() {
+        return BTreeMap::new();
+    }
+    let mut tests = Vec::new();
+    for (id, (_, address)) in other_servers(agent).into_iter().take(MAX_CONCURRENT_PROBES) {
+        tests.push(async move {
+            let connect = agent.shared.node.links.rpc.inspect(address);
+            let error = match tokio::time::timeout(CONNECT_TIMEOUT, connect).await {
+                Ok(connected) => connected.err()?,
+                Err(_) => format!("no response within {CONNECT_TIMEOUT:?}"),
+            };
+            Some((id.to_string(), error))
+        });
+    }
+    join_all(tests).await.into_iter().flatten().collect()
+}
+
+/// Returns the names of the other servers that respond on their gossip port.
+pub(super) fn running_servers(agent: &Agent) -> BoxFuture<'_, Vec<String>> {
+    let mut pings = Vec::new();
+    for (name, _) in other_servers(agent).into_values().take(MAX_CONCURRENT_PROBES) {
+        pings.push(async move {
+            agent.pool().serf().responds(&name, CONNECT_TIMEOUT).await.then(|| name.to_string())
+        });
+    }
+    Box::pin(async move { join_all(pings).await.into_iter().flatten().collect() })
 }
 
 /// Asks all servers except this agent.

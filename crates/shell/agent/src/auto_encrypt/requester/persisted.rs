@@ -57,7 +57,10 @@ impl Requester {
         let args = args.clone();
         match spawn_blocking(move || load(&args).ok()).await {
             Ok(Some((config, _))) => self.tokens.set_configured(&config.agent_tokens),
-            _ => tracing::error!("auto_config: cannot apply the new token; run `consul reload`"),
+            _ => tracing::error!(
+                doctor.code = "failure.definition",
+                "auto_config: cannot apply the new token; run `consul reload`"
+            ),
         }
         Ok(response.leaf)
     }
@@ -87,7 +90,13 @@ impl Requester {
         *self.response.lock() = Some(file.clone());
         let path = client.response_file.clone();
         if let Ok(Err(error)) = spawn_blocking(move || file.write(&path)).await {
-            tracing::error!("auto_config: failed to persist the certificate: {error}");
+            tracing::error!(
+                doctor.code = "failure.storage",
+                doctor.subject = "auto-config",
+                "auto_config: failed to persist the certificate: {error}"
+            );
+        } else {
+            tracing::info!(target: "recovered", code = "failure.storage", subject = "auto-config");
         }
     }
 }

@@ -80,12 +80,15 @@ impl SinkWriter {
                     lost = self.dropped,
                     "audit log writes have resumed"
                 );
+                tracing::info!(target: "recovered", code = "failure.audit", subject = self.name);
                 self.dropped = 0;
             }
             return;
         };
         if self.dropped == 0 {
             tracing::error!(
+                doctor.code = "failure.audit",
+                doctor.subject = self.name,
                 sink = self.name, %error,
                 "failed to write the audit log; dropping audit lines and continuing to serve \
                  requests"

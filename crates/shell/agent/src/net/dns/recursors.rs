@@ -51,7 +51,8 @@ pub(super) async fn forward(
             return recurse::relay_reply(request, reply, transport);
         }
     }
-    tracing::warn!(name = %request.name, "all recursors failed");
+    let recursors = &zone.config().recursors;
+    tracing::warn!(doctor.code = "failure.recursors", ?recursors, name = %request.name, "all recursors failed");
     recurse::servfail(request)
 }
 
@@ -75,7 +76,8 @@ async fn resolve_addresses(
             return recurse::records(&reply);
         }
     }
-    tracing::warn!(%name, "all recursors failed");
+    let recursors = &zone.config().recursors;
+    tracing::warn!(doctor.code = "failure.recursors", ?recursors, %name, "all recursors failed");
     Vec::new()
 }
 
@@ -107,7 +109,10 @@ async fn query_recursor(
         }
     };
     let error = match timeout(recursor_timeout, exchange).await {
-        Ok(Ok(Some(reply))) => return Some(reply),
+        Ok(Ok(Some(reply))) => {
+            tracing::info!(target: "recovered", code = "failure.recursors");
+            return Some(reply);
+        }
         Ok(Ok(None)) => io::Error::other("the recursor returned an error"),
         Ok(Err(error)) => error,
         Err(elapsed) => elapsed.into(),

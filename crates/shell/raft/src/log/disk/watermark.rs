@@ -43,8 +43,11 @@ impl Watermark {
     pub(super) fn advance(&self, log: &Log) {
         let written = self.write(&*log.folder, &encode(log.current.next_frame, log.next_index()));
         let was_failing = self.is_failing.swap(written.is_err(), Ordering::Relaxed);
+        if was_failing && written.is_ok() {
+            tracing::info!(target: "recovered", code = "failure.storage", subject = "watermark");
+        }
         if let (Err(error), false) = (written, was_failing) {
-            tracing::warn!(%error, "cannot write raft.db.watermark; damage to the newest log entries may go undetected");
+            tracing::warn!(doctor.code = "failure.storage", doctor.subject = "watermark", %error, "cannot write raft.db.watermark; damage to the newest log entries may go undetected");
         }
     }
 

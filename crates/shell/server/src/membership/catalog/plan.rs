@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
     CheckStatus, HealthCheck, Node, NodeName, Scope, Str,
-    catalog::{CONSUL_SERVICE_NAME, Deregistration, Registration},
+    catalog::{
+        CONSUL_SERVICE_NAME, Deregistration, Registration, stale_health::STALE_HEALTH_NOTES,
+    },
     member::{CLIENT_ROLE, Member, MemberStatus, Members, tag},
     tenancy::{DEFAULT, default_name},
 };
@@ -83,7 +85,9 @@ pub(super) fn plan(view: View<'_>) -> Plan {
     let replaced: BTreeSet<NodeName> = plan.changes.iter().map(|it| it.node.folded()).collect();
     for row in view.store.agent_nodes() {
         let name = row.node.node.folded();
-        if !replaced.contains(&name) && !row.node.node.matches_ascii(&view.leader.node) {
+        if row.node.node.matches_ascii(&view.leader.node) {
+            plan.changes.extend(stale_mark(&row, false));
+        } else if !replaced.contains(&name) {
             let member = view.members.get(row.node.node.as_str()).map(|member| &**member);
             plan_row(view, row, member.or_else(|| by_name.get(&name).copied()), &mut plan);
         }
@@ -121,7 +125,10 @@ fn plan_row(view: View<'_>, row: AgentNode, member: Option<&Member>, plan: &mut 
             CONSUL_SERVICE_NAME,
         )),
         Some(MemberStatus::Failed | MemberStatus::Left) => failure(&row),
-        Some(MemberStatus::Alive | MemberStatus::Leaving) => None,
+        Some(MemberStatus::Alive) => {
+            stale_mark(&row, member.is_some_and(|it| it.tag(tag::STALE).is_some()))
+        }
+        Some(MemberStatus::Leaving) => None,
         None if !is_maintained => None,
         None if member.is_none() && view.known.contains(&node.node.folded()) => {
             Some(deregistration(&row, "deregistering member that was reaped", ""))
@@ -245,19 +252,37 @@ fn takeover(row: Option<&AgentNode>, node: &Node) -> Option<Command> {
     failure(row)?.commands.pop()
 }
 
+/// Sets or removes the mark for stale health on a passing `serfHealth` check.
+fn stale_mark(row: &AgentNode, is_stale: bool) -> Option<Change> {
+    let stored = row.serf_health.as_deref().filter(|it| it.status == CheckStatus::Passing)?;
+    if stored.marks_stale_health() == is_stale {
+        return None;
+    }
+    let (notes, event) = if is_stale {
+        (STALE_HEALTH_NOTES, "member cannot sync, marking health stale")
+    } else {
+        ("", "member syncs again, marking health current")
+    };
+    let check = HealthCheck { notes: notes.into(), ..serf_health_check(&row.node.node, true) };
+    Some(check_update(row, event, check))
+}
+
+fn check_update(row: &AgentNode, event: &'static str, check: HealthCheck) -> Change {
+    let registration = Registration {
+        scope: Scope::local(&row.node.partition),
+        node: Node::clone(&row.node),
+        skip_node_update: true,
+        service: None,
+        checks: vec![check],
+    };
+    Change { node: row.node.node.clone(), event, commands: vec![Command::Register(registration)] }
+}
+
 /// Makes `serfHealth` critical, unless it already is. The node and its services stay.
 pub(super) fn failure(row: &AgentNode) -> Option<Change> {
-    (!has_status(row, CheckStatus::Critical)).then(|| Change {
-        node: row.node.node.clone(),
-        event: "member failed, marking health critical",
-        commands: vec![Command::Register(Registration {
-            scope: Scope::local(&row.node.partition),
-            node: Node::clone(&row.node),
-            skip_node_update: true,
-            service: None,
-            checks: vec![serf_health_check(&row.node.node, false)],
-        })],
-    })
+    let event = "member failed, marking health critical";
+    (!has_status(row, CheckStatus::Critical))
+        .then(|| check_update(row, event, serf_health_check(&row.node.node, false)))
 }
 
 /// Removes one service, or the whole node if `service_id` is empty.

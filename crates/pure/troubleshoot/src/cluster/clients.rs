@@ -1,0 +1,83 @@
+//! The reports of all client agents, which a server collects for the agent that was asked.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    agents::{Outcome, Probe},
+    list_names, own_findings,
+};
+use crate::report::Finding;
+
+const NOT_CHECKED: &str = "agent.not-checked";
+/// Number of agents for which the findings of one code are given in full.
+const MAX_DETAILED: usize = 3;
+
+/// The living client agents that run Proconsul and that the caller may read.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClientSurvey {
+    /// Name of the server that asked them. The times in the probes are those of its clock.
+    pub server: String,
+    pub probes: Vec<Probe>,
+    /// The reason why no agent was asked.
+    pub error: Option<String>,
+}
+
+/// Replaces the findings of an agent for a caller that may not read them.
+pub fn hidden(name: &str) -> Finding {
+    Finding::needs(NOT_CHECKED, &format!("the state of {name}"), "agent:read")
+}
+
+/// Replaces the findings of an agent that could not verify that a server asks for them.
+pub fn withheld(name: &str, cause: &str) -> Finding {
+    let summary = format!("{name} has findings, but could not give them to the server that asked");
+    Finding::unknown(NOT_CHECKED, summary)
+        .detail(format!("Cause: {cause}"))
+        .detail(format!("Run consul doctor on {name}."))
+}
+
+pub(super) fn findings(survey: &ClientSurvey, asked: &str) -> Vec<Finding> {
+    let mut groups: BTreeMap<(String, u8), Vec<(&str, Finding)>> = BTreeMap::new();
+    for probe in survey.probes.iter().filter(|probe| probe.name != asked) {
+        for finding in own_findings(probe, asked).into_iter().chain(silence(probe, &survey.server))
+        {
+            let key = (finding.code.clone(), finding.status.severity());
+            groups.entry(key).or_default().push((&probe.name, finding));
+        }
+    }
+    let mut findings = Vec::new();
+    for mut group in groups.into_values() {
+        let rest = group.split_off(group.len().min(MAX_DETAILED));
+        findings.extend(group.into_iter().map(|(_, finding)| finding));
+        let mut names: Vec<&str> = rest.iter().map(|(name, _)| *name).collect();
+        names.dedup();
+        if let Some(last) = findings.last_mut().filter(|_| !names.is_empty()) {
+            last.details
+                .push(format!("Findings of this kind also concern {}.", list_names(&names)));
+        }
+    }
+    findings.extend(survey.error.iter().map(|cause| {
+        Finding::unknown(NOT_CHECKED, format!("the other client agents were not checked: {cause}"))
+    }));
+    findings
+}
+
+fn silence(probe: &Probe, server: &str) -> Option<Finding> {
+    let name = &probe.name;
+    match &probe.outcome {
+        // `version.skew` names the agents of an older release.
+        Outcome::Responded { .. } | Outcome::Unsupported => None,
+        Outcome::Rejected(cause) => {
+            Some(Finding::unknown(NOT_CHECKED, format!("{name} was not checked: {cause}")))
+        }
+        Outcome::Unreachable(cause) => {
+            let summary = format!("{name} is alive in gossip, but does not respond to {server}");
+            Some(Finding::unknown(NOT_CHECKED, summary).detail(format!("Cause: {cause}")).detail(
+                "Allow TCP on its gossip port (ports.serf_lan, 8301). If it has just stopped or \
+                 frozen, gossip reports that within a minute.",
+            ))
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Turns an agent's warnings and errors into findings.
+//!
+//! [`FailureLog`] receives every such log event, so a new log site is covered without further work:
+//! it is a finding while it keeps repeating. A site that logs a lasting failure only once names its
+//! kind in the field `doctor.code`, and an event with the target `recovered` ends it. The table in
+//! `kinds` has each kind's rule and remedy.
+
+mod kinds;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use self::kinds::{Kind, Rule};
+use super::{format_span, one_line};
+use crate::report::Finding;
+
+/// Maximum number of entries of one kind. Other hosts influence the subjects.
+const MAX_ENTRIES: usize = 32;
+const MAX_QUOTED: usize = 5;
+const MIN_REPEATS: u32 = 3;
+/// Duration up to which repeated errors are expected, as during an election.
+const MIN_SPAN: Duration = Duration::from_secs(5);
+/// Bounds of the silence that ends a repeating failure. Some sites log only once a minute.
+const MIN_SILENCE: Duration = Duration::from_secs(10);
+const MAX_SILENCE: Duration = Duration::from_secs(150);
+/// Time for which [`Rule::Recent`] reports an event.
+const RETENTION: Duration = Duration::from_secs(90);
+
+/// A warning or an error.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Logged<'a> {
+    /// The module path, which selects the kind unless `code` is set.
+    pub target: &'a str,
+    pub code: Option<&'a str>,
+    /// The object that fails, or else an identifier of the log site.
+    pub subject: &'a str,
+    pub text: &'a str,
+}
+
+/// The failures of one agent, by code and subject. Times are those of a monotonic clock.
+#[derive(Debug, Default)]
+pub struct FailureLog(BTreeMap<&'static str, BTreeMap<String, Entry>>);
+
+#[derive(Debug, Default)]
+struct Entry {
+    first: Duration,
+    last: Duration,
+    /// The recent interval between events. The events of one burst do not shorten it.
+    interval: Duration,
+    count: u32,
+    text: String,
+}
+
+impl Entry {
+    fn has_ended(&self, rule: Rule, now: Duration) -> bool {
+        let silence = now.saturating_sub(self.last);
+        match rule {
+            Rule::Repeating if self.is_lasting(rule, now) => {
+                silence > (self.interval * 5 / 2).clamp(MIN_SILENCE, MAX_SILENCE)
+            }
+            Rule::Repeating => silence > MAX_SILENCE,
+            Rule::Recent => silence > RETENTION,
+            Rule::UntilRecovered => false,
+        }
+    }
+
+    fn is_lasting(&self, rule: Rule, now: Duration) -> bool {
+        rule != Rule::Repeating
+            || self.count >= MIN_REPEATS && self.last.min(now) >= self.first + MIN_SPAN
+    }
+}
+
+impl FailureLog {
+    pub fn record(&mut self, event: Logged<'_>, now: Duration) {
+        let Some(kind) = kinds::of_event(event.target, event.code) else { return };
+        let entries = self.0.entry(kind.code).or_default();
+        entries.retain(|_, entry| !entry.has_ended(kind.rule, now));
+        let subject = one_line(event.subject);
+        if entries.len() >= MAX_ENTRIES && !entries.contains_key(&subject) {
+            let oldest = entries.iter().min_by_key(|(_, entry)| entry.last);
+            let oldest = oldest.map(|(subject, _)| subject.clone()).unwrap_or_default();
+            entries.remove(&oldest);
+        }
+        let new = || Entry { first: now, last: now, count: 1, ..Entry::default() };
+        let entry = entries.entry(subject).or_insert_with(new);
+        entry.text = one_line(event.text);
+        // A burst counts once, so that two isolated incidents are not a lasting failure.
+        let gap = now.saturating_sub(entry.last);
+        if gap >= Duration::from_secs(1) {
+            entry.interval = gap.max(entry.interval / 2);
+            entry.count = entry.count.saturating_add(1);
+            entry.last = now;
+        }
+    }
+
+    /// Ends the failure of one subject, or of all subjects of the code.
+    pub fn recover(&mut self, code: &str, subject: Option<&str>) {
+        let Some(entries) = self.0.get_mut(code) else { return };
+        match subject {
+            Some(subject) => drop(entries.remove(&one_line(subject))),
+            None => entries.clear(),
+        }
+    }
+
+    /// Returns one finding for each kind of lasting failure of the agent `node`.
+    pub fn findings(&self, node: &str, now: Duration) -> Vec<Finding> {
+        kinds::KINDS.iter().filter_map(|kind| self.finding(kind, node, now)).collect()
+    }
+
+    fn finding(&self, kind: &Kind, node: &str, now: Duration) -> Option<Finding> {
+        let is_current =
+            |entry: &&Entry| entry.is_lasting(kind.rule, now) && !entry.has_ended(kind.rule, now);
+        let entries: Vec<&Entry> = self.0.get(kind.code)?.values().filter(is_current).collect();
+        let mut finding = Finding::warning(kind.code, format!("{node} {}", kind.summary));
+        for entry in entries.iter().take(MAX_QUOTED) {
+            let age = format_span(now.saturating_sub(entry.last).as_secs());
+            finding.details.push(format!("Logged {age} ago: {}", entry.text));
+        }
+        if let more @ 1.. = entries.len().saturating_sub(MAX_QUOTED) {
+            finding.details.push(format!("Its log has {more} more."));
+        }
+        finding.details.push(kind.remedy.to_owned());
+        if kind.rule == Rule::Recent {
+            finding.details.push("This finding ends at most 90 s after the last message.".into());
+        }
+        (!entries.is_empty()).then_some(finding)
+    }
+}
+
+/// Removes the failures that another of the `findings` explains.
+pub(super) fn drop_consequences(findings: &mut Vec<Finding>) {
+    for kind in kinds::KINDS {
+        if kind.is_explained_by(findings) {
+            findings.retain(|finding| finding.code != kind.code);
+        }
+    }
+}

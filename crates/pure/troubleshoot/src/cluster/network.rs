@@ -1,0 +1,90 @@
+//! Evaluates the connections between agents: RPC between servers, and UDP for gossip.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{MAX_LISTED, admission::connection_remedy, agents::Probe, list_names};
+use crate::report::Finding;
+
+/// Number of voters up to which every combination of failures is tried.
+const MAX_VOTERS: usize = 12;
+/// Number of recent probes that only TCP acknowledged, below which packet loss explains them.
+const MIN_UDP_FAILURES: usize = 3;
+
+fn error<'a>(from: &'a Probe, to: &Probe) -> Option<&'a String> {
+    from.report()?.unreachable_servers.get(&to.node_id)
+}
+
+/// Reports the running servers that cannot connect to each other.
+pub(super) fn link_finding(probes: &[Probe]) -> Option<Finding> {
+    let mut names = BTreeSet::new();
+    let mut lines = Vec::new();
+    let mut remedies = BTreeSet::new();
+    for from in probes {
+        for to in probes.iter().filter(|to| !to.is_unreachable()) {
+            let (Some(cause), Some(address)) = (error(from, to), &to.address) else { continue };
+            names.extend([&from.name, &to.name]);
+            lines
+                .push(format!("{} cannot connect to {} at {address}: {cause}", from.name, to.name));
+            remedies.insert(connection_remedy(cause));
+        }
+    }
+    let names = list_names(&Vec::from_iter(names));
+    let summary = format!("the RPC connections between the servers {names} fail");
+    let mut finding = Finding::warning("server.link", summary);
+    finding.details.extend(lines.into_iter().take(MAX_LISTED));
+    finding.details.extend(remedies.into_iter().map(str::to_owned));
+    (!finding.details.is_empty()).then_some(finding)
+}
+
+/// Returns the number of `working` voters that may fail, whichever they are, while one of the rest
+/// stays connected to a majority of all `voters`. A connection counts only if it works in both
+/// directions, because either end may have the longer log.
+pub(super) fn tolerance(probes: &[Probe], working: &[&str], voters: usize) -> usize {
+    let probe = |id: &str| probes.iter().find(|probe| probe.node_id == id);
+    let is_cut = |a: &str, b: &str| {
+        probe(a).zip(probe(b)).is_some_and(|(a, b)| error(a, b).or(error(b, a)).is_some())
+    };
+    if working.len() > MAX_VOTERS {
+        let connected = working.iter().filter(|a| !working.iter().any(|b| is_cut(a, b)));
+        return model::autopilot::failure_tolerance(voters, connected.count());
+    }
+    let can_elect = |failed: &u32| {
+        let rest = working.iter().enumerate().filter(|(index, _)| failed >> index & 1 == 0);
+        let rest: Vec<&str> = rest.map(|(_, id)| *id).collect();
+        rest.iter().any(|a| rest.iter().filter(|b| !is_cut(a, b)).count() > voters / 2)
+    };
+    let fatal = (0..1_u32 << working.len()).filter(|failed| !can_elect(failed));
+    fatal.map(|failed| failed.count_ones() as usize).min().unwrap_or(0).saturating_sub(1)
+}
+
+/// Returns the agents whose UDP is blocked. Both ends of a path see it fail, so the agents that
+/// the most failing paths have in common are named.
+pub(super) fn udp_blocked(probes: &[Probe]) -> Vec<&str> {
+    let mut failures: Vec<[&str; 2]> = Vec::new();
+    for probe in probes {
+        let targets = probe.report().into_iter().flat_map(|report| &report.udp_failures);
+        failures.extend(targets.map(|target| [probe.name.as_str(), target.as_str()]));
+    }
+    let mut blocked = Vec::new();
+    while blocked.len() <= MAX_LISTED {
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        for name in failures.iter().flatten() {
+            *counts.entry(name).or_default() += 1;
+        }
+        let Some(max @ MIN_UDP_FAILURES..) = counts.values().copied().max() else { break };
+        counts.retain(|_, count| *count == max);
+        failures.retain(|ends| !ends.iter().any(|name| counts.contains_key(name)));
+        blocked.extend(counts.into_keys());
+    }
+    blocked
+}
+
+pub(super) fn udp_finding(blocked: &[&str]) -> Option<Finding> {
+    let names = list_names(blocked);
+    (!blocked.is_empty()).then(|| {
+        let summary = format!("gossip with {names} works over TCP but not over UDP");
+        Finding::warning("gossip.udp-blocked", summary)
+            .detail("Changes of membership arrive late, and events and keyring operations fail.")
+            .detail("Allow UDP on the gossip port (ports.serf_lan, 8301) in both directions.")
+    })
+}

@@ -1,0 +1,101 @@
+//! Watches whether this agent can sync, and tells the leader through a gossip tag, which needs
+//! neither RPC nor a token. The leader then marks the node's health as stale.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use model::member::MemberStatus;
+use rpc::Lane;
+use tokio::time::{Instant, sleep, timeout};
+use troubleshoot::cluster::sync::Effect;
+
+use crate::Agent;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+const TEST_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// Time for which a problem must last. Each change of the tag is gossiped and committed.
+const GRACE: Duration = Duration::from_secs(2);
+/// The same for a failing sync, which an election also causes.
+const SYNC_GRACE: Duration = Duration::from_secs(10);
+
+/// Runs until gossip stops.
+pub(in crate::agent) async fn run(agent: &Agent) {
+    let control = agent.local().sync_control();
+    let mut members = agent.pool().serf().members();
+    let mut since = None;
+    let mut has_warned = false;
+    let mut was_connected = true;
+    let mut was_stale = false;
+    let mut had_leader = false;
+    // A lone agent runs no timer.
+    while members.wait_for(|members| members.len() > 1 || was_stale).await.is_ok() {
+        sleep(INTERVAL).await;
+        let is_disconnected = test_connection(agent).await;
+        let has_leader = agent.cluster().known_status().leader.is_some();
+        let is_connected = has_leader && !is_disconnected;
+        if is_connected && !was_connected && control.is_failing() {
+            control.request_full_sync();
+        }
+        was_connected = is_connected;
+        had_leader |= has_leader;
+        let rows = control.blocked_rows();
+        let is_blocked =
+            control.is_node_denied() || rows.iter().any(|row| row.effect == Effect::FalselyHealthy);
+        // Without a leader every client agent fails, and no mark could be written.
+        let is_failing = if agent.server().is_some() {
+            control.is_failing() || !has_leader && had_leader
+        } else {
+            control.is_failing() && (has_leader || was_stale)
+        };
+        let grace = if is_disconnected || is_blocked { GRACE } else { SYNC_GRACE };
+        let has_problem = is_disconnected || is_blocked || is_failing;
+        since = has_problem.then(|| since.unwrap_or_else(Instant::now));
+        let is_stale = since.is_some_and(|since| was_stale || since.elapsed() >= grace);
+        if std::mem::replace(&mut was_stale, is_stale) != is_stale {
+            agent.pool().set_stale(is_stale);
+        }
+        let error = control.error().filter(|_| is_stale && !is_disconnected && !is_blocked);
+        if error.is_some() != std::mem::replace(&mut has_warned, error.is_some()) {
+            match error {
+                Some(error) => {
+                    tracing::warn!(doctor.code = "failure.sync", error, "syncing keeps failing")
+                }
+                None => tracing::info!(target: "recovered", code = "failure.sync"),
+            }
+        }
+    }
+}
+
+/// Returns `true`, and records the error, if this client agent cannot connect to any server
+/// although one responds to gossip. Sends nothing while a connection exists.
+pub(super) async fn test_connection(agent: &Agent) -> bool {
+    let error = if agent.server().is_none() { connection_error(agent).await } else { None };
+    let is_disconnected = error.is_some();
+    *agent.shared.node.doctor.connection_error.lock() = error;
+    is_disconnected
+}
+
+async fn connection_error(agent: &Agent) -> Option<String> {
+    let rpc = &agent.shared.node.links.rpc;
+    let members = agent.pool().members();
+    let mut tests = Vec::new();
+    for member in members.values() {
+        let address = member.server_address().filter(|_| member.status == MemberStatus::Alive);
+        let Some(address) = address else { continue };
+        if rpc.is_connected(address, Lane::Request) {
+            return None;
+        }
+        tests.push(async move {
+            let connect = timeout(TEST_TIMEOUT, rpc.connect(address, Lane::Request));
+            let ping = agent.pool().serf().responds(&member.name, TEST_TIMEOUT);
+            let (connected, is_running) = tokio::join!(connect, ping);
+            let error = match connected {
+                Ok(connected) => connected.err()?.to_string(),
+                Err(_) => format!("no response from the server at {address}"),
+            };
+            Some((error, is_running))
+        });
+    }
+    let errors: Option<Vec<_>> = join_all(tests).await.into_iter().collect();
+    errors?.into_iter().find(|(_, is_running)| *is_running).map(|(error, _)| error)
+}
