@@ -51,7 +51,7 @@ impl TcpCall {
                 flow,
                 endpoint: endpoint.clone(),
                 started_at,
-                latency: started_at.elapsed(),
+                latency: Instant::now().duration_since(started_at),
                 caller: End::default(),
                 close_timer: None,
             })
@@ -70,7 +70,7 @@ impl TcpCall {
         } else if next_hop.has_closed {
             self.fail(Reason::Reset, "the next hop closed the connection without a response");
         } else if caller.has_closed {
-            if !had_closed && call.started_at.elapsed() >= MIN_WAIT {
+            if !had_closed && Instant::now().duration_since(call.started_at) >= MIN_WAIT {
                 call.close_timer = Some(Box::pin(sleep(CLOSE_TIMEOUT)));
             }
             if call.close_timer.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
@@ -87,7 +87,7 @@ impl TcpCall {
 
     pub(crate) fn fail(&mut self, reason: Reason, detail: impl Display) {
         let Some(call) = self.0.take() else { return };
-        if call.caller.has_sent || call.started_at.elapsed() < UNUSED_AGE {
+        if call.caller.has_sent || Instant::now().duration_since(call.started_at) < UNUSED_AGE {
             let endpoint = call.endpoint.to_string().into();
             call.flow.record(None, Some(LastError { endpoint, ..failure(reason, detail) }));
         }

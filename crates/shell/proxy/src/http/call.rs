@@ -35,7 +35,7 @@ impl Call {
         let is_success = error.is_none();
         let error = error.map(|error| self.locate(error));
         flow.record_response(
-            Some(started_at.elapsed()),
+            Some(Instant::now().duration_since(started_at)),
             error,
             response.status().is_client_error(),
         );
@@ -49,7 +49,7 @@ impl Call {
             let error = self.cause.take().map_or_else(|| failure(reason, text), |cause| *cause);
             self.locate(LastError { http_status: Some(status.as_u16()), ..error })
         });
-        flow.record(Some(started_at.elapsed()), error);
+        flow.record(Some(Instant::now().duration_since(started_at)), error);
     }
 
     fn locate(&self, error: LastError) -> LastError {
@@ -61,7 +61,10 @@ impl Call {
 impl Drop for Call {
     fn drop(&mut self) {
         if let Some((flow, started_at)) = self.counted.take() {
-            let detail = format!("the caller gave up after {:.1?}", started_at.elapsed());
+            let detail = format!(
+                "the caller gave up after {:.1?}",
+                Instant::now().duration_since(started_at)
+            );
             flow.record(None, Some(self.locate(failure(Reason::Canceled, detail))));
         }
     }

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use mesh::{plan::Plan, traffic::Report};
 use model::mesh::traffic::Traffic;
+use tokio::time::Instant;
 
 use super::{Record, StatusBoard};
 use crate::configs::proxy_key::ProxyKey;
@@ -35,7 +36,7 @@ impl StatusBoard {
         let Some(stream) = streams.values_mut().rfind(|it| it.ack_key == ack_key) else {
             return false;
         };
-        let now = self.started_at.elapsed();
+        let now = Instant::now().duration_since(self.started_at);
         if report.is_truncated {
             calls.mark_truncated(now);
         }
@@ -47,6 +48,10 @@ impl StatusBoard {
     }
 
     pub(crate) fn traffic(&self, proxy: &ProxyKey) -> Option<Traffic> {
-        self.records.lock().by_proxy.get_mut(proxy)?.traffic(self.started_at.elapsed())
+        self.records
+            .lock()
+            .by_proxy
+            .get_mut(proxy)?
+            .traffic(Instant::now().duration_since(self.started_at))
     }
 }
