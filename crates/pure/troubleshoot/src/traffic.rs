@@ -308,7 +308,7 @@ impl<'f> Sum<'f> {
             }
             if count > 0 {
                 let reason = theirs.main_reason().unwrap_or(Reason::ErrorResponse);
-                own.add(&Counts { calls: 0, failures: [(reason, count)].into() });
+                own.add(&Counts { failures: [(reason, count)].into(), ..Counts::default() });
             }
         }
     }
