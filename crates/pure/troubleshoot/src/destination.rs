@@ -10,6 +10,14 @@
 //! builds the commands itself, from a closed set of faults and from names that it has validated.
 
 mod access;
+mod clues;
+mod proxies;
+mod evidence;
+mod names;
+mod explanation;
+mod observations;
+mod peer_facts;
+mod reachability;
 mod delivery;
 mod disclosure;
 mod facts;
@@ -24,6 +32,8 @@ pub use disclosure::Inquiry;
 pub use facts::{Facts, Host};
 pub use gather::DestinationQuery;
 pub use no_reply::{NoReply, Unchecked};
+pub use peer_facts::cached_peer_facts;
+pub use reachability::{DialResult, GatewayDials, Reachability};
 pub use wording::Subject;
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ mod health;
 mod maintenance;
 pub mod migration;
 pub mod observed;
+pub mod pairs;
 pub mod peerings;
 pub mod proxies;
 pub mod quota;

@@ -53,7 +53,7 @@ fn may_read_catalog(reader: &Reader<'_>, partition: &Str) -> bool {
 }
 
 /// Returns read access to every service and node of a partition.
-pub(crate) fn catalog_permissions(partition: &Str) -> Required {
+pub fn catalog_permissions(partition: &Str) -> Required {
     let every = |resource| {
         let tenancy = Tenancy::all_namespaces(partition);
         Required::Permission(Permission { resource, access: Read, names: Names::Every, tenancy })

@@ -6,6 +6,7 @@
 //! a summary, detail lines and suggested commands. This module does no I/O.
 
 mod addresses;
+mod calls;
 mod delivery;
 mod intentions;
 mod mesh;
@@ -24,6 +25,7 @@ use state::{Reader, Store, query::LeaderView};
 use syntax::spelling::closest;
 
 pub use addresses::{DialOutcome, ImportedEndpoint, imported_endpoints};
+pub use calls::inquiries;
 pub use report::{DNS_TOKEN_FLAGS, NO_GATEWAY_WARNING, agent_token_command, peering_command};
 pub use status::{effect_on_calls, label, status};
 
@@ -122,6 +124,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     found.conclusive.extend(observed.competing_dialers.clone());
     let is_connected = verdict.is_none();
     let is_dns_denied = observed.is_dns_denied && !imported.is_empty();
+    let mut calls = None;
     let verdict = verdict.unwrap_or_else(|| {
         found.conclusive.extend(observed.peer_cannot_write.then_some(Finding::PeerCannotWrite));
         found.conclusive.extend(input.gateway_problem.clone());
@@ -140,6 +143,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         let breaks_dns = is_dns_denied && observed.is_dns_required;
         found.conclusive.extend(breaks_dns.then_some(Finding::DnsTokenDenied));
         delivery::add_findings(&reader, input, &mut found);
+calls = calls::add_findings(&reader, input, &mut found);
         if found.conclusive.iter().all(is_informational) { Verdict::Ok } else { Verdict::Impaired }
     });
     let live = input.row.live.as_ref();
@@ -161,7 +165,8 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         imported: &imported,
         exported: &exported,
     };
-    let Report { summary, details, steps } = report::render(verdict, &found, &context);
+    let Report { summary, mut details, steps } = report::render(verdict, &found, &context);
+details.extend(calls);
     Diagnosis {
         name: peering.name.clone().into(),
         partition: peering.partition.clone(),

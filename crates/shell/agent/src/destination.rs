@@ -2,38 +2,52 @@
 
 use futures_util::future::BoxFuture;
 use model::{
-    Caller, QualifiedName,
+    Caller,
     intention::{self, Service},
 };
-use server::{InquireOfPeer, ReadOptions, RpcError, dial_local_applications};
+use server::{DialFromGateways, InquireOfPeer, ReadOptions, RpcError, dial_local_applications};
 use troubleshoot::{
-    destination::{DestinationQuery, Host, Inquiry, Subject},
+    destination::{DestinationQuery, Facts, Host, Inquiry, NoReply, Subject},
     report::Finding,
 };
 
 use crate::Agent;
+
+/// The state of a destination.
+#[derive(Clone, Debug)]
+pub struct Observed {
+    pub findings: Vec<Finding>,
+    pub subject: Subject,
+    /// `None` if they could not be read, which a finding then says.
+    pub facts: Option<Facts>,
+}
 
 /// Returns the findings in the order of the call's path, up to the first broken hop. A check that
 /// `caller` may not make, or that fails, is a finding with the status `Unknown`.
 ///
 /// With `peer`, the source is local and the destination's partition is that of the peering.
 /// Otherwise the source may be in a peer.
-pub fn diagnose<'a>(
+pub fn observe<'a>(
     agent: &'a Agent,
     caller: &'a Caller,
     source: &'a intention::Caller,
     destination: &'a Service,
     peer: Option<&'a str>,
-) -> BoxFuture<'a, Vec<Finding>> {
+) -> BoxFuture<'a, Observed> {
     Box::pin(async move {
         let peer = peer.unwrap_or_default().into();
         let subject = Subject { source: source.clone(), destination: destination.clone(), peer };
-        let findings = if subject.peer.is_local() {
-            Box::pin(diagnose_locally(agent, caller, &subject)).await
+        let result = if subject.peer.is_local() {
+            Box::pin(diagnose_locally(agent, caller, &subject)).await.map(Ok)
         } else {
             Box::pin(ask_peer(agent, caller, &subject)).await
         };
-        findings.unwrap_or_else(|error| vec![describe_failure(&error, &subject)])
+        let (findings, facts) = match result {
+Ok(Ok(facts)) => (facts.findings(&subject), Some(facts)),
+Ok(Err(no_reply)) => (vec![no_reply.finding(&subject)], None),
+Err(error) => (vec![describe_failure(&error, &subject)], None),
+};
+Observed { findings, subject, facts }
     })
 }
 
@@ -41,7 +55,7 @@ async fn diagnose_locally(
     agent: &Agent,
     caller: &Caller,
     subject: &Subject,
-) -> Result<Vec<Finding>, RpcError> {
+) -> Result<Facts, RpcError> {
     let config = agent.config();
     let query = DestinationQuery {
         source: subject.source.clone(),
@@ -54,30 +68,25 @@ async fn diagnose_locally(
     let host =
         Host { node: config.node.name.as_str().into(), address: config.cluster.advertise_lan };
     dial_local_applications(&mut facts, &host).await;
-    Ok(facts.findings(subject))
+    if facts.has_gateways() {
+        // Without the permissions, or with older servers, the findings claim no such test.
+        let tested = agent.cluster().operate(caller, DialFromGateways(query)).await;
+        facts.record_reachability(tested.unwrap_or_default());
+    }
+    Ok(facts)
 }
 
 async fn ask_peer(
     agent: &Agent,
     caller: &Caller,
     subject: &Subject,
-) -> Result<Vec<Finding>, RpcError> {
-    let name = |service: &Service| QualifiedName {
-        namespace: service.tenancy.namespace.clone(),
-        name: service.name.clone(),
-    };
+) -> Result<Result<Facts, NoReply>, RpcError> {
     let request = InquireOfPeer {
         partition: subject.destination.tenancy.partition.clone(),
         peer: subject.peer.clone(),
-        inquiry: Inquiry {
-            source: name(&subject.source.service),
-            destination: name(&subject.destination),
-        },
+        inquiry: Inquiry::about(subject, false),
     };
-    Ok(match agent.cluster().operate(caller, request).await? {
-        Ok(facts) => facts.findings(subject),
-        Err(no_reply) => vec![no_reply.finding(subject)],
-    })
+    agent.cluster().operate(caller, request).await
 }
 
 fn describe_failure(error: &RpcError, subject: &Subject) -> Finding {

@@ -195,6 +195,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<troubleshoot::Ports>(),
     CommandEntry::command::<troubleshoot::Proxies>(),
     CommandEntry::command::<troubleshoot::Proxy>(),
+    CommandEntry::command::<troubleshoot::Traffic>(),
     CommandEntry::command::<troubleshoot::Upstreams>(),
     CommandEntry::command::<Validate>(),
     CommandEntry::command::<Version>(),

@@ -37,6 +37,7 @@ mod peering_diagnostics;
 mod plan;
 mod prepared_query;
 mod proxy_config;
+mod traffic;
 pub(crate) mod query_counters;
 mod rollback;
 pub(crate) mod root;
@@ -169,6 +170,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/agent/connect/proxy-traffic/", [PUT], proxy_config::record_traffic),
     endpoint!("/v1/agent/connect/xds-credential/", [GET], proxy_config::xds_credential),
     endpoint!("/v1/connect/proxy-status", [GET], proxy_config::list),
+    endpoint!("/v1/connect/traffic", [GET], traffic::list),
     // Catalog, config entry and health endpoints
     endpoint!("/v1/catalog/register", [PUT], catalog::register),
     endpoint!("/v1/catalog/deregister", [PUT], catalog::deregister),

@@ -18,10 +18,19 @@ pub async fn dial_local_applications(facts: &mut Facts, host: &Host) {
 pub(crate) async fn dial_applications(facts: &mut Facts, host: &Host, dial: &PeerDial) {
     let addresses = facts.applications_on(host);
     let results = join_all(addresses.iter().map(|address| is_accepted(dial, *address))).await;
+    let mut refused = Vec::new();
     for (address, result) in addresses.into_iter().zip(results) {
         if let Some(is_accepted) = result {
             facts.record_dial(host, address, is_accepted);
         }
+        if result == Some(false) && address.ip().is_loopback() && address.ip() != host.address {
+            refused.push(address);
+        }
+    }
+    let at_node = refused.iter().map(|it| is_accepted(dial, SocketAddr::new(host.address, it.port())));
+    let results = join_all(at_node).await;
+    for (address, _) in refused.into_iter().zip(results).filter(|(_, it)| *it == Some(true)) {
+        facts.record_listener_at_node_address(host, address);
     }
 }
 

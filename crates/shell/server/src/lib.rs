@@ -57,6 +57,7 @@ mod applications;
 mod client_settings;
 mod error;
 mod links;
+mod node_dials;
 mod options;
 mod replica;
 mod tasks;
@@ -78,10 +79,11 @@ pub use operation::{
     ChangeIntention, Operate, Operation, Outcome, RemoveServer, SetPreparedQuery,
     TransferLeadership,
 };
+pub use node_dials::DialRequest;
 pub use options::{Bootstrap, ServerOptions};
 pub use peers::AcceptedStream;
 pub use peers::operations::{
-    DeletePeering, DiagnosePeerings, Establish, GenerateToken, GeneratedToken, InquireOfPeer,
+    DeletePeering, DialFromGateways, DiagnosePeerings, Establish, GenerateToken, GeneratedToken, InquireOfPeer,
     RequestProof, RetryPeering,
 };
 pub use proxy_status::ReportProxies;

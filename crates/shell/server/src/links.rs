@@ -11,6 +11,8 @@ use futures_util::future::BoxFuture;
 use model::{GossipKey, Secret, member::Members};
 use raft::rt::channel::watch;
 
+use crate::node_dials::NodeDials;
+
 /// The result of contacting all addresses at which an agent may find its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JoinOutcome {
@@ -79,6 +81,7 @@ pub struct ClusterLinks {
     pub admits_any_server: bool,
     agent_token: Option<AgentToken>,
     pub(crate) peer_dial: PeerDial,
+pub(crate) node_dials: NodeDials,
     default_allow: Arc<OnceLock<DefaultAllow>>,
 }
 
@@ -91,6 +94,7 @@ impl ClusterLinks {
             admits_any_server: false,
             agent_token: None,
             peer_dial: PeerDial::default(),
+node_dials: NodeDials::default(),
             default_allow: Arc::default(),
         }
     }

@@ -24,7 +24,7 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use state::{RequestId, Store};
-use troubleshoot::destination::{Facts, NoReply};
+use troubleshoot::destination::{Facts, NoReply, Reachability};
 
 use crate::{
     RpcError,
@@ -41,7 +41,7 @@ use crate::{
     peers::{
         PeeringManager,
         operations::{
-            DeletePeering, DiagnosePeerings, Establish, GenerateToken, GeneratedToken,
+            DeletePeering, DialFromGateways, DiagnosePeerings, Establish, GenerateToken, GeneratedToken,
             InquireOfPeer, RequestProof, RetryPeering, delete_peering, diagnose_peerings,
             establish, generate_token, inquire_of_peer, request_proof, retry_peering,
         },
@@ -120,6 +120,8 @@ operations! {
     DiagnosePeerings => Vec<Diagnosis>,
     /// Asks a peer for the state of one of its exported services.
     InquireOfPeer => Result<Facts, NoReply>,
+    /// Connects from the nodes of the mesh gateways to the proxies of an exported service.
+    DialFromGateways => Reachability,
     /// Dials a peer immediately. Returns `false` if the peering does not exist.
     RetryPeering => bool,
     /// Deletes a peering.
@@ -173,6 +175,7 @@ impl Operation {
             Self::RequestProof(_)
             | Self::DiagnosePeerings(_)
             | Self::InquireOfPeer(_)
+| Self::DialFromGateways(_)
             | Self::RetryPeering(_)
             | Self::RenewSession(_)
             | Self::UpdateCoordinate(_)
@@ -222,6 +225,7 @@ impl Operation {
             // Checking the freshness of imported data requires only read access to the peering.
             Self::RequestProof(request) => peering_permission(Read, &request.partition),
             Self::DiagnosePeerings(request) => request.required_permissions(),
+Self::DialFromGateways(request) => request.required_permissions(),
             Self::InquireOfPeer(request) => request.required_permissions(),
             Self::RetryPeering(request) => peering_permission(Write, &request.partition),
             Self::DeletePeering(request) => peering_permission(Write, &request.partition),
@@ -305,6 +309,7 @@ impl OperationRouter {
             Operation::InquireOfPeer(params) => {
                 Outcome::InquireOfPeer(inquire_of_peer(&self.peerings, params).await)
             }
+Operation::DialFromGateways(params) => Outcome::DialFromGateways(params.run(&self.peerings).await),
             Operation::RetryPeering(params) => {
                 Outcome::RetryPeering(retry_peering(&self.peerings, params).await?)
             }

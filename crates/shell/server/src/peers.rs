@@ -51,9 +51,10 @@ mod pump;
 mod reachability;
 mod reconcile;
 mod relay;
+mod reply_cache;
 mod streams;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use model::{
@@ -66,11 +67,12 @@ use raft::rt;
 use rpc::{Body, Rejection};
 use state::query::LeaderView;
 use state::{Accepted, Command};
+use troubleshoot::destination::{Facts, Inquiry, Unchecked};
 
 use crate::{
     RpcError,
     ca::CaManager,
-    forward::{Forwarder, unary},
+    forward::{Forwarder, Leader, LeaderRoute, Route, unary},
     replica::Replica,
     tasks::{Tasks, Term},
 };
@@ -85,10 +87,14 @@ use streams::{Control, StreamRegistry};
 pub use acceptor::AcceptedStream;
 pub(crate) use acceptor::PeerStreamHandler;
 pub(crate) use overlay::StreamOverlay;
+pub(crate) use reply_cache::ReplyCache;
 pub(crate) use streams::StreamWatch;
 
 /// Prefix of the RPC methods that [`PeeringManager::serve_rpc`] serves.
 pub(crate) const RPC_PREFIX: &str = "peering.";
+
+/// A passive inquiry opens no connection, so its reply takes one round trip.
+const PASSIVE_INQUIRY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Manages this cluster's peerings and their streams. Clones share the stream registry.
 #[derive(Clone, Debug)]
@@ -104,6 +110,7 @@ pub(crate) struct PeeringManager {
     mirror: Arc<StreamMirror>,
     pending_routes: PendingRoutes,
     inquiries: Arc<InquiryRouter>,
+pub(crate) replies: Arc<ReplyCache>,
     /// A view that also has the status of proxies. It is built from this manager's own overlay.
     leader_view: Option<Arc<dyn SharedView>>,
 }
@@ -133,6 +140,7 @@ impl PeeringManager {
             mirror,
             pending_routes,
             inquiries,
+replies: Arc::default(),
             leader_view: None,
         }
     }
@@ -146,6 +154,19 @@ impl PeeringManager {
         self.leader_view.clone().unwrap_or_else(|| Arc::new(self.overlay()))
     }
 
+    /// Sends a passive inquiry on a peering's stream, through the leader if necessary.
+    async fn inquire(&self, (id, inquiry): (Str, Vec<u8>)) -> Result<Facts, Unchecked> {
+        let request = (id, Inquiry::decode(&inquiry).ok_or(Unchecked::Invalid)?);
+        let asking = async {
+            let Some(Leader::Remote(leader)) = LeaderRoute(&self.replica).target() else {
+                return self.inquiries.ask(&request.0, &request.1).await;
+            };
+            let relayed = self.forwarder.call(leader, reply_cache::INQUIRE_METHOD, &request).await;
+            relayed.unwrap_or(Err(Unchecked::NotConnected))
+        };
+        rt::timeout_at(rt::now() + PASSIVE_INQUIRY_TIMEOUT, asking).await.unwrap_or(Err(Unchecked::Timeout))
+    }
+
     /// Starts the tasks that run on followers too.
     pub(crate) fn start(&self) {
         let this = self.clone();
@@ -154,6 +175,15 @@ impl PeeringManager {
         });
         let this = self.clone();
         self.tasks.spawn(async move { this.dispatcher.run(&this.tasks).await });
+        let this = self.clone();
+        self.tasks.spawn(async move {
+            let asking = this.replies.run(|key| this.inquire(key), || this.overlay().notify_readers());
+            tokio::select! {
+                biased;
+                () = this.tasks.stopping() => {}
+                () = asking => {}
+            }
+        });
         if self.replica.options().connect {
             let this = self.clone();
             self.tasks.spawn(async move { this.ca.maintain_certificate(&this.tasks).await });
@@ -172,6 +202,9 @@ impl PeeringManager {
                 mirror::report(&this.replica, &this.streams, &this.dispatcher, request).await
             })
             .boxed(),
+            reply_cache::INQUIRE_METHOD => unary(body, |(id, inquiry): (Str, Inquiry)| async move {
+                Ok(this.inquiries.ask(&id, &inquiry).await)
+            }).boxed(),
             relay::EXCHANGE_METHOD => {
                 unary(body, |request| async move { handler.exchange_relayed(request).await })
                     .boxed()

@@ -1,4 +1,4 @@
-//! The status of the cluster's proxies, which every server holds in memory.
+//! The status and the recent calls of the cluster's proxies, which every server holds in memory.
 //!
 //! ```text
 //! agent ── ReportProxies ──► leader's Table ── blocking request ──► followers' Tables ──► queries
@@ -22,7 +22,7 @@ use model::{
     acl::{Access::Write, Permission, Required, Resource},
     agent::ScopedId,
     member::MemberStatus,
-    mesh::proxy_status::{ProxyStatus, ReportedStatus},
+    mesh::{proxy_status::{ProxyStatus, ReportedStatus}, traffic::Traffic},
     tenancy::ALL_NAMESPACES,
 };
 use parking_lot::Mutex;
@@ -70,6 +70,9 @@ pub struct ReportProxies {
     pub valid_for: Duration,
     /// The namespace, ID and status of each proxy.
     pub proxies: Vec<(Str, Str, ProxyStatus)>,
+    /// The recent calls of each of `proxies`, unless it does not report them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub traffic: Vec<Option<Traffic>>,
 }
 
 impl ReportProxies {
@@ -126,6 +129,13 @@ impl ProxyStatuses {
         Some(reported)
     }
 
+    pub(crate) fn traffic(&self, proxy: &CheckServiceNode) -> Option<Traffic> {
+        let row = Some(&proxy.service).filter(|row| row.peer_name.is_local())?;
+        let key = ProxyKey::new(&row.partition, &proxy.node.node, &row.namespace, row.effective_id());
+        let (traffic, age) = self.table.lock().traffic(&key, rt::now())?;
+        Some(Arc::unwrap_or_clone(traffic).aged(age))
+    }
+
     fn is_down(&self, server: &str) -> bool {
         let members = self.replica.options().links.gossip.members();
         members.borrow().get(server).is_some_and(|member| member.status != MemberStatus::Alive)
@@ -172,7 +182,7 @@ impl ProxyStatuses {
     }
 
     fn record(&self, report: ReportProxies) -> Result<(), RpcError> {
-        let ReportProxies { partition, node, valid_for, proxies } = report;
+        let ReportProxies { partition, node, valid_for, proxies, traffic } = report;
         if proxies.len() > ReportProxies::MAX_PROXIES {
             return Err(RpcError::TooLarge(format!(
                 "the report lists more than {} proxies; split it",
@@ -180,12 +190,15 @@ impl ProxyStatuses {
             )));
         }
         let (reported_at, valid_for) = (self.replica.now(), valid_for.min(MAX_VALIDITY));
+let mut traffic = traffic.into_iter();
         let rows = proxies.into_iter().filter_map(|(namespace, id, status)| {
+let traffic = traffic.next().flatten();
             let names = [&partition, node.as_shared(), &namespace, &id];
             // Such a proxy stays unknown, without affecting the others of its agent.
             names.iter().all(|name| name.len() <= MAX_NAME_BYTES).then(|| Row {
                 key: ProxyKey::new(&partition, &node, &namespace, &id),
                 status: Arc::new(status.truncated()),
+traffic: traffic.map(|it| Arc::new(it.truncated())),
                 reported_at,
                 age: Duration::ZERO,
                 valid_for,
@@ -218,7 +231,7 @@ impl ProxyStatuses {
         }
         self.sequence.send_replace(table.sequence());
         drop(table);
-        // Repetitions and expiries reach readers when their watch times out.
+        // Repetitions, new figures and expiries reach readers when their watch times out.
         if has_changed {
             self.changed.notify_one();
         }

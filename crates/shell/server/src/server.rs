@@ -75,7 +75,7 @@ impl Server {
         let sessions = Arc::new(SessionManager::new(replica.clone()));
         let proxies = Arc::new(ProxyStatuses::new(replica.clone(), peerings.overlay()));
         let queries =
-            Arc::new(QueryEngine::new(replica.clone(), peerings.overlay(), proxies.clone()));
+            Arc::new(QueryEngine::new(replica.clone(), peerings.overlay(), peerings.replies.clone(), proxies.clone()));
         let peerings = peerings.with_leader_view(queries.leader_view());
         let tokens = TokenWriter::new(replica.clone());
         let logins = Arc::new(LoginManager::new(replica.clone(), tokens.clone()));
@@ -189,6 +189,12 @@ impl Server {
     /// Returns the findings about server admission. Meaningful only on the leader.
     pub fn admission_findings(&self) -> Vec<troubleshoot::report::Finding> {
         self.rpc_service.backend.operations.admission.findings()
+    }
+
+    /// Returns the requests for connections from other nodes, which the agent carries out. Only the
+    /// first call's receiver gets any.
+    pub fn dial_requests(&self) -> raft::rt::channel::mpsc::Receiver<crate::DialRequest> {
+        self.replica.options().links.node_dials.subscribe()
     }
 
     /// Tells the leader the status of the proxies without an agent whose streams this server holds.

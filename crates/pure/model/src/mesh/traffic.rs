@@ -18,9 +18,6 @@ pub const LATEST_PERIOD: Duration = Duration::from_secs(4);
 pub const CURRENT_AGE: Duration = Duration::from_secs(20);
 /// Share of failed calls from which a flow is failing instead of degraded.
 const FAILING_PERCENT: u64 = 10;
-/// Lead by which one proxy's latest calls replace another's. It exceeds the interval at which a
-/// proxy with failures is reported.
-const SUPERSEDING_AGE: Duration = Duration::from_secs(6);
 
 /// The recent calls of one proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -294,41 +291,6 @@ impl Counts {
 }
 
 impl Flow {
-    /// Returns the recent calls per second.
-    pub fn rate(&self) -> f64 {
-        let calls = u32::try_from(self.recent.calls).unwrap_or(u32::MAX);
-        f64::from(calls) / self.period.as_secs_f64().max(1.0)
-    }
-
-    /// Adds the calls that another proxy saw. Percentiles cannot be added, so each becomes the mean
-    /// of both, weighted by their calls.
-    pub fn merge(&mut self, other: &Self) {
-        let weights = [&self.recent, &other.recent].map(|it| u128::from(it.calls.max(1)));
-        let mean = |own: u32, others: u32| {
-            let sum = u128::from(own) * weights[0] + u128::from(others) * weights[1];
-            u32::try_from(sum / (weights[0] + weights[1])).unwrap_or(u32::MAX)
-        };
-        self.latency = match (self.latency, other.latency) {
-            (Some(a), Some(b)) => Some(Latency {
-                p50: mean(a.p50, b.p50),
-                p95: mean(a.p95, b.p95),
-                p99: mean(a.p99, b.p99),
-            }),
-            (a, b) => a.or(b),
-        };
-        if self.last_call_age.abs_diff(other.last_call_age) <= SUPERSEDING_AGE {
-            self.latest.add(&other.latest);
-        } else if other.last_call_age < self.last_call_age {
-            self.latest = other.latest.clone();
-        }
-        self.recent.add(&other.recent);
-        self.is_http |= other.is_http;
-        self.period = self.period.max(other.period);
-        self.last_call_age = self.last_call_age.min(other.last_call_age);
-        let errors = self.last_error.iter().chain(&other.last_error);
-        self.last_error = errors.min_by_key(|error| error.age).cloned();
-    }
-
     pub fn state(&self) -> FlowState {
         let Counts { calls, .. } = self.latest;
         let is_many = |failed: u64| failed.saturating_mul(100 / FAILING_PERCENT) >= calls;

@@ -127,6 +127,11 @@ pub enum Finding {
     CallsDegraded { services: Vec<Str>, reason: String },
     /// The stored facts do not show whether mesh calls to exported services work.
     CallsUnchecked { services: Vec<Str>, reason: String },
+    /// Proxies report that recent calls from one service to another failed. `is_broken` is `false`
+    /// if few of them did, or none lately.
+    CallsFailed { source: Str, destination: Str, reason: String, advice: Vec<String>, is_broken: bool },
+    /// The peer says that it may reject the requests of local upstreams, such as those without a JWT.
+    CallsRestricted { services: Vec<Str>, reason: String },
     /// Local sidecars have upstreams for imported services that have no mesh endpoint.
     ImportsOutsideMesh { services: Vec<Str> },
     /// Local sidecars have upstreams for services that are not imported from the peer.

@@ -77,7 +77,7 @@ pub(crate) fn delivery_findings(
         datacenter: datacenter.clone(),
         default: DefaultPolicy::Explicit(false),
     };
-    let facts = query.read_paths(reader, leader);
+    let facts = query.read_paths(reader, leader).0;
     let has_no_proxies =
         |it: &Target| it.is_destination && it.paths.total == 0 && !it.is_empty_subset;
     if matches!(&facts.targets[..], [only] if has_no_proxies(only)) {

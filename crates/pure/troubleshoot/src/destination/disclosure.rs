@@ -1,8 +1,10 @@
 //! The inquiry that a cluster sends to its peer, and the limits of the reply.
 //!
-//! A reply says no more than the peering already replicates, plus the kind of each fault and the
-//! effect of the intentions on the source that was named. It has no free text and no address. The
-//! same restriction is applied to a reply that arrives, because the peer may not have applied it.
+//! A reply says no more than the peering already replicates, plus the kind of each fault, the
+//! effect of the intentions on the source that was named, and the outcome of that source's calls.
+//! It has no free text and no address.
+//!
+//! The same restriction is applied to a reply that arrives, because the peer may have skipped it.
 
 use mesh::DefaultPolicy;
 use model::{
@@ -15,13 +17,13 @@ use state::{Reader, Store, query::LeaderView};
 
 use super::{
     facts::{Access, Facts, MAX_PATHS, MAX_TARGETS, Path, PathKind, Paths, Target},
+names::{MAX_NAME_BYTES, plain_name},
     gather::DestinationQuery,
+reachability::GatewayDials, wording::Subject,
 };
 
 /// Maximum size of a reply, in bytes.
 pub(super) const MAX_REPLY_BYTES: usize = 64 << 10;
-/// Maximum length of a name in an inquiry or a reply, in bytes.
-const MAX_NAME_BYTES: usize = 256;
 
 /// A request for the facts about a service that the peer exports to the sender.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,9 +32,20 @@ pub struct Inquiry {
     /// A service of the sender. The stream, not the inquiry, determines its peer.
     pub source: QualifiedName,
     pub destination: QualifiedName,
+    /// `true` if the peer need not open connections for its reply.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_passive: bool,
 }
 
 impl Inquiry {
+    pub fn about(subject: &Subject, is_passive: bool) -> Self {
+        let name = |service: &Service| QualifiedName {
+            namespace: service.tenancy.namespace.clone(),
+            name: service.name.clone(),
+        };
+        Self { source: name(&subject.source.service), destination: name(&subject.destination), is_passive }
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).unwrap_or_default()
     }
@@ -40,7 +53,7 @@ impl Inquiry {
     /// Returns `None` unless the inquiry names two single services.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let inquiry: Self = serde_json::from_slice(bytes).ok()?;
-        let Self { source, destination } = &inquiry;
+        let Self { source, destination, .. } = &inquiry;
         let names: [&str; 4] =
             [&source.namespace, &source.name, &destination.namespace, &destination.name];
         let is_single = |name: &str| (1..=MAX_NAME_BYTES).contains(&name.len()) && name != "*";
@@ -56,7 +69,7 @@ impl Inquiry {
         (partition, peer): (Str, PeerName),
         datacenter: Str,
         default: DefaultPolicy,
-    ) -> Facts {
+    ) -> (Facts, GatewayDials) {
         let service = |partition, QualifiedName { namespace, name }| Service {
             name,
             tenancy: Tenancy { partition, namespace },
@@ -108,6 +121,8 @@ impl Facts {
             targets: self.targets.iter().take(MAX_TARGETS).map(target).collect(),
             is_routed: self.is_routed,
             has_more_targets: self.has_more_targets || self.targets.len() > MAX_TARGETS,
+observations: self.observations.restricted(),
+reachability: self.reachability.restricted(),
             hints: Vec::new(),
         }
     }
@@ -139,13 +154,7 @@ fn restricted_paths(paths: &Paths, is_exported: bool) -> Paths {
         in_service: paths.in_service,
         listed: paths.listed.iter().take(MAX_PATHS).map(path).collect(),
         is_hidden: paths.is_hidden,
+stale: paths.stale,
     }
 }
 
-/// Returns an empty name unless `name` is harmless in a terminal, a sentence and a command.
-pub(super) fn plain_name(name: &str) -> Str {
-    let is_plain = name.len() <= MAX_NAME_BYTES
-        && !name.starts_with('-')
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:".contains(c));
-    if is_plain { name.into() } else { Str::default() }
-}

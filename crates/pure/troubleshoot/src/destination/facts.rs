@@ -8,6 +8,9 @@ use std::{
 use model::{NodeName, PeerName, QualifiedName, Str};
 use serde::{Deserialize, Serialize};
 
+pub(super) use super::proxies::PathKind;
+use super::{observations::Observations, reachability::Reachability};
+
 /// Maximum number of discovery chain targets that are diagnosed.
 pub(super) const MAX_TARGETS: usize = 8;
 /// Maximum number of proxies listed for one target, and of mesh gateways.
@@ -36,6 +39,11 @@ pub struct Facts {
     pub(super) has_more_targets: bool,
     /// Advice about a missing export. Never sent to a peer.
     pub(super) hints: Vec<String>,
+    /// The source's recent calls, as the gateways and the destination's proxies saw them.
+    #[serde(default)]
+    pub(super) observations: Observations,
+    #[serde(default)]
+    pub(super) reachability: Reachability,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +76,9 @@ pub(super) struct Paths {
     pub(super) listed: Vec<Path>,
     /// `true` if the token may not read some of the proxies or instances. None is listed then.
     pub(super) is_hidden: bool,
+    /// Number of proxies in service whose agents cannot update the catalog.
+    #[serde(default)]
+    pub(super) stale: usize,
 }
 
 /// One proxy, and the application behind it.
@@ -89,13 +100,6 @@ pub(super) struct Path {
     pub(super) internal: Option<Internal>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum PathKind {
-    Sidecar,
-    Native,
-    TerminatingGateway,
-    MeshGateway,
-}
 
 /// The first thing that is wrong on a path. The names are part of the protocol between peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,6 +121,8 @@ pub(super) enum Fault {
     Refused,
     /// Like `Refused`, and the instance is registered with another port.
     WrongPort,
+    /// Like `Refused`, and the application listens at that port on its node's address.
+    NodeAddressOnly,
     /// The proxy passes its checks, but is disconnected from its agent.
     Disconnected,
     /// The proxy listens on loopback, but is registered with another address.
@@ -216,6 +222,12 @@ impl Verdict {
     }
 }
 
+impl Target {
+    pub(super) fn admits_source(&self) -> bool {
+        !self.is_closed_by_jwt && self.access.as_ref().is_some_and(|it| it.verdict.admits())
+    }
+}
+
 impl Path {
     /// Returns the application's address if it is worth dialing and `host` shares its machine.
     fn application_on(&self, host: &Host) -> Option<SocketAddr> {
@@ -237,11 +249,7 @@ impl Facts {
     /// Returns the addresses on `host`'s own machine to which sidecars forward calls. A peer's
     /// source that the intentions deny must not cause a connection, or learn its result.
     pub fn applications_on(&self, host: &Host) -> Vec<SocketAddr> {
-        let is_admitted = |target: &&Target| {
-            let verdict = target.access.as_ref().map(|access| access.verdict);
-            self.consumer.is_local()
-                || (!target.is_closed_by_jwt && verdict.is_some_and(Verdict::admits))
-        };
+        let is_admitted = |target: &&Target| self.consumer.is_local() || target.admits_source();
         let paths = self.targets.iter().filter(is_admitted).flat_map(|it| &it.paths.listed);
         let addresses: BTreeSet<_> = paths.filter_map(|path| path.application_on(host)).collect();
         addresses.into_iter().take(MAX_DIALS).collect()
@@ -261,6 +269,19 @@ impl Facts {
             };
             if !is_accepted {
                 internal.evidence.push(format!("{address} refused a connection from the agent."));
+            }
+        }
+    }
+
+    /// Records that `refused`, a loopback address, has a listener on `host`'s own address instead.
+    pub fn record_listener_at_node_address(&mut self, host: &Host, refused: SocketAddr) {
+        let paths = self.targets.iter_mut().flat_map(|target| &mut target.paths.listed);
+        for path in paths.filter(|path| path.fault == Some(Fault::Refused)) {
+            let Some(internal) = &mut path.internal else { continue };
+            if internal.application.as_ref().is_some_and(|it| it.port == refused.port()) {
+                path.fault = Some(Fault::NodeAddressOnly);
+                let address = SocketAddr::new(host.address, refused.port());
+                internal.evidence.push(format!("{address} accepted one."));
             }
         }
     }

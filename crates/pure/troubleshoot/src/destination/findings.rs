@@ -22,11 +22,13 @@ impl Facts {
         }
         for finding in findings.iter_mut().filter(|finding| finding.status != Status::Ok) {
             finding.actor = subject.peer.to_string();
-            if !subject.peer.is_local() {
-                finding.details.extend(view.pointer_to_details());
-            }
+            finding.details.extend(self.pointer_to_details(subject));
         }
         findings
+    }
+
+    pub(super) fn pointer_to_details(&self, subject: &Subject) -> Option<String> {
+        View { facts: self, subject }.pointer_to_details().filter(|_| !subject.peer.is_local())
     }
 }
 
@@ -53,7 +55,11 @@ impl View<'_> {
         }
         if facts.gateways != Paths::default() {
             let owner = Owner { label: "the mesh gateways", namespace: DEFAULT };
-            findings.extend(evaluate(&facts.gateways, owner));
+            let mut hops = evaluate(&facts.gateways, owner);
+            if let Some(healthy) = hops.first_mut().filter(|it| it.status == Status::Ok) {
+                healthy.details.extend(facts.reachability.coverage());
+            }
+            findings.extend(hops);
         }
         if facts.targets.is_empty() {
             let summary = format!("the discovery chain of {name} leads to no local service");
@@ -63,6 +69,8 @@ impl View<'_> {
             ));
         }
         findings.extend(facts.targets.iter().flat_map(|target| self.target(target, &name)));
+        // A known fault of a proxy is the reason why a gateway cannot reach it, so this is last.
+        findings.extend(facts.reachability.finding(&name));
         if facts.has_more_targets {
             let summary = format!("the discovery chain of {name} has too many targets to check");
             findings.push(Finding::unknown("destination.unchecked", summary));
@@ -310,6 +318,13 @@ fn evaluate(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
     // A peer supplies the counts, and they must not make a fault that it lists look OK.
     let status = status.worse(Status::Warning);
     findings.extend(idle.map(|finding| Finding { status, ..finding }));
+    if paths.stale > 0 {
+        let summary = format!("{subject} is stale for {} of {} proxies", paths.stale, paths.total);
+        findings.push(Finding::warning("health.stale", summary).detail(
+            "Their agents cannot update the catalog, so a failed instance still gets calls. \
+             `consul doctor` names the agents and the cause.",
+        ));
+    }
     let running = (kind != PathKind::MeshGateway)
         .then(|| Finding::ok("application", format!("the application of {} is up", owner.label)));
     findings.extend(first(&|path, _| path.is_in_service).or(running));

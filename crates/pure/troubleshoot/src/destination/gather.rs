@@ -28,6 +28,7 @@ use super::{
     access,
     facts::{Facts, Fault, MAX_TARGETS, Path, PathKind, Paths, Target},
     paths::Rows,
+observations::Observations, proxies::{Proxies, Proxy}, reachability::{GatewayDials, Reachability},
 };
 use crate::{
     address::ServerMachines,
@@ -56,7 +57,7 @@ impl Query for DestinationQuery {
 
     /// Reads the facts, with advice that only this cluster's operators may see.
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Facts {
-        let mut facts = self.read_without_export_hints(reader, leader);
+        let (mut facts, _) = self.read_without_export_hints(reader, leader);
         if !facts.is_exported {
             facts.hints = self.export_hints(reader);
         }
@@ -90,19 +91,19 @@ impl Query for DestinationQuery {
 
 impl DestinationQuery {
     /// Reads nothing else about a service that is not exported to the source's peer.
-    pub(super) fn read_without_export_hints(
+    pub fn read_without_export_hints(
         &self,
         reader: &Reader<'_>,
         leader: &dyn LeaderView,
-    ) -> Facts {
+    ) -> (Facts, GatewayDials) {
         let peer = &self.source.peer;
         let candidates = BTreeSet::from([self.name().case_folded()]);
         if !peer.is_local()
             && reader.exports(self.partition()).to_peer_among(peer, &candidates).is_empty()
         {
-            return self.unexported();
+            return (self.unexported(), GatewayDials::default());
         }
-        let mut facts = self.read_paths(reader, leader);
+        let (mut facts, proxies) = self.read_paths(reader, leader);
         for target in &mut facts.targets {
             // A target has no name if the token may not read it.
             let Some(name) = &target.name else { continue };
@@ -113,7 +114,9 @@ impl DestinationQuery {
                 target.hints.splice(0..0, self.registration_hint(reader, name));
             }
         }
-        facts
+        facts.observe(reader, leader, (&self.source, &self.destination), &proxies);
+        let dials = facts.gateway_dials(&proxies);
+        (facts, dials)
     }
 
     fn unexported(&self) -> Facts {
@@ -126,13 +129,16 @@ impl DestinationQuery {
             targets: Vec::new(),
             is_routed: false,
             has_more_targets: false,
+observations: Observations::default(),
+reachability: Reachability::default(),
             hints: Vec::new(),
         }
     }
 
     /// Reads the gateways, proxies and applications. Assumes that the destination is exported, and
     /// evaluates no intention.
-    pub(super) fn read_paths(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Facts {
+    pub(super) fn read_paths(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> (Facts, Proxies) {
+        let mut proxies = Proxies::default();
         let partition = self.partition();
         let peer = &self.source.peer;
         let name = self.name();
@@ -145,12 +151,15 @@ impl DestinationQuery {
         let servers = (!peer.is_local()).then(|| ServerMachines::read(reader.store()));
         let servers = servers.as_ref();
         if gateways.is_empty() {
-            facts.targets = vec![self.target(reader, leader, &name, &Subset::default(), servers)];
-            return facts;
+            let target = self.target(reader, leader, &name, &Subset::default(), servers);
+            (facts.targets, proxies.targets) = [target].into_iter().unzip();
+            return (facts, proxies);
         }
-        let diagnose = |proxy| Rows { servers, ..Rows::of_proxy(proxy, leader) }.diagnose();
+        let diagnose = |proxy| diagnose(Rows { servers, ..Rows::of_proxy(proxy, leader) });
         facts.gateways = if self.may_read_all(reader, &gateways) {
-            Paths::sample(gateways.iter().map(diagnose).collect())
+            let paths;
+(paths, proxies.gateways) = gateways.iter().map(diagnose).unzip();
+sample(paths, &proxies.gateways)
         } else {
             Paths { is_hidden: true, ..Paths::default() }
         };
@@ -161,9 +170,9 @@ impl DestinationQuery {
             facts.has_more_targets = resolvers.len() > MAX_TARGETS;
             let targets = resolvers.into_iter().take(MAX_TARGETS);
             let targets = targets.map(|it| self.chain_target(reader, leader, &chain, it));
-            facts.targets = targets.collect::<Option<_>>().unwrap_or_default();
+            (facts.targets, proxies.targets) = targets.collect::<Option<_>>().unwrap_or_default();
         }
-        facts
+        (facts, proxies)
     }
 
     const fn partition(&self) -> &Str {
@@ -209,7 +218,7 @@ impl DestinationQuery {
         leader: &dyn LeaderView,
         chain: &Chain,
         resolver: &ChainResolver,
-    ) -> Option<Target> {
+    ) -> Option<(Target, Vec<Proxy>)> {
         let is_local = |target: &&ChainTarget| {
             target.peer.is_local()
                 && target.datacenter == self.datacenter
@@ -219,21 +228,21 @@ impl DestinationQuery {
             let namespace = chosen.namespace.clone();
             let name = chosen.service.clone();
             let name = QualifiedName { namespace, name };
-            let mut target = self.target(reader, leader, &name, &chosen.subset, None);
+            let (mut target, proxies) = self.target(reader, leader, &name, &chosen.subset, None);
             if target.is_empty_subset {
                 let subset = &chosen.service_subset;
                 let filter = &chosen.subset.filter;
                 let hint = format!("Subset {subset} of service-resolver {name} selects: {filter}");
                 target.hints.push(hint);
             }
-            target
+            (target, proxies)
         };
         let failover = resolver.failover.iter().flat_map(|failover| &failover.targets);
         let ids = std::iter::once(&resolver.target).chain(failover);
         let candidates = ids.filter_map(|id| chain.targets.get(id)).filter(is_local);
         let mut candidates = candidates.take(MAX_TARGETS).map(read);
         let primary = candidates.next()?;
-        let is_used = |target: &Target| target.paths.in_service > 0 || target.paths.is_hidden;
+        let is_used = |(target, _): &(Target, Vec<Proxy>)| target.paths.in_service > 0 || target.paths.is_hidden;
         let failover = if is_used(&primary) { None } else { candidates.find(is_used) };
         Some(failover.unwrap_or(primary))
     }
@@ -246,7 +255,7 @@ impl DestinationQuery {
         name: &QualifiedName,
         subset: &Subset,
         servers: Option<&ServerMachines>,
-    ) -> Target {
+    ) -> (Target, Vec<Proxy>) {
         let mut target = Target {
             name: None,
             is_destination: name.case_folded() == self.name().case_folded(),
@@ -258,7 +267,7 @@ impl DestinationQuery {
             hints: Vec::new(),
         };
         if !self.may_read(reader, Resource::Service, &name.namespace, name.name.as_shared()) {
-            return target;
+            return (target, Vec::new());
         }
         let service = Service { name: name.name.clone(), tenancy: self.tenancy(&name.namespace) };
         target.name = Some(name.clone());
@@ -273,7 +282,7 @@ impl DestinationQuery {
         let sidecars = reader.sidecars(self.partition(), name);
         let gateways = terminating_gateways(reader, self.partition(), name);
         if ![&instances, &sidecars, &gateways].iter().all(|rows| self.may_read_all(reader, rows)) {
-            return target;
+            return (target, Vec::new());
         }
         let defaults = reader.service_defaults(&service.tenancy, &service.name);
         let is_http = protocol(defaults, reader.proxy_defaults(self.partition())).is_http_like();
@@ -293,30 +302,31 @@ impl DestinationQuery {
         let applications = Applications::new(&instances);
         let has_sidecars = !sidecars.is_empty();
         let sidecars = sidecars.iter().filter(|row| is_selected(row) && row.service.port != 0);
-        let mut paths: Vec<Path> = sidecars
+        let mut all: Vec<(Path, Proxy)> = sidecars
             .map(|proxy| {
                 if proxy.service.kind.is_typical() {
-                    rows(PathKind::Native, proxy, Some(proxy)).diagnose()
+                    diagnose(rows(PathKind::Native, proxy, Some(proxy)))
                 } else {
-                    rows(PathKind::Sidecar, proxy, applications.behind(proxy)).diagnose()
+                    diagnose(rows(PathKind::Sidecar, proxy, applications.behind(proxy)))
                 }
             })
             .collect();
         let best = instances.iter().filter(|row| is_selected(row)).min_by_key(|row| row.status());
         if best.is_some() || defaults.is_some_and(|defaults| defaults.destination.is_some()) {
-            let diagnose = |proxy| rows(PathKind::TerminatingGateway, proxy, best).diagnose();
-            paths.extend(gateways.iter().map(diagnose));
+            let diagnose = |proxy| diagnose(rows(PathKind::TerminatingGateway, proxy, best));
+            all.extend(gateways.iter().map(diagnose));
         }
+let (mut paths, proxies): (Vec<_>, Vec<_>) = all.into_iter().unzip();
         paths.extend(withdrawn_sidecars(reader, leader, &service));
         target.is_registered = !instances.is_empty() || !paths.is_empty();
         target.is_empty_subset = paths.is_empty()
             && !subset.filter.is_empty()
             && (has_sidecars || (target.is_registered && best.is_none()));
-        target.paths = Paths::sample(paths);
+        target.paths = sample(paths, &proxies);
         for path in &mut target.paths.listed {
             self.explain_closed_listener(reader, &service.tenancy, path);
         }
-        target
+        (target, proxies)
     }
 
     /// Refines a configuration fault to `ListenerClosed` by planning the proxy, because its health
@@ -363,6 +373,25 @@ impl DestinationQuery {
         hints.truncate(MAX_TARGETS);
         hints
     }
+}
+
+fn diagnose(rows: Rows<'_>) -> (Path, Proxy) {
+    let path = rows.diagnose();
+    let proxy = Proxy {
+        kind: rows.kind,
+        row: rows.proxy.clone(),
+        is_in_service: path.is_in_service,
+        is_replicated: rows.kind == PathKind::MeshGateway
+            || (rows.kind != PathKind::TerminatingGateway && rows.application.is_some()),
+        is_checked_only_at_node_address: rows.is_checked_only_at_node_address(),
+        other_registered_port: rows.other_registered_port(),
+    };
+    (path, proxy)
+}
+
+fn sample(paths: Vec<Path>, proxies: &[Proxy]) -> Paths {
+    let stale = proxies.iter().filter(|it| it.is_in_service && it.row.is_health_stale()).count();
+    Paths { stale, ..Paths::sample(paths) }
 }
 
 /// Returns the sidecars that their agents keep out of the catalog, filtered by ACLs.

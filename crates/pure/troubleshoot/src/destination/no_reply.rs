@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use syntax::shell::quoted;
 
 use super::{
-    disclosure::plain_name,
+    names::plain_name,
     wording::{Subject, qualified, tenancy_flag},
 };
 use crate::report::Finding;

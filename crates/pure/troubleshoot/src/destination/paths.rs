@@ -51,7 +51,7 @@ impl Paths {
         listed.truncate(MAX_PATHS - idle.len().min(MAX_PATHS / 2));
         listed.extend(idle);
         listed.truncate(MAX_PATHS);
-        Self { total, in_service, listed, is_hidden: false }
+        Self { total, in_service, listed, ..Self::default() }
     }
 }
 
@@ -253,7 +253,7 @@ impl<'r> Rows<'r> {
     }
 
     /// The catalog has no definition of an agent's check, but its output names the target.
-    fn is_checked_only_at_node_address(self) -> bool {
+    pub(super) fn is_checked_only_at_node_address(self) -> bool {
         let node = &self.proxy.node.address;
         let checks = self.application.iter().flat_map(|row| &row.checks);
         let mut checks = checks.filter(|check| !check.service_id.is_empty()).peekable();
@@ -264,7 +264,7 @@ impl<'r> Rows<'r> {
             && checks.all(|check| check.output.contains(&target))
     }
 
-    fn other_registered_port(self) -> Option<u16> {
+    pub(super) fn other_registered_port(self) -> Option<u16> {
         let proxy = &self.proxy.service.proxy;
         let port = self.application?.service.port;
         let is_tcp_sidecar =

@@ -176,10 +176,9 @@ impl East {
 
     fn reply(&self) -> String {
         let name = QualifiedName::in_default_namespace;
-        let inquiry = Inquiry { source: name("web"), destination: name("api") };
+        let inquiry = Inquiry { source: name("web"), destination: name("api"), is_passive: false };
         let inquiry = Inquiry::decode(&inquiry.encode()).unwrap();
-        let facts =
-            inquiry.read(&self.0, self, ("default".into(), "west".into()), "dc1".into(), DENY);
+        let (facts, _) = inquiry.read(&self.0, self, ("default".into(), "west".into()), "dc1".into(), DENY);
         String::from_utf8(facts.to_reply()).unwrap()
     }
 
@@ -535,7 +534,7 @@ fn drops_text_and_odd_names_from_a_reply() {
 #[test]
 fn rejects_inquiry_with_wildcard() {
     let name = QualifiedName::in_default_namespace;
-    let inquiry = Inquiry { source: name("web"), destination: name("*") };
+    let inquiry = Inquiry { source: name("web"), destination: name("*"), is_passive: false };
     assert_eq!(Inquiry::decode(&inquiry.encode()), None);
 }
 

@@ -1,6 +1,6 @@
 //! Describes the fault of one path, with its remedy.
 
-use model::{
+use model::{Tenancy, mesh::traffic::FlowEnd,
     PeerName, ServiceKind, Tenancy,
     intention::{Caller, Service},
     tenancy::DEFAULT,
@@ -14,6 +14,10 @@ use crate::{
     report::Finding,
 };
 
+pub(super) const AT_NODE: &str = "listens on the node's address, but its sidecar dials loopback";
+pub(super) const AT_NODE_ADVICE: &str = "Bind the application to 127.0.0.1, or set the sidecar's \
+    local_service_address to the node's address and register the service again.";
+
 /// The call that is diagnosed, as the cluster that reports the findings names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
@@ -21,6 +25,21 @@ pub struct Subject {
     pub destination: Service,
     /// Local name of the destination's peer. Empty if the destination is in this cluster.
     pub peer: PeerName,
+}
+
+impl Subject {
+    /// Returns the subject for the calls between two ends, of which at most one is at a peer.
+    pub fn between(source: &FlowEnd, destination: &FlowEnd) -> Self {
+        let service = |FlowEnd { partition, service, .. }: &FlowEnd| Service {
+            name: service.name.clone(),
+            tenancy: Tenancy { partition: partition.clone(), namespace: service.namespace.clone() },
+        };
+        Self {
+            source: Caller { peer: source.peer.clone(), service: service(source) },
+            destination: service(destination),
+            peer: destination.peer.clone(),
+        }
+    }
 }
 
 /// The service whose paths are described.
@@ -161,6 +180,7 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (String, String, String
             ("application.down".into(), format!("{application} fails its health check"))
         }
         Fault::Refused => ("application.refused".into(), format!("{application} is not listening")),
+        Fault::NodeAddressOnly => ("application.refused".into(), format!("{application} {AT_NODE}")),
         Fault::WrongPort => (
             "application.port".into(),
             format!("{proxy}{on_node} forwards to a closed port that is not the instance's"),
@@ -233,6 +253,7 @@ fn advise(fault: Fault, node: &str, is_agentless: bool) -> String {
         }
         Fault::ApplicationDown => "Start the application, or fix the cause of the failing check.",
         Fault::Refused => "Start the application, or correct the sidecar's local_service_address.",
+        Fault::NodeAddressOnly => AT_NODE_ADVICE,
         Fault::WrongPort => "Correct local_service_port, and register the service again.",
         Fault::NoCheck => "Add a health check.",
         Fault::OtherAddress => {

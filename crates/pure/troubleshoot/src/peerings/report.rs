@@ -124,6 +124,7 @@ fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
         | Finding::ImportsUncallable { .. }
         | Finding::CallsDegraded { .. }
         | Finding::CallsUnchecked { .. }
+| Finding::CallsFailed { .. } | Finding::CallsRestricted { .. }
         | Finding::ImportsOutsideMesh { .. }
         | Finding::UpstreamsNotImported { .. }
         | Finding::ChainsBypassed { .. }

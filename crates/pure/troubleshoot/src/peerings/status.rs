@@ -57,8 +57,9 @@ pub const fn effect_on_calls(finding: &Finding) -> Status {
         | Finding::LoopbackImported { .. }
         | Finding::CannotWrite { .. }
         | Finding::PeerCannotWrite
+| Finding::CallsFailed { is_broken: true, .. }
         | Finding::DnsTokenDenied => Status::Broken,
-        Finding::CallsUnchecked { .. } | Finding::EndpointsUnchecked { .. } | Finding::Other => {
+        Finding::CallsUnchecked { .. } | Finding::CallsRestricted { .. } | Finding::EndpointsUnchecked { .. } | Finding::Other => {
             Status::Unknown
         }
         _ if is_informational(finding) => Status::Ok,

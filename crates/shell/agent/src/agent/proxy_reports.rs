@@ -2,14 +2,17 @@
 //! periodically. An agent without proxies sends nothing. A server also reports the proxies without
 //! an agent whose streams it has held.
 
-use std::{collections::BTreeMap, time::Duration};
+mod sent;
 
-use model::{Scope, agent::ScopedId, mesh::proxy_status::ProxyStatus};
+use std::time::Duration;
+
+use model::{Scope, agent::ScopedId};
 use proxy_config::CatalogProxy;
 use server::{ReportProxies, RpcError, Server};
 use state::{Reader, Store};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use self::sent::{Report, Sent, batches};
 use super::Agent;
 
 /// Minimum interval at which every status is repeated.
@@ -22,36 +25,8 @@ const VALID_INTERVALS: u32 = 3;
 const BATCH_DELAY: Duration = Duration::from_millis(200);
 /// Number of attempts in one interval while no leader responds.
 const RETRIES: u32 = 5;
-
-/// The statuses that the leader has, without the time of the last acknowledgement, which changes
-/// too often to be worth a report.
-struct Sent<K>(BTreeMap<K, ProxyStatus>);
-
-impl<K> Default for Sent<K> {
-    fn default() -> Self {
-        Self(BTreeMap::new())
-    }
-}
-
-impl<K: Clone + Ord> Sent<K> {
-    /// Records the statuses as sent, and returns those that changed.
-    fn replace(&mut self, all: Vec<(K, ProxyStatus)>) -> Vec<(K, ProxyStatus)> {
-        let previous = std::mem::take(&mut self.0);
-        let mut changed = Vec::new();
-        for (id, mut status) in all {
-            let last_acknowledged_at = status.last_acknowledged_at.take();
-            if previous.get(&id) != Some(&status) {
-                changed.push((id.clone(), ProxyStatus { last_acknowledged_at, ..status.clone() }));
-            }
-            self.0.insert(id, status);
-        }
-        // Readers list a withdrawn proxy although the catalog lacks it, so its report is replaced.
-        let withdrawn = previous.into_iter().filter(|(_, status)| status.withdrawn.is_some());
-        let deregistered = withdrawn.filter(|(id, _)| !self.0.contains_key(id));
-        changed.extend(deregistered.map(|(id, _)| (id, ProxyStatus::default())));
-        changed
-    }
-}
+/// Assumed number of servers that share the streams of the proxies without an agent.
+const TYPICAL_SERVERS: usize = 3;
 
 /// Never returns.
 pub(super) async fn run(agent: &Agent) {
@@ -65,17 +40,20 @@ async fn report_local_proxies(agent: &Agent) {
     let mut has_warned = false;
     let mut repeat_at = Instant::now();
     let mut interval = MIN_INTERVAL;
+let mut members = 1;
     loop {
         registrations.mark_unchanged();
         if Instant::now() >= repeat_at {
-            interval = repeat_interval(agent.pool().members().len());
+            members = agent.pool().members().len();
+interval = repeat_interval(members);
             repeat_at = Instant::now() + jittered(interval);
             sent = Sent::default();
         }
         let deadline = configs.status_deadline();
         let ids = agent.local().proxies().ids().into_iter();
         let all = ids.map(|id| (id.clone(), configs.status_for_leader(&id).truncated())).collect();
-        let result = send(agent, sent.replace(all), VALID_INTERVALS * interval).await;
+        let due = sent.replace(all, members, |id| configs.traffic(id));
+let result = send(agent, due, VALID_INTERVALS * interval).await;
         let cause = result.as_ref().err().and_then(lasting_cause);
         if let Some(cause) = cause.as_ref().filter(|_| !has_warned) {
             tracing::warn!("the status of this node's proxies is unknown to other agents: {cause}");
@@ -88,10 +66,12 @@ async fn report_local_proxies(agent: &Agent) {
             sleep(jittered(if cause.is_some() { interval } else { interval / RETRIES })).await;
             continue;
         }
+let has_proxies = !sent.is_empty();
         tokio::select! {
             () = configs.status_changed() => {}
+            () = sent.traffic_due(configs.traffic_changed()) => {}
             Ok(()) = registrations.changed() => {}
-            () = sleep_until(repeat_at), if !sent.0.is_empty() => {}
+            () = sleep_until(repeat_at), if has_proxies => {}
             () = sleep_until(deadline.unwrap_or(repeat_at)), if deadline.is_some() => {}
         }
         sleep(BATCH_DELAY).await;
@@ -100,16 +80,15 @@ async fn report_local_proxies(agent: &Agent) {
 
 async fn send(
     agent: &Agent,
-    statuses: Vec<(ScopedId, ProxyStatus)>,
+    statuses: Vec<Report<ScopedId>>,
     valid_for: Duration,
 ) -> Result<(), RpcError> {
     let node = agent.local().node();
-    for batch in statuses.chunks(ReportProxies::MAX_PROXIES) {
-        let proxies =
-            batch.iter().map(|(id, status)| (id.namespace.clone(), id.id.clone(), status.clone()));
+    for batch in batches(statuses) {
+        let (proxies, traffic) = batch.into_iter().map(|(id, status, traffic)| ((id.namespace, id.id, status), traffic)).unzip();
         let partition = node.partition.clone();
         let node = node.node.clone();
-        let report = ReportProxies { partition, node, valid_for, proxies: proxies.collect() };
+        let report = ReportProxies { partition, node, valid_for, proxies, traffic };
         Box::pin(agent.cluster().operate(&agent.own_caller(), report)).await?;
     }
     Ok(())
@@ -127,16 +106,19 @@ async fn report_catalog_proxies(agent: &Agent) {
         }
         let deadline = configs.catalog_status_deadline();
         let all = configs.catalog_statuses(&|proxy| is_registered(&server.store(), proxy));
-        if let Err(error) = send_streams(server, sent.replace(all)).await {
+let due = sent.replace(all, TYPICAL_SERVERS, |proxy| configs.catalog_traffic(proxy));
+if let Err(error) = send_streams(server, due).await {
             tracing::debug!(%error, "failed to report the status of proxies without an agent; will retry");
             sent = Sent::default();
             sleep(jittered(MIN_INTERVAL / RETRIES)).await;
             continue;
         }
         let wake_at = deadline.map_or(repeat_at, |at| at.min(repeat_at));
+let has_proxies = !sent.is_empty();
         tokio::select! {
             () = configs.catalog_status_changed() => {}
-            () = sleep_until(wake_at), if !sent.0.is_empty() => {}
+            () = sent.traffic_due(configs.catalog_traffic_changed()) => {}
+            () = sleep_until(wake_at), if has_proxies => {}
         }
         sleep(BATCH_DELAY).await;
     }
@@ -151,21 +133,20 @@ fn is_registered(store: &Store, CatalogProxy { partition, node, id }: &CatalogPr
 
 async fn send_streams(
     server: &Server,
-    statuses: Vec<(CatalogProxy, ProxyStatus)>,
+    statuses: Vec<Report<CatalogProxy>>,
 ) -> Result<(), RpcError> {
-    for batch in statuses.chunks(ReportProxies::MAX_PROXIES) {
+    for batch in batches(statuses) {
         let mut reports: Vec<ReportProxies> = Vec::new();
-        for (CatalogProxy { partition, node, id }, status) in batch {
-            let row = (id.namespace.clone(), id.id.clone(), status.clone());
+        for (CatalogProxy { partition, node, id }, status, traffic) in batch {
+            let row = (id.namespace, id.id, status);
             match reports.last_mut() {
-                Some(last) if last.partition == *partition && last.node == *node => {
-                    last.proxies.push(row)
+                Some(last) if last.partition == partition && last.node == node => {
+                    last.proxies.push(row); last.traffic.push(traffic);
                 }
                 _ => reports.push(ReportProxies {
-                    partition: partition.clone(),
-                    node: node.clone(),
+                    partition, node,
                     valid_for: VALID_INTERVALS * MIN_INTERVAL,
-                    proxies: vec![row],
+                    proxies: vec![row], traffic: vec![traffic],
                 }),
             }
         }
@@ -196,24 +177,7 @@ fn repeat_interval(members: usize) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use model::Timestamp;
-
     use super::*;
-
-    #[test]
-    fn an_acknowledgement_alone_causes_no_report() {
-        let status = |connected, at| {
-            let last_acknowledged_at = Some(Timestamp(at));
-            let status = ProxyStatus { connected, last_acknowledged_at, ..ProxyStatus::default() };
-            vec![(ScopedId::in_default_namespace("p"), status)]
-        };
-        let mut sent = Sent::default();
-        assert_eq!(sent.replace(status(true, 1)), status(true, 1));
-        assert!(sent.replace(status(true, 2)).is_empty());
-        assert_eq!(sent.replace(status(false, 3)), status(false, 3));
-        sent.replace(Vec::new());
-        assert_eq!(sent.replace(status(false, 3)).len(), 1, "registered again");
-    }
 
     #[test]
     fn interval_grows_with_the_pool() {

@@ -208,6 +208,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     // `troubleshoot call` and `troubleshoot proxies` exist only in Proconsul.
     ("troubleshoot call", "CM", "peer node dns format"),
     ("troubleshoot proxies", "CSM", "service format"),
+    ("troubleshoot traffic", "CSM", "service source destination peer failing format"),
     ("troubleshoot ports", "", "host ports"),
     // Proconsul adds the tenancy flags, `-proxy-id` and `-sidecar-for` to the next two commands.
     (

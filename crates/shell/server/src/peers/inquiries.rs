@@ -147,11 +147,16 @@ async fn build_reply(
     let datacenter = options.datacenter.clone();
     let default = DefaultPolicy::Explicit(options.links.allows_peers_by_default());
     let peering = (stream.partition, stream.peer_name);
+    let is_passive = inquiry.is_passive;
     let reading =
         rt::run_blocking(move || inquiry.read(&store, &*leader, peering, datacenter, default));
-    let mut facts = reading.await.ok()?;
+    let (mut facts, dials) = reading.await.ok()?;
     let host = Host { node: options.node_name.clone().into(), address: options.advertise };
-    dial_applications(&mut facts, &host, &options.links.peer_dial).await;
+if !is_passive {
+ let applications = dial_applications(&mut facts, &host, &options.links.peer_dial);
+ let ((), reachability) = futures_util::future::join(applications, options.links.node_dials.run(&dials)).await;
+ facts.record_reachability(reachability);
+}
     if replica.write_failure().is_some() {
         facts.record_write_failure();
     }

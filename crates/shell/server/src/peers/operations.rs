@@ -17,7 +17,7 @@ pub use establish::Establish;
 pub(crate) use establish::establish;
 pub(crate) use generate::generate_token;
 pub use generate::{GenerateToken, GeneratedToken};
-pub use inquire::InquireOfPeer;
+pub use inquire::{DialFromGateways, InquireOfPeer};
 pub(crate) use inquire::inquire_of_peer;
 pub use proof::RequestProof;
 pub(crate) use proof::request_proof;

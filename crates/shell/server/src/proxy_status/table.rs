@@ -10,13 +10,22 @@ use std::{
 use model::{
     NodeName, Str, Timestamp,
     agent::ScopedId,
-    mesh::proxy_status::{ProxyStatus, ReportedStatus},
+    mesh::{proxy_status::{ProxyStatus, ReportedStatus}, traffic::{Flow, FlowKey, FlowState, Traffic, WINDOW}},
 };
 use raft::rt::Instant;
 use serde::{Deserialize, Serialize};
 
 /// Maximum size of the table, in bytes. The rows that arrived first are evicted.
 const MAX_BYTES: usize = 64 << 20;
+/// Maximum size of all flows, in bytes. They have their own limit, so they never evict a status.
+const MAX_TRAFFIC_BYTES: usize = 36 << 20;
+/// Size of all flows above which each proxy is limited to [`SHARE_BYTES`], so that a few large
+/// reports cannot displace the others.
+const SHARED_TRAFFIC_BYTES: usize = 20 << 20;
+const SHARE_BYTES: usize = 7 << 10;
+/// Memory that a text takes besides its characters, and that a map of failures takes, in bytes.
+const TEXT_BYTES: usize = 24;
+const FAILURES_BYTES: usize = 128;
 /// Size at which a response to a follower is full, in bytes.
 const PAGE_BYTES: usize = 1 << 20;
 /// Memory that a row takes besides its texts, in bytes.
@@ -44,13 +53,44 @@ impl ProxyKey {
 pub(super) struct Row {
     pub(super) key: ProxyKey,
     pub(super) status: Arc<ProxyStatus>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) traffic: Option<Arc<Traffic>>,
     pub(super) reported_at: Timestamp,
     /// Age on arrival in a table. Expiry does not depend on any wall clock.
     pub(super) age: Duration,
     pub(super) valid_for: Duration,
 }
 
+fn flow_bytes(flow: &Flow) -> usize {
+    let error = flow.last_error.iter().flat_map(|it| [&*it.endpoint, &*it.detail]);
+    let texts: usize = flow.key.names().chain(error).map(|it| TEXT_BYTES + it.len()).sum();
+    let nodes = flow.recent.failures.len().div_ceil(5) + flow.latest.failures.len().div_ceil(5);
+    size_of::<Flow>() + texts + nodes * FAILURES_BYTES
+}
+
 impl Row {
+    fn traffic_bytes(&self) -> usize {
+        self.traffic.iter().flat_map(|it| &it.flows).map(flow_bytes).sum()
+    }
+
+    /// Omits flows until the others fit in `bytes`. Those with failures are omitted last.
+    fn limit_traffic(&mut self, bytes: usize) {
+        let mut size = self.traffic_bytes();
+        let Some(traffic) = self.traffic.as_mut().filter(|_| size > bytes) else { return };
+        let Traffic { flows, is_truncated } = Arc::make_mut(traffic);
+        *is_truncated = true;
+        flows.sort_by_key(|flow| std::cmp::Reverse(flow.state()));
+        while size > bytes && let Some(flow) = flows.pop() {
+            size -= flow_bytes(&flow);
+        }
+        flows.shrink_to_fit();
+    }
+
+    /// Returns the flows whose start and end are worth rendering every live page again.
+    fn failing_flows(&self) -> impl Iterator<Item = (&FlowKey, FlowState)> {
+        self.traffic.iter().flat_map(|it| it.states()).filter(|it| it.1 > FlowState::Degraded)
+    }
+
     fn bytes(&self) -> usize {
         let ProxyKey { partition, node, namespace, id } = &self.key;
         let names = partition.len() + node.len() + namespace.len() + id.len();
@@ -83,6 +123,9 @@ pub(super) struct Table {
     withdrawn: BTreeSet<ProxyKey>,
     sequence: u64,
     bytes: usize,
+    traffic_bytes: usize,
+    /// Sequence number up to which the entries are too old to have recent calls.
+    swept: u64,
 }
 
 impl Table {
@@ -91,7 +134,7 @@ impl Table {
     }
 
     pub(super) const fn is_half_full(&self) -> bool {
-        self.bytes > MAX_BYTES / 2
+        self.bytes > MAX_BYTES / 2 || self.traffic_bytes > SHARED_TRAFFIC_BYTES
     }
 
     pub(super) fn get(&self, key: &ProxyKey, now: Instant) -> Option<ReportedStatus> {
@@ -99,6 +142,22 @@ impl Table {
         let Row { status, reported_at, .. } = &entry.row;
         let is_expired = entry.is_expired(now);
         Some(ReportedStatus { status: Arc::clone(status), reported_at: *reported_at, is_expired })
+    }
+
+    /// Returns the calls of a valid report, with its age.
+    pub(super) fn traffic(&self, key: &ProxyKey, now: Instant) -> Option<(Arc<Traffic>, Duration)> {
+        let entry = self.entries.get(self.sequences.get(key)?).filter(|it| !it.is_expired(now))?;
+        Some((entry.row.traffic.clone()?, entry.age(now)))
+    }
+
+    /// Frees the flows of proxies that are gone, whose status is retained much longer.
+    fn sweep(&mut self, now: Instant) {
+        let entries = self.entries.range_mut(self.swept + 1..);
+        for (sequence, entry) in entries.take_while(|(_, entry)| entry.age(now) > WINDOW) {
+            self.traffic_bytes -= entry.row.traffic_bytes();
+            entry.row.traffic = entry.row.traffic.as_ref().map(|_| Arc::default());
+            self.swept = *sequence;
+        }
     }
 
     /// Returns the node, ID and status of the withdrawn proxies whose report is valid.
@@ -129,14 +188,20 @@ impl Table {
     }
 
     /// Replaces a proxy's row. Returns `false` if it only repeats a status that was still valid.
-    pub(super) fn insert(&mut self, row: Row, now: Instant) -> bool {
+    pub(super) fn insert(&mut self, mut row: Row, now: Instant) -> bool {
+self.sweep(now);
         self.sequence += 1;
         let previous = self.sequences.insert(row.key.clone(), self.sequence);
         let previous = previous.and_then(|sequence| self.entries.remove(&sequence));
         self.bytes += row.bytes();
         self.bytes -= previous.as_ref().map_or(0, |entry| entry.row.bytes());
+        self.traffic_bytes -= previous.as_ref().map_or(0, |entry| entry.row.traffic_bytes());
+        if self.traffic_bytes > SHARED_TRAFFIC_BYTES {
+            row.limit_traffic(MAX_TRAFFIC_BYTES.saturating_sub(self.traffic_bytes).min(SHARE_BYTES));
+        }
+        self.traffic_bytes += row.traffic_bytes();
         let is_repetition =
-            previous.is_some_and(|entry| !entry.is_expired(now) && entry.row.status == row.status);
+            previous.is_some_and(|entry| !entry.is_expired(now) && entry.row.status == row.status && entry.row.failing_flows().eq(row.failing_flows()));
         match row.status.withdrawn {
             Some(_) => self.withdrawn.insert(row.key.clone()),
             None => self.withdrawn.remove(&row.key),
@@ -147,6 +212,7 @@ impl Table {
         {
             let Entry { row, .. } = oldest.remove();
             self.bytes -= row.bytes();
+self.traffic_bytes -= row.traffic_bytes();
             self.sequences.remove(&row.key);
             self.withdrawn.remove(&row.key);
         }
@@ -158,7 +224,7 @@ impl Table {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         for (sequence, entry) in self.entries.range((Bound::Excluded(sequence), Bound::Unbounded)) {
             rows.push(Row { age: entry.age(now), ..entry.row.clone() });
-            bytes += entry.row.bytes();
+            bytes += entry.row.bytes() + entry.row.traffic_bytes();
             if bytes >= PAGE_BYTES {
                 return (rows, *sequence);
             }
@@ -183,6 +249,7 @@ mod tests {
         Row {
             key: key("Node", id),
             status: Arc::new(ProxyStatus { software: software.into(), ..ProxyStatus::default() }),
+traffic: None,
             reported_at: Timestamp(0),
             age: Duration::ZERO,
             valid_for: 30 * SECOND,
@@ -253,6 +320,45 @@ mod tests {
             let known = table.get(&key("node", 1), now).unwrap().status;
             assert_eq!(known.server.as_deref(), Some(expected), "after {seconds} s");
         }
+    }
+
+    /// Returns a row with `flows` flows of 100 calls, of which `failed` failed in the last flow.
+    fn busy(id: usize, flows: usize, failed: u64) -> Row {
+        use model::mesh::traffic::{Counts, Direction, FlowEnd, Reason};
+        let end = Some(FlowEnd::new(&"".into(), "default", "default", "some-service"));
+        let counts = Counts { calls: 100, ..Counts::default() };
+        let flow = Flow {
+            key: FlowKey { direction: Direction::Outbound, source: end.clone(), destination: end },
+            is_http: true, recent: counts.clone(), period: WINDOW, latest: counts,
+            last_call_age: Duration::ZERO, latency: None, last_error: None,
+        };
+        let mut flows = vec![flow; flows];
+        flows.last_mut().unwrap().latest.failures.insert(Reason::Reset, failed);
+        Row { traffic: Some(Arc::new(Traffic { flows, is_truncated: false })), ..row(id, "a") }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_start_and_end_of_failures_wake_readers() {
+        let mut table = Table::default();
+        let woken = [0, 1, 50, 60, 0].map(|failed| table.insert(busy(1, 2, failed), rt::now()));
+        assert_eq!(woken, [true, false, true, false, true]);
+        assert_eq!(table.traffic(&key("node", 1), rt::now() + SECOND).unwrap().1, SECOND);
+        assert_eq!(table.traffic(&key("node", 1), rt::now() + 31 * SECOND), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn flows_are_bounded_keep_failures_and_evict_no_status() {
+        let mut table = Table::default();
+        for id in 0..5_000 {
+            table.insert(busy(id, 100, 100), rt::now());
+        }
+        assert!(table.traffic_bytes <= MAX_TRAFFIC_BYTES);
+        assert_eq!(table.entries.len(), 5_000);
+        let (limited, _) = table.traffic(&key("node", 1_000), rt::now()).unwrap();
+        assert!(limited.is_truncated);
+        assert_eq!(limited.flows[0].state(), FlowState::Failing);
+        table.insert(row(0, "a"), rt::now() + WINDOW + SECOND);
+        assert_eq!(table.traffic_bytes, 0);
     }
 
     #[tokio::test(start_paused = true)]

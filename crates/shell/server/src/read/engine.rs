@@ -12,7 +12,7 @@ use std::{
 
 use model::{
     CheckServiceNode, Str, Timestamp, acl::Authorizer, agent::ScopedId,
-    mesh::proxy_status::ReportedStatus, peering::StoredPeering,
+    mesh::{proxy_status::ReportedStatus, traffic::Traffic}, peering::StoredPeering,
 };
 use raft::rt;
 use serde::{Deserialize, Serialize};
@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     Identity, RpcError,
-    peers::{SharedView, StreamOverlay},
+    peers::{ReplyCache, SharedView, StreamOverlay},
     proxy_status::ProxyStatuses,
     replica::Replica,
 };
@@ -126,6 +126,7 @@ impl WithMeta<AnyResult> {
 #[derive(Debug)]
 struct Overlay {
     streams: StreamOverlay,
+    replies: Arc<ReplyCache>,
     proxies: Arc<ProxyStatuses>,
     denies_calls_by_default: bool,
 }
@@ -151,6 +152,14 @@ impl LeaderView for Overlay {
         self.proxies.get(proxy)
     }
 
+    fn proxy_traffic(&self, proxy: &CheckServiceNode) -> Option<Traffic> {
+        self.proxies.traffic(proxy)
+    }
+
+    fn peer_reply(&self, peering_id: &Str, inquiry: &[u8]) -> Option<Arc<[u8]>> {
+        self.replies.get(peering_id, inquiry)
+    }
+
     fn withdrawn_proxies(&self, partition: &str) -> Vec<(Str, ScopedId, ReportedStatus)> {
         self.proxies.withdrawn(partition)
     }
@@ -170,10 +179,11 @@ impl QueryEngine {
     pub(crate) fn new(
         replica: Replica,
         streams: StreamOverlay,
+replies: Arc<ReplyCache>,
         proxies: Arc<ProxyStatuses>,
     ) -> Self {
         let denies_calls_by_default = replica.options().denies_calls_by_default;
-        let overlay = Arc::new(Overlay { streams, proxies, denies_calls_by_default });
+        let overlay = Arc::new(Overlay { streams, replies, proxies, denies_calls_by_default });
         Self {
             replica,
             overlay,

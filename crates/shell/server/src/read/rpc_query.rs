@@ -207,6 +207,7 @@ rpc_queries! {
     ProxyEndpoints: mesh::plan::EndpointsQuery,
     ReleasedProxyPlan: mesh::released::ReleasedPlanQuery,
     ProxyStatusList: troubleshoot::proxies::ProxyStatusQuery,
+    TrafficList: troubleshoot::pairs::TrafficQuery,
     ServiceCallers: mesh::CallersQuery,
     BoundGateways: mesh::consul_agent::BoundGateways,
     CentralConfig: mesh::consul_agent::CentralConfig,

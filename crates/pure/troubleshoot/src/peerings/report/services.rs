@@ -5,6 +5,7 @@ use model::peering::{
     Finding, ServiceHealth, UnhealthyInstance, UnhealthyService, UnregisteredService,
 };
 use state::Reader;
+use syntax::shell::quote_arguments;
 
 use super::{
     MAX_NAMES, Report, ReportContext, commands::partition_flag, describe_freshness, join_names,
@@ -109,6 +110,19 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
             let count = pluralize(services.len(), "export");
             with_reason(format!("calls to {count} may fail"), services, reason)
                 .with_detail("For the cause and the fix, run `consul troubleshoot call`.")
+        }
+        Finding::CallsFailed { source, destination, reason, advice, is_broken } => {
+            let outcome = if *is_broken { "fail" } else { "have had failures" };
+            let report = Report::new(format!("calls from {source} to {destination} {outcome}"))
+                .with_detail(format!("{source} to {destination}: {reason}."));
+            let flag = partition_flag(context.store, context.partition);
+            let names = quote_arguments(&[source, destination]);
+            let command = format!("consul troubleshoot call{flag} {names}");
+            advice.iter().fold(report, Report::with_detail).with_step("To trace them:", command, "")
+        }
+        Finding::CallsRestricted { services, reason } => {
+            let names = join_names(services.iter().map(|name| &**name));
+            with_reason(format!("{peer} may reject calls to {names}"), services, reason)
         }
         Finding::ImportsUncallable { services } => {
             let names = join_names(services.iter().map(|name| &**name));

@@ -1,9 +1,9 @@
 //! Diagnoses peerings: dials those without a stream, probes those with one, and evaluates the
 //! results.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use model::{
     PeerName, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
@@ -12,7 +12,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 use state::{Store, query};
 use troubleshoot::peerings::{
-    ConnectionProbe, DiagnosisInput, Observations, diagnose, diagnose_unknown_peer,
+    ConnectionProbe, DiagnosisInput, Observations, diagnose, diagnose_unknown_peer, inquiries,
 };
 
 use crate::{
@@ -29,6 +29,8 @@ use crate::{
 
 /// Maximum number of peerings diagnosed concurrently.
 const MAX_CONCURRENT_PROBES: usize = 32;
+/// Age up to which a peer's reply is reused, so that a script that polls leaves inquiries to traces.
+const MAX_REPLY_AGE: Duration = Duration::from_secs(2);
 
 /// A request to diagnose peerings.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -119,7 +121,7 @@ async fn diagnose_peering(
 ) -> Diagnosis {
     let probe = probe_connection(peerings, row).await;
     let dials = match probe {
-        ConnectionProbe::Responsive => dial_imports(&peerings.replica, row).await,
+        ConnectionProbe::Responsive => join(dial_imports(&peerings.replica, row), ask_peer(peerings, row)).await.0,
         _ => Vec::new(),
     };
     let link = peerings.streams.record(&row.peering.id).and_then(|record| record.link);
@@ -152,6 +154,19 @@ async fn diagnose_peering(
         default_allow: params.default_allow,
         now: peerings.replica.now(),
     })
+}
+
+/// Updates the cached replies that the diagnosis reads.
+async fn ask_peer(peerings: &PeeringManager, row: &StoredPeering) {
+    let replica = &peerings.replica;
+    let all = inquiries(&replica.store(), &*peerings.leader_view(), &row.peering, &replica.options().datacenter);
+    join_all(all.into_iter().map(|inquiry| async move {
+        let key = (row.peering.id.clone(), inquiry.encode());
+        if peerings.replies.get_within(&key.0, &key.1, MAX_REPLY_AGE).is_none() {
+            peerings.replies.record(&key, peerings.inquire(key.clone()).await);
+        }
+    }))
+    .await;
 }
 
 /// Returns the reason why the peering does not use the mesh gateways although it should.

@@ -1,12 +1,9 @@
 //! Asks a peer for the state of a call's hops in its cluster.
 
-use model::{
-    PeerName, Str, Tenancy,
-    acl::{Access::Read, Names, Permission, Required, Resource},
-};
+use model::{PeerName, Str, acl::Required};
 use serde::{Deserialize, Serialize};
-use state::query::PeeringGet;
-use troubleshoot::destination::{Facts, Inquiry, NoReply, Unchecked};
+use state::{Reader, query::{KeyListPolicy, PeeringGet, Query}};
+use troubleshoot::{destination::{DestinationQuery, Facts, Inquiry, NoReply, Reachability, Unchecked}, observed::catalog_permissions};
 
 use crate::peers::PeeringManager;
 
@@ -20,23 +17,26 @@ pub struct InquireOfPeer {
 }
 
 impl InquireOfPeer {
-    /// A reply names instances and nodes of the peer, so the token must be able to read imports.
     pub(crate) fn required_permissions(&self) -> Required {
-        let partition = Tenancy::of_partition(&self.partition);
-        let every = |resource| {
-            let tenancy = Tenancy::all_namespaces(&self.partition);
-            Required::Permission(Permission {
-                resource,
-                access: Read,
-                names: Names::Every,
-                tenancy,
-            })
-        };
-        Required::All(vec![
-            Permission::unnamed(Resource::Peering, Read, &partition),
-            every(Resource::Service),
-            every(Resource::Node),
-        ])
+        Inquiry::required_permissions(&self.partition)
+    }
+}
+
+/// A request for the test that a peer's inquiry causes, from an operator of the exporting cluster.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DialFromGateways(pub DestinationQuery);
+
+impl DialFromGateways {
+    /// The result names the nodes and addresses of any service to which a chain leads.
+    pub(crate) fn required_permissions(&self) -> Required {
+        let catalog = catalog_permissions(&self.0.destination.tenancy.partition);
+        Required::All(vec![self.0.required_permissions(KeyListPolicy::Disabled), catalog])
+    }
+
+    pub(crate) async fn run(self, peerings: &PeeringManager) -> Reachability {
+        let store = peerings.replica.store();
+        let (_, dials) = self.0.read_without_export_hints(&Reader::new(&store), &*peerings.leader_view());
+        peerings.replica.options().links.node_dials.run(&dials).await
     }
 }
 

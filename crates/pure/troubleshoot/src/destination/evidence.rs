@@ -1,0 +1,141 @@
+//! Adds what proxies and agents observe to the facts that the store gives.
+
+use model::{
+    QualifiedName, Tenancy,
+    intention::{Caller, Service},
+    mesh::traffic::{CURRENT_AGE, Direction, Flow, FlowEnd, FlowState},
+};
+use state::{Reader, query::LeaderView};
+
+use super::{
+    clues::Clue,
+    facts::{Facts, Fault, Target},
+    observations::{Observation, Observations},
+    proxies::{PathKind, Proxies, Proxy},
+    reachability::{GatewayDials, Reachability},
+};
+use crate::{
+    observed::{may_read, proxy_traffic},
+    traffic::Hop,
+};
+
+impl Facts {
+    /// Returns the source's recent calls at each proxy, and failed calls of unknown sources.
+    pub fn flows(&self) -> impl Iterator<Item = (Hop, &Flow)> + Clone {
+        self.observations.listed.iter().map(|it| {
+            let is_gateway = it.kind == PathKind::MeshGateway;
+            (if is_gateway { Hop::Gateway } else { Hop::Destination }, &it.flow)
+        })
+    }
+
+    /// Returns `true` if [`Self::flows`] has every call that reached the destination.
+    pub const fn is_reporting(&self) -> bool {
+        self.observations.is_complete
+    }
+
+    /// Returns `true` if the source's calls pass through mesh gateways of the destination.
+    pub const fn has_gateways(&self) -> bool {
+        self.gateways.in_service > 0
+    }
+
+    pub fn record_reachability(&mut self, reachability: Reachability) {
+        self.reachability = reachability;
+    }
+
+    /// A source that the intentions deny must not cause a connection, or learn its result.
+    pub(super) fn gateway_dials(&self, proxies: &Proxies) -> GatewayDials {
+        let targets = self.targets.iter().zip(&proxies.targets).filter(|(it, _)| it.admits_source());
+        let endpoints = targets.flat_map(|(target, all)| all.iter().map(|it| (it, target.is_destination)));
+        GatewayDials::new(&proxies.gateways, endpoints)
+    }
+
+    pub(super) fn observe(
+        &mut self,
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+        (caller, destination): (&Caller, &Service),
+        proxies: &Proxies,
+    ) {
+        let Service { name, tenancy } = &caller.service;
+        let is_local = caller.peer.is_local();
+        let partition = if is_local { &tenancy.partition } else { &self.partition };
+        let source = FlowEnd::new(&caller.peer, partition, &tenancy.namespace, name);
+        let observer = Observer { reader, leader, source: &source };
+        let mut all = Vec::new();
+        let is_admitted = self.targets.iter().any(Target::admits_source);
+        for gateway in &proxies.gateways {
+            all.extend(observer.read(gateway, destination, true, is_admitted).0);
+        }
+        let mut is_complete = may_read(reader, &source);
+        for (target, proxies) in self.targets.iter_mut().zip(&proxies.targets) {
+            is_complete &= !target.paths.is_hidden;
+            let Some(QualifiedName { namespace, name }) = target.name.clone() else { continue };
+            let service = Service { name, tenancy: Tenancy { partition: self.partition.clone(), namespace } };
+            for proxy in proxies {
+                let is_admitted = is_local || target.admits_source();
+                let (seen, is_reporting) = observer.read(proxy, &service, target.is_destination, is_admitted);
+                is_complete &= is_reporting || !proxy.is_in_service;
+                if seen.iter().any(|it| is_delivering(&it.flow)) {
+                    clear_inconclusive_fault(target, proxy);
+                }
+                all.extend(seen);
+            }
+        }
+        self.observations = Observations::new(all, is_complete);
+    }
+}
+
+struct Observer<'a, 's> {
+    reader: &'a Reader<'s>,
+    leader: &'a dyn LeaderView,
+    source: &'a FlowEnd,
+}
+
+impl Observer<'_, '_> {
+    /// Returns the calls to `service` at `proxy`, and whether the proxy reports all of its calls.
+    fn read(&self, proxy: &Proxy, service: &Service, is_destination: bool, is_admitted: bool) -> (Vec<Observation>, bool) {
+        let Some(traffic) = proxy_traffic(self.reader, self.leader, &proxy.row) else {
+            return (Vec::new(), false);
+        };
+        let Service { name, tenancy } = service;
+        let end = FlowEnd::new(&model::PeerName::local(), &tenancy.partition, &tenancy.namespace, name);
+        let flows = traffic.flows.into_iter().filter(|flow| {
+            let is_wanted = match &flow.key.source {
+                Some(source) => source.matches(self.source),
+                None => is_admitted && flow.latest.failed() > 0,
+            };
+            let is_to_service = match &flow.key.destination {
+                Some(destination) => destination.matches(&end),
+                None => proxy.kind == PathKind::Sidecar,
+            };
+            flow.key.direction == Direction::Inbound && is_wanted && is_to_service
+        });
+        let observations = flows.map(|flow| Observation {
+            kind: proxy.kind,
+            node: proxy.row.node.node.clone(),
+            is_replicated: proxy.is_replicated && is_destination,
+            is_destination,
+            service: Some(end.service.clone()),
+            clues: (flow.latest.failures.keys())
+                .filter_map(|it| Some((*it, Clue::read(self.reader, proxy, service, *it)?)))
+                .collect(),
+            flow,
+        });
+        (observations.collect(), !traffic.is_truncated)
+    }
+}
+
+fn is_delivering(flow: &Flow) -> bool {
+    flow.state() == FlowState::Succeeding && flow.last_call_age <= CURRENT_AGE / 4
+}
+
+/// Removes the faults that only say that the store cannot show whether `proxy` delivers calls.
+fn clear_inconclusive_fault(target: &mut Target, proxy: &Proxy) {
+    for path in &mut target.paths.listed {
+        let is_same = path.internal.as_ref().is_some_and(|it| it.proxy_id == proxy.row.service.id)
+            && (path.node == proxy.row.node.node || path.kind == PathKind::TerminatingGateway);
+        if is_same && matches!(path.fault, Some(Fault::NoCheck | Fault::OtherAddress | Fault::BoundToLoopback)) {
+            path.fault = None;
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! Names the cause of the calls that failed at a destination, with its config entry and remedy.
+
+use model::{QualifiedName, mesh::traffic::Reason};
+use syntax::shell::quoted;
+
+use super::{
+    clues::{Clue, Origin, Setting},
+    facts::Facts,
+    proxies::PathKind,
+    wording::{AT_NODE, AT_NODE_ADVICE, Subject, qualified, tenancy_flag},
+};
+use crate::report::Finding;
+
+impl Facts {
+    /// Explains the failures for `reason` in one of [`Self::flows`]. The finding is broken; the
+    /// caller knows whether enough calls failed for that.
+    pub fn explain(&self, subject: &Subject, index: usize, reason: Reason) -> Option<Finding> {
+        let seen = self.observations.listed.get(index)?;
+        let destination = &subject.destination;
+        let own = QualifiedName { namespace: destination.tenancy.namespace.clone(), name: destination.name.clone() };
+        let name = if seen.is_destination { Some(&own) } else { seen.service.as_ref() };
+        let service = name.map_or_else(|| format!("a target of {}", qualified(destination)), ToString::to_string);
+        let on_node = if seen.node.is_empty() { String::new() } else { format!(" on node {}", seen.node) };
+        let (proxy, next) = match seen.kind {
+            PathKind::MeshGateway => (format!("the mesh gateway{on_node}"), format!("a proxy of {service}")),
+            PathKind::TerminatingGateway => (format!("the terminating gateway{on_node}"), service.clone()),
+            _ => (format!("the sidecar of {service}{on_node}"), "the application".to_owned()),
+        };
+        let clue = seen.clues.get(&reason).cloned().unwrap_or_default();
+        let failure = Failure { kind: seen.kind, reason, setting: clue.setting, proxy, next, service: &service };
+        let (code, mut summary) = failure.describe();
+        let setting = describe_setting(&clue, &service);
+        // A reset has other likely causes, so its summary must not blame the protocol.
+        let is_cause = !matches!(reason, Reason::Reset | Reason::Other | Reason::InvalidRequest);
+        let mut details = Vec::new();
+        match setting {
+            Some(setting) if is_cause => summary = format!("{summary}: {setting}"),
+            setting => details.extend(setting.map(|it| format!("{it}."))),
+        }
+        details.extend(clue.evidence.clone());
+        if let Some(error) = seen.flow.last_error.as_ref().filter(|it| it.reason == reason) {
+            let status = error.http_status.map(|status| format!("status {status}"));
+            let texts = [&error.endpoint, &error.detail].into_iter().filter(|it| !it.is_empty());
+            let parts: Vec<_> = status.into_iter().chain(texts.map(ToString::to_string)).collect();
+            details.extend((!parts.is_empty()).then(|| format!("Last error: {}", parts.join(", "))));
+        }
+        if reason == Reason::Denied {
+            let targets = self.targets.iter().filter(|it| it.name == seen.service);
+            details.extend(targets.flat_map(|it| &it.access).take(1).flat_map(|it| it.evidence.clone()));
+        }
+        details.push(failure.advise().to_owned());
+        details.extend(self.pointer_to_details(subject));
+        let commands = self.read_command(reason, clue.origin, name).into_iter().collect();
+        Some(Finding { details, commands, ..Finding::broken(code, summary).actor(&*subject.peer) })
+    }
+
+    /// Returns the command that prints the config entry to correct.
+    fn read_command(&self, reason: Reason, origin: Origin, service: Option<&QualifiedName>) -> Option<String> {
+        let global = QualifiedName::in_default_namespace("global");
+        let (kind, entry) = match origin {
+            _ if self.partition.is_empty() => return None,
+            Origin::ServiceDefaults => ("service-defaults", service?),
+            Origin::ProxyDefaults => ("proxy-defaults", &global),
+            _ if reason == Reason::JwtRejected => ("service-intentions", service?),
+            _ => return None,
+        };
+        Some(format!(
+            "consul config read{}{} -kind {kind} -name {}",
+            tenancy_flag("partition", &self.partition),
+            tenancy_flag("namespace", &entry.namespace),
+            quoted(&entry.name)
+        ))
+    }
+}
+
+/// Formats, for example, `LocalRequestTimeoutMs = 5 in the service-defaults of api`.
+fn describe_setting(clue: &Clue, service: &str) -> Option<String> {
+    let (key, field) = clue.setting.names();
+    let in_config = matches!(clue.origin, Origin::Registration | Origin::ProxyDefaults);
+    let name = match (key, field) {
+        ("", "") => return None,
+        _ if field.is_empty() || (in_config && !key.is_empty()) => format!("Config.{key}"),
+        _ => field.to_owned(),
+    };
+    let value = match (clue.setting.protocol(), clue.number) {
+        (Some(protocol), _) => format!(" = \"{protocol}\""),
+        (_, Some(rate)) if clue.setting == Setting::RateLimits => format!(" with RequestsPerSecond = {rate}"),
+        (_, Some(number)) => format!(" = {number}"),
+        (None, None) => String::new(),
+    };
+    Some(match clue.origin {
+        Origin::Registration => format!("{name}{value} in the sidecar's registration"),
+        Origin::ServiceDefaults => format!("{name}{value} in the service-defaults of {service}"),
+        Origin::ProxyDefaults => format!("{name}{value} in proxy-defaults"),
+        Origin::Unset if field.is_empty() => format!("{name} is not set now"),
+        Origin::Unset => format!("{name} is not set now in the service-defaults of {service}"),
+    })
+}
+
+struct Failure<'a> {
+    kind: PathKind,
+    reason: Reason,
+    setting: Setting,
+    proxy: String,
+    next: String,
+    service: &'a str,
+}
+
+impl Failure<'_> {
+    /// Returns the code and the summary.
+    fn describe(&self) -> (&'static str, String) {
+        let Self { proxy, next, service, .. } = self;
+        match self.reason {
+            _ if self.setting == Setting::GatewayTls => ("inbound.tls", format!("{proxy} uses TLS for {next} because of its CAFile, and that fails")),
+            _ if self.setting == Setting::NodeAddress => ("inbound.connect", format!("{proxy} cannot connect: the application {AT_NODE}")),
+            Reason::NoRoute => ("inbound.no-route", format!("{proxy} has no route for the calls")),
+            Reason::NoHealthyEndpoint => ("inbound.no-endpoint", format!("{proxy} has no healthy endpoint for {service}")),
+            Reason::ConnectFailed => ("inbound.connect", format!("{proxy} cannot connect to {next}")),
+            Reason::ConnectTimeout => ("inbound.connect", format!("{proxy} reaches its connect timeout before {next} accepts")),
+            Reason::Tls => ("inbound.tls", format!("{proxy} fails its TLS handshake with {next}")),
+            Reason::CallerTls => ("inbound.caller-tls", format!("callers fail their TLS handshake with {proxy}")),
+            Reason::Reset => ("inbound.reset", format!("{next} closes the connections from {proxy} without a response")),
+            Reason::Protocol => ("inbound.protocol", format!("{proxy} uses a protocol that {next} does not speak")),
+            Reason::InvalidRequest => ("inbound.invalid-request", format!("{proxy} rejects the requests as malformed or too large")),
+            Reason::RequestTimeout => ("inbound.timeout", format!("{proxy} reaches its request timeout before {next} responds")),
+            Reason::IdleTimeout => ("inbound.timeout", format!("{proxy} ends the calls at its idle timeout")),
+            Reason::Canceled => ("inbound.slow", format!("callers give up while {proxy} waits for {next}")),
+            Reason::ConnectionLimit => ("inbound.limit", format!("{proxy} is at its connection limit, and closes new connections")),
+            Reason::UpstreamLimit => ("inbound.limit", format!("{proxy} is at its limit of concurrent calls to {next}")),
+            Reason::RateLimited => ("inbound.rate-limit", format!("{proxy} rejects requests above its rate limit")),
+            Reason::Denied => ("inbound.denied", format!("{proxy} denies the calls by its intentions")),
+            Reason::JwtRejected => ("inbound.jwt", format!("{proxy} rejects requests without a JWT that it can verify")),
+            Reason::Extension => ("inbound.extension", format!("an Envoy extension of {proxy} rejects the calls")),
+            Reason::Application => ("inbound.application", format!("the application itself responds with errors; {proxy} delivers the calls")),
+            Reason::ErrorResponse => ("inbound.failed", format!("{proxy} receives error responses from {next}")),
+            Reason::Other => ("inbound.failed", format!("the calls fail at {proxy}")),
+        }
+    }
+
+    fn advise(&self) -> &'static str {
+        use Reason::{ConnectFailed, ConnectTimeout, IdleTimeout, Protocol, RequestTimeout, Reset};
+        match (self.reason, self.kind, self.setting) {
+            (.., Setting::GatewayTls) => {
+                "If the service speaks plaintext, remove CAFile from the terminating-gateway \
+                 entry. Otherwise check that the file exists on the gateway's machine and has the \
+                 service's CA, that SNI is in its certificate, and whether it needs a CertFile."
+            }
+            (.., Setting::NodeAddress) => AT_NODE_ADVICE,
+            (.., Setting::OtherPort) => "Correct local_service_port, and register the service again.",
+            (Protocol | Reset, _, Setting::Http2 | Setting::Grpc) => {
+                "That protocol needs HTTP/2 without TLS. Set it to \"http\" for an HTTP/1.1 \
+                 application, or to \"tcp\" for any other. If it is right, see the application's log."
+            }
+            (Protocol | Reset, PathKind::TerminatingGateway, _) => {
+                "The gateway sends plaintext unless its terminating-gateway entry has a CAFile. Set \
+                 one if the service expects TLS. Otherwise check its port, Protocol and log."
+            }
+            (Protocol | Reset | Reason::Tls | Reason::ErrorResponse, PathKind::MeshGateway, _) => {
+                "Check that the service's own sidecar has the registered port, and that its \
+                 registration does not override the protocol of the service-defaults."
+            }
+            (Protocol, ..) => {
+                "Set the protocol that the application speaks: \"http2\", \"grpc\", or \"tcp\" for \
+                 TLS and any other. Check that no other program has its port."
+            }
+            (Reset, ..) => {
+                "See the application's log: it may crash, expect TLS or speak another protocol. \
+                 Check that no other program has its port."
+            }
+            (ConnectFailed | ConnectTimeout, PathKind::MeshGateway, _) => {
+                "Allow connections from the gateway to the sidecars' ports, and check their \
+                 registered addresses and the service-resolver's ConnectTimeout."
+            }
+            (ConnectFailed | ConnectTimeout, PathKind::TerminatingGateway, _) => {
+                "Start the service, correct its registered address and port, or allow connections \
+                 to it from the gateway."
+            }
+            (ConnectFailed, ..) => {
+                "Nothing listens where the sidecar forwards calls. Start the application. If it \
+                 runs on another address or port, set local_service_address and local_service_port."
+            }
+            (ConnectTimeout, ..) => {
+                "Check local_service_address, the firewall, and that the application still accepts \
+                 connections. Otherwise raise the timeout."
+            }
+            (RequestTimeout | IdleTimeout, PathKind::Sidecar, _) => {
+                "Raise the timeout above the application's response time, or see why it is slow."
+            }
+            (RequestTimeout | IdleTimeout, ..) => {
+                "Raise RequestTimeout or IdleTimeout in the service's service-router or \
+                 service-resolver, or see why the application is slow."
+            }
+            (reason, ..) => advise_at_any_proxy(reason),
+        }
+    }
+}
+
+const fn advise_at_any_proxy(reason: Reason) -> &'static str {
+    match reason {
+        Reason::NoRoute => {
+            "Check the service's service-router, its export or link to the gateway, and whether \
+             `consul troubleshoot proxies` shows a rejected configuration."
+        }
+        Reason::NoHealthyEndpoint => {
+            "Check the instances' health, the service-resolver's subsets, that a registered host \
+             name resolves, and that the proxy's token has service:read and node:read for them."
+        }
+        Reason::CallerTls => {
+            "Check the TLS versions and cipher suites in the mesh entry of both sides, both \
+             clocks, and that both proxies have the current CA roots."
+        }
+        Reason::InvalidRequest => {
+            "Set the protocol that the caller speaks on both sides. Otherwise check the size of \
+             its headers, and RequestNormalization in the mesh entry."
+        }
+        Reason::Canceled => {
+            "The application is slow or frozen. See its log, or raise the caller's timeout."
+        }
+        Reason::ConnectionLimit => {
+            "Raise or remove the limit, add instances, or close the callers' idle connections."
+        }
+        Reason::UpstreamLimit => "See why calls take long, or add instances of the proxy.",
+        Reason::RateLimited => "Raise or remove the limit, add instances, or call less often.",
+        Reason::Denied => {
+            "Allow the calls in the service-intentions entry, or send the JWT that it requires. \
+             `consul intention explain` tests one request."
+        }
+        Reason::JwtRejected => {
+            "Send a JWT with the jwt-provider's issuer and audience, or remove JWT from the \
+             service-intentions entry. If the JWT is valid, check that the proxy can fetch the \
+             provider's JSONWebKeySet."
+        }
+        Reason::Extension => {
+            "Check that the extension's authorization server runs and allows the calls, or that \
+             its script or Wasm module works. Otherwise remove it from EnvoyExtensions."
+        }
+        Reason::Application => "The mesh is not at fault. See the application's log.",
+        _ => "See the proxy's log. AccessLogs in proxy-defaults makes Envoy log each call.",
+    }
+}

@@ -1,0 +1,122 @@
+//! One source's recent calls at the destination's proxies, and the part that a peer may see.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use model::{
+    NodeName, PeerName, QualifiedName, Str,
+    mesh::traffic::{Counts, Direction, Flow, FlowEnd, FlowKey, LastError, Reason},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{clues::Clue, names::plain_name, proxies::PathKind};
+
+/// Maximum number of observations of one kind of proxy, with and without a source.
+const MAX_PER_GROUP: usize = 4;
+/// Allows for mesh gateways, sidecars and terminating gateways.
+const MAX_LISTED: usize = 6 * MAX_PER_GROUP;
+/// Age beyond the newest call at which a proxy no longer adds to a sum's latest calls.
+const MAX_LAG: Duration = Duration::from_secs(15);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Observations {
+    /// `true` if every sidecar and terminating gateway in service reports all of its calls.
+    pub(super) is_complete: bool,
+    pub(super) listed: Vec<Observation>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Observation {
+    pub(super) kind: PathKind,
+    /// Empty if withheld, or if the flow is the sum of several proxies'.
+    pub(super) node: NodeName,
+    /// `true` if the source's peer imports `node`.
+    pub(super) is_replicated: bool,
+    /// `false` if a discovery chain leads here from another name.
+    pub(super) is_destination: bool,
+    /// The service behind the proxy. Never sent to a peer.
+    pub(super) service: Option<QualifiedName>,
+    pub(super) flow: Flow,
+    /// The configuration behind the reasons for which the latest calls failed.
+    pub(super) clues: BTreeMap<Reason, Clue>,
+}
+
+impl Observations {
+    /// Lists the proxies with most failures, and sums the others, so that the share of failed calls
+    /// is that of all proxies.
+    pub(super) fn new(mut all: Vec<Observation>, is_complete: bool) -> Self {
+        all.sort_by_key(|it| std::cmp::Reverse((it.flow.state(), it.flow.latest.failed())));
+        let mut listed: Vec<Observation> = Vec::new();
+        let group = |it: &Observation| (it.kind, it.flow.key.source.is_some());
+        for next in all {
+            match listed.iter_mut().filter(|it| group(it) == group(&next)).nth(MAX_PER_GROUP - 1) {
+                Some(sum) => sum.add(next),
+                None => listed.push(next),
+            }
+        }
+        Self { is_complete, listed }
+    }
+
+    pub(super) fn restricted(&self) -> Self {
+        let listed = self.listed.iter().take(MAX_LISTED).map(Observation::restricted).collect();
+        Self { is_complete: self.is_complete, listed }
+    }
+}
+
+impl Observation {
+    fn add(&mut self, Self { flow: other, clues, .. }: Self) {
+        let flow = &mut self.flow;
+        if flow.last_call_age.abs_diff(other.last_call_age) <= MAX_LAG {
+            flow.latest.add(&other.latest);
+        } else if other.last_call_age < flow.last_call_age {
+            flow.latest = other.latest;
+        }
+        flow.recent.add(&other.recent);
+        flow.period = flow.period.max(other.period);
+        flow.last_call_age = flow.last_call_age.min(other.last_call_age);
+        self.clues.extend(clues);
+        self.node = NodeName::default();
+    }
+
+    /// Lists every field, so that a new one is not disclosed by default.
+    fn restricted(&self) -> Self {
+        let flow = &self.flow;
+        let is_own = flow.key.source.is_some();
+        // Connections that were closed before the handshake may be other callers'. The peer learns
+        // the main reason, which would affect its own calls too, but not their number.
+        let counts = |counts: &Counts| {
+            let failures = flow.latest.main_reason().map(|reason| (reason, 1)).into_iter();
+            if is_own { counts.clone() } else { Counts { calls: 1, failures: failures.collect() } }
+        };
+        let error = |error: &LastError| LastError {
+            reason: error.reason,
+            age: error.age,
+            http_status: error.http_status,
+            endpoint: Str::default(),
+            detail: Str::default(),
+        };
+        // The peer named the source itself.
+        let source = is_own.then(|| FlowEnd::new(&PeerName::local(), "", "", ""));
+        let latest = counts(&flow.latest);
+        let clues = self.clues.iter().filter(|(reason, _)| latest.failed_for(**reason) > 0);
+        Self {
+            kind: self.kind,
+            node: plain_name(if self.is_replicated { &self.node } else { "" }).into(),
+            is_replicated: self.is_replicated,
+            is_destination: self.is_destination,
+            service: None,
+            clues: clues.map(|(reason, clue)| (*reason, clue.restricted())).collect(),
+            flow: Flow {
+                key: FlowKey { direction: Direction::Inbound, source, destination: None },
+                is_http: flow.is_http,
+                recent: counts(&flow.recent),
+                period: if is_own { flow.period } else { Duration::ZERO },
+                latest,
+                last_call_age: flow.last_call_age,
+                latency: flow.latency.filter(|_| is_own),
+                last_error: flow.last_error.as_ref().filter(|_| is_own).map(error),
+            },
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! Every proxy of a destination. The facts list only a sample, but calls can fail at any of them.
+
+use model::CheckServiceNode;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum PathKind {
+    Sidecar,
+    Native,
+    TerminatingGateway,
+    MeshGateway,
+}
+
+#[derive(Default)]
+pub(super) struct Proxies {
+    pub(super) gateways: Vec<Proxy>,
+    /// In the order of the facts' targets.
+    pub(super) targets: Vec<Vec<Proxy>>,
+}
+
+pub(super) struct Proxy {
+    pub(super) kind: PathKind,
+    pub(super) row: CheckServiceNode,
+    pub(super) is_in_service: bool,
+    /// `true` if a peer that imports the proxy's service also imports the name of its node.
+    pub(super) is_replicated: bool,
+    pub(super) is_checked_only_at_node_address: bool,
+    /// The instance's port, if the sidecar forwards to another.
+    pub(super) other_registered_port: Option<u16>,
+}

@@ -1,0 +1,144 @@
+//! Tests whether each mesh gateway's node can connect to each proxy behind it.
+//!
+//! A call through a gateway reaches one instance, which the caller cannot choose, and health checks
+//! run on the instance's own node. Neither finds the one instance that a gateway cannot reach.
+
+use std::{collections::BTreeMap, net::SocketAddr};
+
+use model::NodeName;
+use serde::{Deserialize, Serialize};
+
+use super::{names::plain_name, proxies::Proxy};
+use crate::{address::shares_node_address, proxies::is_synthetic, report::Finding};
+
+const MAX_GATEWAYS: usize = 8;
+const MAX_LISTED: usize = 8;
+
+/// The connections to attempt. The addresses come from the catalog, never from a request.
+#[derive(Clone, Debug, Default)]
+pub struct GatewayDials {
+    nodes: Vec<NodeName>,
+    /// The node of each address, and whether the source's peer imports its name.
+    endpoints: BTreeMap<SocketAddr, (NodeName, bool)>,
+    pairs: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DialResult {
+    Connected,
+    Refused,
+    Unreachable,
+    Timeout,
+    /// The attempt says nothing about the network.
+    #[serde(other)]
+    Untested,
+}
+
+/// The results for all pairs of a gateway and a proxy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Reachability {
+    pairs: usize,
+    tested: usize,
+    failed: usize,
+    listed: Vec<FailedDial>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct FailedDial {
+    gateway: NodeName,
+    node: NodeName,
+    is_replicated: bool,
+    /// Never sent to a peer.
+    address: Option<SocketAddr>,
+    result: DialResult,
+}
+
+impl GatewayDials {
+    pub const MAX_ADDRESSES: usize = 256;
+
+    /// Each proxy comes with whether its service is the exported one.
+    pub(super) fn new<'p>(gateways: &[Proxy], proxies: impl Iterator<Item = (&'p Proxy, bool)>) -> Self {
+        let gateways = gateways.iter().filter(|it| it.is_in_service).map(|it| &it.row);
+        let proxies: Vec<_> = proxies.filter(|(it, _)| it.is_in_service).collect();
+        let pairs = gateways.clone().count().saturating_mul(proxies.len());
+        // A gateway with an address of its own has another network than its node's agent.
+        let gateways = gateways.filter(|it| shares_node_address(it) && !is_synthetic(&it.node));
+        let endpoints = proxies.into_iter().filter_map(|(proxy, is_exported)| {
+            let (host, port) = proxy.row.dial_address(false);
+            let node = (proxy.row.node.node.clone(), is_exported && proxy.is_replicated);
+            Some((SocketAddr::new(host.parse().ok()?, port), node))
+        });
+        let endpoints: BTreeMap<_, _> = endpoints.take(Self::MAX_ADDRESSES).collect();
+        let count = if endpoints.is_empty() { 0 } else { MAX_GATEWAYS };
+        let nodes = gateways.take(count).map(|it| it.node.node.clone()).collect();
+        Self { nodes, endpoints, pairs }
+    }
+
+    /// Returns the nodes whose agents dial.
+    pub fn nodes(&self) -> &[NodeName] {
+        &self.nodes
+    }
+
+    pub fn addresses(&self) -> Vec<SocketAddr> {
+        self.endpoints.keys().copied().collect()
+    }
+
+    /// Takes each node's results in the order of the addresses. Missing results are untested.
+    pub fn evaluate(&self, results: &[Vec<DialResult>]) -> Reachability {
+        let mut found = Reachability { pairs: self.pairs, ..Reachability::default() };
+        for (gateway, results) in self.nodes.iter().zip(results) {
+            for ((address, (node, is_replicated)), result) in self.endpoints.iter().zip(results) {
+                found.tested += usize::from(*result != DialResult::Untested);
+                if !matches!(result, DialResult::Connected | DialResult::Untested) {
+                    found.failed += 1;
+                    found.listed.push(FailedDial { gateway: gateway.clone(), node: node.clone(), is_replicated: *is_replicated, address: Some(*address), result: *result });
+                }
+            }
+        }
+        found.listed.truncate(MAX_LISTED);
+        found
+    }
+}
+
+impl Reachability {
+    pub(super) fn restricted(&self) -> Self {
+        let listed = self.listed.iter().take(MAX_LISTED).map(|it| FailedDial {
+            gateway: plain_name(&it.gateway).into(),
+            node: plain_name(if it.is_replicated { &it.node } else { "" }).into(),
+            is_replicated: it.is_replicated,
+            address: None,
+            result: it.result,
+        });
+        Self { pairs: self.pairs, tested: self.tested, failed: self.failed, listed: listed.collect() }
+    }
+
+    /// Says how much was tested, if a test was requested.
+    pub(super) fn coverage(&self) -> Option<String> {
+        let Self { pairs, tested, failed, .. } = self;
+        (*pairs > 0).then(|| format!("Tested {tested} of {pairs} connections from gateways to proxies; {failed} failed."))
+    }
+
+    pub(super) fn finding(&self, service: &str) -> Option<Finding> {
+        let on = |node: &NodeName| if node.is_empty() { String::new() } else { format!(" on node {node}") };
+        let mut lines = self.listed.iter().map(|it| {
+            let address = it.address.map(|it| format!(" at {it}")).unwrap_or_default();
+            let result = match it.result {
+                DialResult::Refused => "the connection is refused",
+                DialResult::Timeout => "the connection times out",
+                _ => "there is no route",
+            };
+            format!(
+                "the mesh gateway{} cannot reach the proxy of {service}{}{address}: {result}",
+                on(&it.gateway), on(&it.node)
+            )
+        });
+        let mut finding = Finding::broken("gateway.cannot-reach", lines.next()?);
+        finding.details.extend(lines.map(|line| format!("Also, {line}.")).chain(self.coverage()));
+        Some(finding.detail(
+            "The proxy passes its checks, so it still gets calls. Allow connections from the \
+             gateway's node to its port, and check that it listens at its registered address.",
+        ))
+    }
+}

@@ -1,0 +1,43 @@
+//! Opens and closes connections from a mesh gateway's node, at the request of a server.
+//!
+//! The server takes the addresses from its catalog. Nothing is sent on a connection.
+
+use std::{io::ErrorKind, net::SocketAddr, time::Duration};
+
+use futures_util::future::join_all;
+use model::ServiceKind;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+use troubleshoot::destination::{DialResult, GatewayDials};
+
+use super::Agent;
+
+pub(super) const METHOD: &str = "gateway-dials";
+/// Allows for one lost packet, which is repeated after a second.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+pub(super) async fn serve(agent: &Agent, request: Value) -> Result<Value, String> {
+    let local = agent.local();
+    let has_gateway = local.proxies().ids().iter().any(|id| {
+        local.service(&id.namespace, &id.id).is_some_and(|it| it.kind == ServiceKind::MeshGateway)
+    });
+    if !has_gateway {
+        return Err("no mesh gateway is registered with the agent".to_owned());
+    }
+    let addresses: Vec<SocketAddr> = serde_json::from_value(request).map_err(|error| error.to_string())?;
+    let results = join_all(addresses.into_iter().take(GatewayDials::MAX_ADDRESSES).map(dial)).await;
+    Ok(json!(results))
+}
+
+async fn dial(address: SocketAddr) -> DialResult {
+    match timeout(CONNECT_TIMEOUT, connector::connect_routable(address)).await {
+        Ok(Ok(_)) => DialResult::Connected,
+        Err(_) => DialResult::Timeout,
+        Ok(Err(error)) => match error.kind() {
+            ErrorKind::ConnectionRefused => DialResult::Refused,
+            // Linux reports `prohibit` and `blackhole` routes as the last two.
+            ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable | ErrorKind::PermissionDenied | ErrorKind::InvalidInput => DialResult::Unreachable,
+            _ => DialResult::Untested,
+        },
+    }
+}

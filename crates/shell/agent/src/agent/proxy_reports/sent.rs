@@ -1,0 +1,176 @@
+//! Decides which proxies to report: a new status or state of a flow at once, and new figures at an
+//! interval that grows with the cluster.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use model::mesh::{
+    proxy_status::ProxyStatus,
+    traffic::{FlowState, Reason, Traffic},
+};
+use server::ReportProxies;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+const MIN_REFRESH: Duration = Duration::from_secs(1);
+/// Every status is repeated about this often anyway.
+const MAX_REFRESH: Duration = Duration::from_secs(15);
+/// Readers ignore the failures of a proxy whose last call seems much older than another's.
+const MAX_FAILING_REFRESH: Duration = Duration::from_secs(3);
+/// Time that each proxy of the cluster adds to the interval between figures.
+const REFRESH_PER_PROXY: Duration = Duration::from_millis(5);
+/// Time that each proxy of this agent adds to the pause after its calls were read.
+const PAUSE_PER_PROXY: Duration = Duration::from_micros(800);
+/// Number of flows at which a request is full.
+const BATCH_FLOWS: usize = 512;
+
+pub(super) type Report<K> = (K, ProxyStatus, Option<Traffic>);
+
+struct Entry {
+    /// Without the time of the last acknowledgement, which changes too often to be worth a report.
+    status: ProxyStatus,
+    states: Option<Vec<(FlowState, Option<Reason>)>>,
+    /// `None` without recent calls.
+    refresh_at: Option<Instant>,
+}
+
+/// The reports that the leader has.
+pub(super) struct Sent<K> {
+    entries: BTreeMap<K, Entry>,
+    /// `true` if the state of some flow has changed since `checked_at`.
+    has_new_states: bool,
+    checked_at: Instant,
+}
+
+impl<K> Default for Sent<K> {
+    fn default() -> Self {
+        Self { entries: BTreeMap::new(), has_new_states: false, checked_at: Instant::now() }
+    }
+}
+
+impl<K: Clone + Ord> Sent<K> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Returns the reports that are due, and records them as sent. The cluster is assumed to have
+    /// `reporters` agents with as many proxies as this one.
+    pub(super) fn replace(&mut self, all: Vec<(K, ProxyStatus)>, reporters: usize, read: impl Fn(&K) -> Option<Traffic>) -> Vec<Report<K>> {
+        let now = Instant::now();
+        let interval = times(REFRESH_PER_PROXY, reporters.saturating_mul(all.len())).clamp(MIN_REFRESH, MAX_REFRESH);
+        let has_new_states = std::mem::take(&mut self.has_new_states);
+        let mut previous = std::mem::take(&mut self.entries);
+        let mut due = Vec::new();
+        for (id, mut status) in all {
+            let last_acknowledged_at = status.last_acknowledged_at.take();
+            let current = previous.remove(&id).filter(|it| it.status == status && it.refresh_at.is_none_or(|at| now < at));
+            let traffic = (current.is_none() || has_new_states).then(|| read(&id)).flatten().map(Traffic::truncated);
+            let states: Option<Vec<_>> = traffic.as_ref().map(|it| it.flows.iter().map(|flow| (flow.state(), flow.latest.main_reason())).collect());
+            let current = current.filter(|it| !has_new_states || it.states == states);
+            let entry = current.unwrap_or_else(|| {
+                let worst = states.iter().flatten().map(|(state, _)| *state).max();
+                let limit = if worst > Some(FlowState::Degraded) { MAX_FAILING_REFRESH } else { interval };
+                due.push((id.clone(), ProxyStatus { last_acknowledged_at, ..status.clone() }, traffic));
+                Entry { status, states, refresh_at: worst.map(|_| now + interval.min(limit)) }
+            });
+            self.entries.insert(id, entry);
+        }
+        // Readers list a withdrawn proxy although the catalog lacks it, so its report is replaced.
+        let withdrawn = previous.into_iter().filter(|(_, it)| it.status.withdrawn.is_some());
+        due.extend(withdrawn.map(|(id, _)| (id, ProxyStatus::default(), None)));
+        due
+    }
+
+    /// Waits until figures are due, or `changed` signals a new state of a flow. Cancel safe.
+    pub(super) async fn traffic_due(&mut self, changed: impl Future<Output = ()>) {
+        sleep_until(self.checked_at + times(PAUSE_PER_PROXY, self.entries.len())).await;
+        let refresh_at = self.entries.values().filter_map(|it| it.refresh_at).min();
+        self.has_new_states = match refresh_at {
+            Some(at) => timeout_at(at, changed).await.is_ok(),
+            None => {
+                changed.await;
+                true
+            }
+        };
+        self.checked_at = Instant::now();
+    }
+}
+
+fn times(each: Duration, count: usize) -> Duration {
+    each.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX))
+}
+
+/// Splits reports into requests of limited size.
+pub(super) fn batches<K>(reports: Vec<Report<K>>) -> Vec<Vec<Report<K>>> {
+    let mut batches: Vec<Vec<_>> = Vec::new();
+    let mut flows = 0;
+    for report in reports {
+        let added = report.2.as_ref().map_or(0, |it| it.flows.len());
+        flows += added;
+        match batches.last_mut() {
+            Some(last) if last.len() < ReportProxies::MAX_PROXIES && flows <= BATCH_FLOWS => last.push(report),
+            _ => {
+                flows = added;
+                batches.push(vec![report]);
+            }
+        }
+    }
+    batches
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use model::{Timestamp, mesh::traffic::{Counts, Direction, Flow, FlowKey}};
+
+    use super::*;
+
+    fn traffic(failed: u64) -> Traffic {
+        let latest = Counts { calls: 10, failures: [(Reason::Reset, failed)].into() };
+        let flow = Flow {
+            key: FlowKey { direction: Direction::Inbound, source: None, destination: None },
+            is_http: true, recent: latest.clone(), period: MIN_REFRESH, latest,
+            last_call_age: Duration::ZERO, latency: None, last_error: None,
+        };
+        Traffic { flows: vec![flow; 200], is_truncated: false }
+    }
+
+    #[test]
+    fn an_acknowledgement_alone_causes_no_report() {
+        let status = |connected, at| {
+            let last_acknowledged_at = Some(Timestamp(at));
+            vec![("p", ProxyStatus { connected, last_acknowledged_at, ..ProxyStatus::default() })]
+        };
+        let mut sent = Sent::default();
+        let mut replace = |all| -> Vec<_> { sent.replace(all, 1, |_| None).into_iter().map(|it| (it.0, it.1)).collect() };
+        assert_eq!(replace(status(true, 1)), status(true, 1));
+        assert!(replace(status(true, 2)).is_empty());
+        assert_eq!(replace(status(false, 3)), status(false, 3));
+        replace(Vec::new());
+        assert_eq!(replace(status(false, 3)).len(), 1, "registered again");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_large_cluster_reports_states_at_once_and_figures_slowly() {
+        let mut sent = Sent::default();
+        let report = |sent: &mut Sent<_>, traffic: Traffic| {
+            sent.replace(vec![("p", ProxyStatus::default())], 5_000, |_| Some(traffic.clone())).len()
+        };
+        let start = Instant::now();
+        assert_eq!(report(&mut sent, traffic(0)), 1);
+        sent.traffic_due(ready(())).await;
+        assert_eq!(report(&mut sent, traffic(0)), 0);
+        sent.traffic_due(pending()).await;
+        assert_eq!((report(&mut sent, traffic(0)), start.elapsed().as_secs()), (1, 15));
+        sent.traffic_due(ready(())).await;
+        assert_eq!((report(&mut sent, traffic(9)), start.elapsed().as_secs()), (1, 15));
+        sent.traffic_due(pending()).await;
+        assert_eq!((report(&mut sent, Traffic::default()), start.elapsed().as_secs()), (1, 18));
+        assert!(timeout_at(start + 99 * MAX_REFRESH, sent.traffic_due(pending())).await.is_err());
+    }
+
+    #[test]
+    fn a_request_has_a_limited_number_of_flows() {
+        let reports = vec![("p", ProxyStatus::default(), Some(traffic(0))); 5];
+        assert_eq!(batches(reports).iter().map(Vec::len).collect::<Vec<_>>(), [2, 2, 1]);
+    }
+}

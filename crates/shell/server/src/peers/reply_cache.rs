@@ -1,0 +1,144 @@
+//! Peers' replies to the inquiries that queries depend on.
+//!
+//! A query cannot wait for a peer. It reads the last reply, which marks the inquiry as wanted, and
+//! the server repeats wanted inquiries in turn. Nothing is sent while no reader wants a reply.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use model::Str;
+use parking_lot::Mutex;
+use raft::rt::{self, Instant, channel::Notify};
+use troubleshoot::destination::{Facts, Inquiry, Unchecked};
+
+/// Method by which a follower has the leader send an inquiry.
+pub(crate) const INQUIRE_METHOD: &str = "peering.inquire";
+
+const MAX_ENTRIES: usize = 2_048;
+const MAX_BYTES: usize = 8 << 20;
+/// Minimum time between two inquiries to one peer. Traces need the rest of the peer's rate limit.
+const TICK: Duration = Duration::from_millis(250);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
+/// Time for which an inquiry is repeated after a read. A live page reads every 5 s.
+const WANTED_FOR: Duration = Duration::from_secs(12);
+const MAX_AGE: Duration = Duration::from_secs(30);
+
+/// A peering's ID and an encoded inquiry.
+type Key = (Str, Vec<u8>);
+
+#[derive(Debug)]
+struct Entry {
+    read_at: Instant,
+    asked_at: Option<Instant>,
+    reply: Option<(Instant, Arc<[u8]>)>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ReplyCache {
+    entries: Mutex<BTreeMap<Key, Entry>>,
+    added: Notify,
+}
+
+impl ReplyCache {
+    pub(crate) fn get(&self, id: &Str, inquiry: &[u8]) -> Option<Arc<[u8]>> {
+        self.get_within(id, inquiry, MAX_AGE)
+    }
+
+    pub(super) fn get_within(&self, id: &Str, inquiry: &[u8], max_age: Duration) -> Option<Arc<[u8]>> {
+        let now = rt::now();
+        let key = (id.clone(), inquiry.to_vec());
+        let mut entries = self.entries.lock();
+        if let Some(entry) = entries.get_mut(&key) {
+            entry.read_at = now;
+            return entry.reply.clone().filter(|(at, _)| now < *at + max_age).map(|(_, it)| it);
+        }
+        if entries.len() < MAX_ENTRIES && Inquiry::decode(inquiry).is_some() {
+            entries.insert(key, Entry { read_at: now, asked_at: None, reply: None });
+            self.added.notify_one();
+        }
+        None
+    }
+
+    /// Returns `true` if the reply differs from the previous one.
+    pub(super) fn record(&self, key: &Key, result: Result<Facts, Unchecked>) -> bool {
+        let mut entries = self.entries.lock();
+        let others = entries.iter().filter(|(other, _)| *other != key);
+        let bytes: usize = others.flat_map(|(_, it)| &it.reply).map(|(_, it)| it.len()).sum();
+        let Some(entry) = entries.get_mut(key) else { return false };
+        entry.asked_at = Some(rt::now());
+        if result == Err(Unchecked::RateLimited) {
+            return false;
+        }
+        let reply = result.ok().filter(|_| bytes < MAX_BYTES).map(|it| Arc::from(it.to_reply()));
+        let previous = std::mem::replace(&mut entry.reply, reply.clone().map(|it| (rt::now(), it)));
+        previous.map(|(_, it)| it) != reply
+    }
+
+    /// Returns, for each peering, the due inquiry that has waited longest.
+    fn take_due(&self) -> Vec<Key> {
+        let now = rt::now();
+        let mut entries = self.entries.lock();
+        entries.retain(|_, entry| now < entry.read_at + WANTED_FOR);
+        let is_due = |entry: &Entry| entry.asked_at.is_none_or(|at| now >= at + REFRESH_INTERVAL);
+        let mut due: Vec<_> = entries.iter_mut().filter(|(_, entry)| is_due(entry)).collect();
+        due.sort_by_key(|(key, entry)| (key.0.clone(), entry.asked_at));
+        due.dedup_by_key(|(key, _)| key.0.clone());
+        for (_, entry) in &mut due {
+            entry.asked_at = Some(now);
+        }
+        due.into_iter().map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Repeats the wanted inquiries through `ask`, and calls `notify` at most once a second if a
+    /// reply has changed. Never returns.
+    pub(super) async fn run<F: Future<Output = Result<Facts, Unchecked>>>(&self, ask: impl Fn(Key) -> F, notify: impl Fn()) {
+        let mut open = FuturesUnordered::new();
+        let mut has_changed = false;
+        let mut notify_at = rt::now();
+        loop {
+            if open.is_empty() && self.entries.lock().is_empty() {
+                self.added.notified().await;
+            }
+            for key in self.take_due() {
+                let asking = ask(key.clone());
+                open.push(async move { self.record(&key, asking.await) });
+            }
+            let next_tick = rt::now() + TICK;
+            while let Ok(Some(is_new)) = rt::timeout_at(next_tick, open.next()).await {
+                has_changed |= is_new;
+            }
+            if rt::now() >= notify_at && std::mem::take(&mut has_changed) {
+                notify();
+                notify_at = rt::now() + 4 * TICK;
+            }
+            rt::sleep(next_tick.saturating_duration_since(rt::now())).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::QualifiedName;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn asks_in_turn_at_a_limited_rate_and_only_while_a_reader_wants_it() {
+        let cache = ReplyCache::default();
+        for number in 0..100 {
+            let name = QualifiedName::in_default_namespace(&format!("s{number}"));
+            let inquiry = Inquiry { source: name.clone(), destination: name, is_passive: true };
+            assert_eq!(cache.get(&"id".into(), &inquiry.encode()), None);
+        }
+        let asked = Mutex::new(Vec::new());
+        let ask = |key| {
+            asked.lock().push(key);
+            std::future::ready(Err(Unchecked::Unsupported))
+        };
+        drop(rt::timeout_at(rt::now() + 10 * WANTED_FOR, cache.run(ask, || panic!())).await);
+        let asked = asked.into_inner();
+        assert_eq!(asked.len(), 48);
+        assert_eq!(std::collections::BTreeSet::from_iter(asked).len(), 48);
+        assert!(cache.entries.lock().is_empty());
+    }
+}
