@@ -126,11 +126,16 @@ pub(crate) fn call<'a>(
 
 /// Serves a request that is known to come from a server.
 pub(super) fn dispatch<'a>(
-    _agent: &'a Agent,
+    agent: &'a Agent,
     method: &'a str,
-    _request: Value,
+    request: Value,
 ) -> BoxFuture<'a, Result<Value, String>> {
-    Box::pin(async move { Err(format!("the agent lacks the method {method:?}; upgrade it")) })
+    Box::pin(async move {
+        match method {
+            super::gateway_dials::METHOD => super::gateway_dials::serve(agent, request).await,
+            _ => Err(format!("the agent lacks the method {method:?}; upgrade it")),
+        }
+    })
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use state::{Reader, Store};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::sent::{Report, Sent, batches};
-use super::Agent;
+use super::{Agent, dial_relay};
 
 /// Minimum interval at which every status is repeated.
 const MIN_INTERVAL: Duration = Duration::from_secs(15);
@@ -30,7 +30,11 @@ const TYPICAL_SERVERS: usize = 3;
 
 /// Never returns.
 pub(super) async fn run(agent: &Agent) {
-    tokio::join!(report_local_proxies(agent), report_catalog_proxies(agent));
+    tokio::join!(
+        report_local_proxies(agent),
+        report_catalog_proxies(agent),
+        dial_relay::run(agent)
+    );
 }
 
 async fn report_local_proxies(agent: &Agent) {
@@ -40,12 +44,12 @@ async fn report_local_proxies(agent: &Agent) {
     let mut has_warned = false;
     let mut repeat_at = Instant::now();
     let mut interval = MIN_INTERVAL;
-let mut members = 1;
+    let mut members = 1;
     loop {
         registrations.mark_unchanged();
         if Instant::now() >= repeat_at {
             members = agent.pool().members().len();
-interval = repeat_interval(members);
+            interval = repeat_interval(members);
             repeat_at = Instant::now() + jittered(interval);
             sent = Sent::default();
         }
@@ -53,7 +57,7 @@ interval = repeat_interval(members);
         let ids = agent.local().proxies().ids().into_iter();
         let all = ids.map(|id| (id.clone(), configs.status_for_leader(&id).truncated())).collect();
         let due = sent.replace(all, members, |id| configs.traffic(id));
-let result = send(agent, due, VALID_INTERVALS * interval).await;
+        let result = send(agent, due, VALID_INTERVALS * interval).await;
         let cause = result.as_ref().err().and_then(lasting_cause);
         if let Some(cause) = cause.as_ref().filter(|_| !has_warned) {
             tracing::warn!("the status of this node's proxies is unknown to other agents: {cause}");
@@ -66,7 +70,7 @@ let result = send(agent, due, VALID_INTERVALS * interval).await;
             sleep(jittered(if cause.is_some() { interval } else { interval / RETRIES })).await;
             continue;
         }
-let has_proxies = !sent.is_empty();
+        let has_proxies = !sent.is_empty();
         tokio::select! {
             () = configs.status_changed() => {}
             () = sent.traffic_due(configs.traffic_changed()) => {}
@@ -85,7 +89,10 @@ async fn send(
 ) -> Result<(), RpcError> {
     let node = agent.local().node();
     for batch in batches(statuses) {
-        let (proxies, traffic) = batch.into_iter().map(|(id, status, traffic)| ((id.namespace, id.id, status), traffic)).unzip();
+        let (proxies, traffic) = batch
+            .into_iter()
+            .map(|(id, status, traffic)| ((id.namespace, id.id, status), traffic))
+            .unzip();
         let partition = node.partition.clone();
         let node = node.node.clone();
         let report = ReportProxies { partition, node, valid_for, proxies, traffic };
@@ -106,15 +113,15 @@ async fn report_catalog_proxies(agent: &Agent) {
         }
         let deadline = configs.catalog_status_deadline();
         let all = configs.catalog_statuses(&|proxy| is_registered(&server.store(), proxy));
-let due = sent.replace(all, TYPICAL_SERVERS, |proxy| configs.catalog_traffic(proxy));
-if let Err(error) = send_streams(server, due).await {
+        let due = sent.replace(all, TYPICAL_SERVERS, |proxy| configs.catalog_traffic(proxy));
+        if let Err(error) = send_streams(server, due).await {
             tracing::debug!(%error, "failed to report the status of proxies without an agent; will retry");
             sent = Sent::default();
             sleep(jittered(MIN_INTERVAL / RETRIES)).await;
             continue;
         }
         let wake_at = deadline.map_or(repeat_at, |at| at.min(repeat_at));
-let has_proxies = !sent.is_empty();
+        let has_proxies = !sent.is_empty();
         tokio::select! {
             () = configs.catalog_status_changed() => {}
             () = sent.traffic_due(configs.catalog_traffic_changed()) => {}
@@ -141,12 +148,15 @@ async fn send_streams(
             let row = (id.namespace, id.id, status);
             match reports.last_mut() {
                 Some(last) if last.partition == partition && last.node == node => {
-                    last.proxies.push(row); last.traffic.push(traffic);
+                    last.proxies.push(row);
+                    last.traffic.push(traffic);
                 }
                 _ => reports.push(ReportProxies {
-                    partition, node,
+                    partition,
+                    node,
                     valid_for: VALID_INTERVALS * MIN_INTERVAL,
-                    proxies: vec![row], traffic: vec![traffic],
+                    proxies: vec![row],
+                    traffic: vec![traffic],
                 }),
             }
         }
