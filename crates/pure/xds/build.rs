@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "discovery.proto",
     "base.proto",
     "cluster.proto",
@@ -12,6 +12,7 @@ const FILES: [&str; 9] = [
     "route.proto",
     "rbac.proto",
     "jwt.proto",
+    "traffic.proto",
 ];
 
 /// Names of the messages that may contain a private key. `src/proto.rs` implements their `Debug`.
@@ -24,6 +25,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         // Ordered maps make the encoding, and so the version of a resource, deterministic.
         .btree_map(["."])
         .bytes(["."])
+        .extern_path(".envoy.Extensions", "crate::node_extensions::NodeExtensions")
         .skip_debug(SECRET)
         .compile_fds(descriptors)?;
     Ok(())

@@ -21,7 +21,8 @@ pub use proxy_config::{BootstrapError, ProxyConfig};
 
 use admin::StaticResources;
 
-const AGENT_CLUSTER: &str = "local_agent";
+/// Name of the cluster of the agent, as in Consul. It is the `:authority` of the xDS stream.
+pub const AGENT_CLUSTER: &str = "local_agent";
 /// Key of [`Bootstrap::credential`] in the metadata of the xDS stream.
 pub const CREDENTIAL_KEY: &str = "x-consul-xds-credential";
 /// Key of [`Bootstrap::drain_seconds`] in the metadata of the node.

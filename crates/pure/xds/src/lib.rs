@@ -1,12 +1,15 @@
 //! Envoy configuration: resources rendered from a plan, and the delta xDS protocol, without I/O.
 
 pub mod bootstrap;
+mod node_extensions;
 pub mod proto;
 mod resource;
+pub mod traffic;
 
 mod render;
 mod session;
 
+pub use node_extensions::NodeExtensions;
 pub use render::Renderer;
 pub use resource::{Changes, Fallback, Resource, ResourceType, Resources, Version};
 pub use session::{Progress, Receipt, RejectedResource, Rejection, Session, TooManySubscriptions};

@@ -39,6 +39,8 @@ mod route_jwt;
 mod secrets;
 mod tls;
 mod tracing;
+mod traffic;
+mod traffic_clusters;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -54,6 +56,7 @@ use secrets::Secrets;
 use crate::{
     proto::DeltaDiscoveryRequest,
     resource::{Changes, ResourceType, Resources, Version},
+    traffic::Reporting,
 };
 
 /// The current resources of one proxy.
@@ -68,6 +71,7 @@ pub struct Renderer {
     clusters_by_query: BTreeMap<EndpointsQuery, Vec<Str>>,
     resources: Resources,
     revocations: Revocations,
+    reporting: Option<Reporting>,
     warnings: Vec<String>,
 }
 
@@ -115,6 +119,26 @@ impl Renderer {
             self.render_all()
         } else {
             self.render_parts(update)
+        }
+    }
+
+    /// Sets how Envoy reports its calls, if the plan allows it. Only a change from or to `None`
+    /// changes listeners.
+    pub fn set_reporting(&mut self, reporting: Option<&Reporting>) -> Changes {
+        let mut changes = Changes::new();
+        if self.reporting.as_ref() == reporting {
+            return changes;
+        }
+        let previous = std::mem::replace(&mut self.reporting, reporting.cloned());
+        let is_allowed = self.plan.as_ref().is_some_and(|plan| plan.destinations.is_some());
+        match previous.zip(reporting) {
+            Some((old, new)) if is_allowed && old.sampling == new.sampling => {
+                let mut output = Output::default();
+                traffic_clusters::render(new, &mut output);
+                self.store(&output, &mut changes);
+                changes
+            }
+            _ => self.render_all(),
         }
     }
 
@@ -186,7 +210,11 @@ impl Renderer {
         }
         let denies_all = self.inputs.denies_all;
         let revocations = &mut self.revocations;
-        listener::render_all(&plan, &self.secrets, denies_all, revocations, &mut output);
+        let reporting = self.reporting.as_ref().filter(|_| plan.destinations.is_some());
+        if let Some(reporting) = reporting {
+            traffic_clusters::render(reporting, &mut output);
+        }
+        listener::render_all(&plan, &self.secrets, denies_all, revocations, reporting, &mut output);
         revocations.apply_to_versions(&mut output.resources);
         extension::apply_all(&plan, &mut output);
 

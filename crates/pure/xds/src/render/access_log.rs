@@ -81,8 +81,8 @@ impl AccessLogs {
         let log = self.logger.iter().filter(|_| self.logs_listeners).map(|logger| AccessLog {
             name: "Consul Listener Log".into(),
             filter: Some(proto::AccessLogFilter {
-                status_code_filter: None,
                 response_flag_filter: response_flag_filter.clone(),
+..Default::default()
             }),
             typed_config: Some(logger.clone()),
         });

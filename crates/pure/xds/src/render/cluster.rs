@@ -22,7 +22,7 @@ use crate::{
     resource::{Resource, ResourceType},
 };
 
-const HTTP_OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
+pub(super) const HTTP_OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
 /// Name of the cluster of a sidecar's own service.
 const LOCAL_APP: &str = "local_app";
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -196,7 +196,7 @@ fn set_application(message: &mut proto::Cluster, address: &ApplicationAddress) {
     message.load_assignment = Some(assignment(&message.name, vec![only]));
 }
 
-fn set_failover(message: &mut proto::Cluster, clusters: &[Str]) {
+pub(super) fn set_failover(message: &mut proto::Cluster, clusters: &[Str]) {
     if clusters.is_empty() {
         return;
     }
@@ -225,7 +225,7 @@ fn is_host_name(address: &str) -> bool {
     host(address).parse::<IpAddr>().is_err()
 }
 
-fn assignment(name: &str, lb_endpoints: Vec<LbEndpoint>) -> ClusterLoadAssignment {
+pub(super) fn assignment(name: &str, lb_endpoints: Vec<LbEndpoint>) -> ClusterLoadAssignment {
     let endpoints = vec![proto::LocalityLbEndpoints { lb_endpoints, priority: 0 }];
     ClusterLoadAssignment { cluster_name: name.into(), endpoints, policy: None }
 }

@@ -12,7 +12,7 @@ use model::{
     envoy_extension::{Change, EnvoyConfig, PatchedResource, Position},
 };
 
-use super::{http, output::Output, patch};
+use super::{http, output::Output, patch, traffic};
 use crate::{
     proto::{
         AccessLog, Any, Filter, FilterChain, HttpConnectionManager, Listener, Message, TcpProxy,
@@ -130,7 +130,8 @@ fn extend_chain(
     let config = &mut last.typed_config.as_mut()?.value;
     if last.name == TCP_PROXY {
         let mut proxy = TcpProxy::decode(config.clone()).ok()?;
-        proxy.access_log.extend(logs);
+        let filter = proxy.access_log_options.map(|_| traffic::not_periodic());
+        proxy.access_log.extend(logs.map(|log| AccessLog { filter: filter.clone(), ..log }));
         *config = proxy.encode_to_vec().into();
         insert_filters(filters, extensions, false, output);
         return Some(());
@@ -176,7 +177,8 @@ fn locate(filters: &[Filter], position: &Position) -> Option<usize> {
     // Intentions take two filters, which count as one so that nothing runs between them.
     let is_rbac = |name: &str| matches!(name, HTTP_RBAC | NETWORK_RBAC);
     match position {
-        Position::First => Some(0),
+        // The sampling filter stays first, because it must see the requests that others refuse.
+        Position::First => Some(first(traffic::SAMPLING_FILTER).map_or(0, |index| index + 1)),
         Position::Last => Some(filters.len()),
         Position::BeforeLast(name) if !is_rbac(name) => last(name),
         Position::AfterFirst(name) if !is_rbac(name) => Some(first(name)? + 1),

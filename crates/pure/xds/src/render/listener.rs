@@ -24,11 +24,12 @@ use super::{
     revocations::Revocations,
     route, route_jwt,
     secrets::{self, Secrets},
-    tls,
+    tls, traffic,
 };
 use crate::{
     proto::{self, Address, Any, Empty, Filter, Metadata, TrafficDirection, TransportSocket},
     resource::{Resource, ResourceType},
+    traffic::Reporting,
 };
 
 /// Maximum length of the path of a Unix socket on Linux, in bytes.
@@ -40,6 +41,7 @@ struct ListenerRenderer<'a> {
     denies_all: bool,
     revocations: &'a mut Revocations,
     logs: AccessLogs,
+    reporting: Option<&'a Reporting>,
     /// Validators by the peers that they accept. A gateway's exports have few different sets.
     validators: BTreeMap<&'a BTreeSet<PeerName>, Option<Any>>,
     output: &'a mut Output,
@@ -51,12 +53,13 @@ pub(super) fn render_all(
     secrets: &Secrets,
     denies_all: bool,
     revocations: &mut Revocations,
+    reporting: Option<&Reporting>,
     output: &mut Output,
 ) {
     let logs = AccessLogs::new(&plan.access_logs, output);
     let validators = BTreeMap::new();
     let mut renderer =
-        ListenerRenderer { plan, secrets, denies_all, revocations, logs, validators, output };
+        ListenerRenderer { plan, secrets, denies_all, revocations, logs, reporting, validators, output };
     for listener in &plan.listeners {
         renderer.listener(listener);
     }
@@ -81,11 +84,15 @@ impl<'a> ListenerRenderer<'a> {
             }
             // A chain without filters closes its connections. It keeps its condition, so that they
             // do not reach a less specific chain.
-            chains.push(rendered.unwrap_or_else(|reason| {
+            let mut rendered = rendered.unwrap_or_else(|reason| {
                 self.output
                     .warn(format!("listener {} closes connections: {reason}", listener.name));
                 proto::FilterChain::default()
-            }));
+            });
+            if let Some((reporting, flow)) = self.reporting.zip(self.plan.flow(listener, Some(chain))) {
+                traffic::extend_chain(&mut rendered, chain, &flow, reporting, self.output);
+            }
+            chains.push(rendered);
         }
 
         // Envoy gets one copy of a chain for each of its server names and addresses.
@@ -105,6 +112,8 @@ impl<'a> ListenerRenderer<'a> {
             Direction::Unspecified => TrafficDirection::Unspecified,
         };
         let exact_balance = proto::ConnectionBalanceConfig { exact_balance: Some(Empty {}) };
+        let mut access_log = self.logs.of_listener();
+        access_log.extend(self.reporting.and_then(|it| traffic::listener_log(self.plan, listener, it)));
         let message = proto::Listener {
             name: listener.name.to_string(),
             address: Some(address),
@@ -117,7 +126,7 @@ impl<'a> ListenerRenderer<'a> {
             continue_on_listener_filters_timeout: conditions.has_optional_tls(),
             traffic_direction: direction.into(),
             connection_balance_config: listener.balances_connections.then_some(exact_balance),
-            access_log: self.logs.of_listener(),
+            access_log,
         };
         let resource = Resource::new(listener.name.clone(), &message, routes.into_iter().collect());
         self.output.resources.insert(ResourceType::Listener, resource);
@@ -148,6 +157,7 @@ impl<'a> ListenerRenderer<'a> {
                     cluster: Some(cluster.to_string()),
                     access_log: self.logs.of_filter(),
                     idle_timeout: idle_timeout.map(proto::duration),
+access_log_options: None,
                 };
                 let config =
                     Any::pack("envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy", &config);
@@ -176,6 +186,7 @@ impl<'a> ListenerRenderer<'a> {
         };
         let timeout = transport_socket.as_ref().map(|_| handshake_timeout);
         Ok(proto::FilterChain {
+            name: String::new(),
             filter_chain_match: None,
             filters,
             metadata,

@@ -1,0 +1,62 @@
+//! The extensions that are compiled into an Envoy, as far as reporting depends on them.
+
+use prost::{
+    DecodeError, Message,
+    bytes::{Buf, BufMut, Bytes},
+    encoding::{DecodeContext, WireType, bytes, skip_field, string},
+};
+
+/// A custom build that lacks one of these would reject the resources for reporting.
+const NEEDED: [&str; 5] = [
+    "envoy.access_loggers.open_telemetry",
+    "envoy.access_loggers.extension_filters.cel",
+    "envoy.clusters.aggregate",
+    "envoy.filters.http.header_mutation",
+    "envoy.filters.http.header_to_metadata",
+];
+const NAME_FIELD: u32 = 1;
+
+/// The merged elements of `Node.extensions`. Its size does not depend on the request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct NodeExtensions([bool; NEEDED.len()]);
+
+impl NodeExtensions {
+    /// The extensions of an Envoy that can report.
+    pub const ALL: Self = Self([true; NEEDED.len()]);
+
+    fn names(self) -> impl Iterator<Item = String> {
+        NEEDED.into_iter().zip(self.0).filter(|(_, has)| *has).map(|(name, _)| name.to_owned())
+    }
+}
+
+impl Message for NodeExtensions {
+    fn encode_raw(&self, buffer: &mut impl BufMut) {
+        self.names().for_each(|name| string::encode(NAME_FIELD, &name, buffer));
+    }
+
+    fn merge_field(
+        &mut self,
+        field: u32,
+        wire_type: WireType,
+        buffer: &mut impl Buf,
+        context: DecodeContext,
+    ) -> Result<(), DecodeError> {
+        if field != NAME_FIELD {
+            return skip_field(wire_type, field, buffer, context);
+        }
+        let mut name = Bytes::new();
+        bytes::merge(wire_type, &mut name, buffer, context)?;
+        for (has, needed) in self.0.iter_mut().zip(NEEDED) {
+            *has |= name == needed.as_bytes();
+        }
+        Ok(())
+    }
+
+    fn encoded_len(&self) -> usize {
+        self.names().map(|name| string::encoded_len(NAME_FIELD, &name)).sum()
+    }
+
+    fn clear(&mut self) {
+        *self = Self::default();
+    }
+}

@@ -1,0 +1,259 @@
+//! The access logs through which Envoy reports its calls, and their sampling.
+
+use std::time::Duration;
+
+use mesh::plan::{
+    Direction, DownstreamTls, FilterChain, Forwarding, Listener, Plan, Protocol, ProxyKind,
+};
+use model::{Str, mesh::traffic::FlowKey};
+
+use super::{matcher, output::Output};
+use crate::{
+    proto::{
+        self, AccessLog, AccessLogFilter, Any, Filter, Message, comparison_filter::Op,
+        fractional_percent::Denominator, string_matcher::MatchPattern,
+    },
+    resource::ResourceType,
+    traffic::{
+        Log, Reporting, Sampling,
+        entry::{
+            CLOSED_CHAIN, Format, Kind, LIMITED_CHAIN, OPEN_CONNECTION_MILLIS, SAMPLING_METADATA,
+        },
+    },
+};
+
+pub(super) const SAMPLING_FILTER: &str = "consul_report_sampling";
+/// Envoy requires a key under which its runtime could override a number. Nothing sets this one.
+const RUNTIME_KEY: &str = "unset";
+
+/// Returns the log of the connections that no filter logs. It must not depend on the filter chains,
+/// because a change would drain all of them.
+pub(super) fn listener_log(
+    plan: &Plan,
+    listener: &Listener,
+    reporting: &Reporting,
+) -> Option<AccessLog> {
+    plan.flow(listener, None)?;
+    if plan.kind == ProxyKind::Sidecar && listener.direction != Direction::Inbound {
+        return None;
+    }
+    // A TCP health check sends no server name, and causes no error of the TLS library.
+    let unmatched = all(vec![flags(&["NR"]), cel("connection.requested_server_name!=''")]);
+    let refused = cel(&format!(
+        "connection.transport_failure_reason.contains('SSL routines')\
+         ||xds.filter_chain_name.startsWith('{CLOSED_CHAIN}')\
+         ||xds.filter_chain_name.startsWith('{LIMITED_CHAIN}')&&!connection.mtls"
+    ));
+    let format = Format { envoy_minor: reporting.envoy_minor, ..Format::default() };
+    Some(log(Kind::Listener, format, any(vec![unmatched, refused])))
+}
+
+/// Names a rendered chain, and adds the logs to its last filter.
+pub(super) fn extend_chain(
+    rendered: &mut proto::FilterChain,
+    chain: &FilterChain,
+    flow: &FlowKey,
+    reporting: &Reporting,
+    output: &mut Output,
+) {
+    let Some(config) = rendered.filters.last_mut().and_then(|it| it.typed_config.as_mut()) else {
+        rendered.name = format!("{CLOSED_CHAIN}{}", chain.stat_prefix);
+        return;
+    };
+    let prefix = if chain.max_connections.is_some_and(|max| max > 0) { LIMITED_CHAIN } else { "" };
+    rendered.name = format!("{prefix}{}", chain.stat_prefix);
+    let mut format = Format {
+        envoy_minor: reporting.envoy_minor,
+        has_caller: matches!(chain.tls, Some(DownstreamTls::Mutual { .. })),
+        has_grpc: false,
+        is_routed: flow.destination.is_none(),
+    };
+    if let Forwarding::Http(http) = &chain.forwarding {
+        let Ok(mut manager) = proto::HttpConnectionManager::decode(config.value.clone()) else { return };
+        format.has_grpc = http.protocol != Protocol::Http;
+        extend_routes(&http.route_name, format.is_routed, reporting, output);
+        manager.http_filters.insert(0, Filter::inline(SAMPLING_FILTER, sampling(Sampling::default())));
+        manager.access_log.extend(request_logs(format));
+        config.value = manager.encode_to_vec().into();
+    } else {
+        let Ok(mut proxy) = proto::TcpProxy::decode(config.value.clone()) else { return };
+        let interval = proto::duration(Duration::from_millis(OPEN_CONNECTION_MILLIS.into()));
+        proxy.access_log_options =
+            Some(proto::TcpAccessLogOptions { access_log_flush_interval: Some(interval) });
+        proxy.access_log.iter_mut().for_each(|log| log.filter = Some(not_periodic()));
+        proxy.access_log.extend(connection_logs(format));
+        config.value = proxy.encode_to_vec().into();
+    }
+}
+
+/// Returns the filter that keeps the entries about open connections out of an operator's log.
+pub(super) fn not_periodic() -> AccessLogFilter {
+    let types = vec![proto::log_type_filter::LogType::TcpPeriodic.into()];
+    let log_type_filter = Some(proto::LogTypeFilter { types, exclude: true });
+    AccessLogFilter { log_type_filter, ..Default::default() }
+}
+
+fn extend_routes(name: &Str, is_routed: bool, reporting: &Reporting, output: &mut Output) {
+    if !is_routed && !reporting.sampling.contains_key(&(name.clone(), None)) {
+        return;
+    }
+    let Some(resource) = output.resources.get(ResourceType::Route, name) else { return };
+    let Ok(mut routes) = proto::RouteConfiguration::decode(resource.encoded.clone()) else {
+        return;
+    };
+    for host in &mut routes.virtual_hosts {
+        if is_routed {
+            // A log format can name the route, but not its virtual host.
+            host.routes.iter_mut().for_each(|route| route.name.clone_from(&host.name));
+        }
+        let id = (name.clone(), is_routed.then(|| host.name.as_str().into()));
+        if let Some(chosen) = reporting.sampling.get(&id) {
+            host.typed_per_filter_config.insert(SAMPLING_FILTER.into(), sampling(*chosen));
+        }
+    }
+    output.add(ResourceType::Route, name, &routes);
+}
+
+/// Returns a configuration of the sampling filter. It is `header_to_metadata`, because a route
+/// cannot override `set_metadata` in older versions.
+fn sampling(sampling: Sampling) -> Any {
+    if sampling == Sampling::IMPLIED {
+        let disabled = proto::RouteFilterConfig { disabled: true };
+        return Any::pack("envoy.config.route.v3.FilterConfig", &disabled);
+    }
+    let (namespace, key) = SAMPLING_METADATA;
+    let on_header_present = Some(proto::MetadataEntry {
+        metadata_namespace: namespace.into(),
+        key: key.into(),
+        value: sampling.metadata(),
+        regex_value_rewrite: None,
+    });
+    let rule = proto::HeaderRule { header: ":method".into(), on_header_present, remove: false };
+    let config = proto::HeaderToMetadata { request_rules: vec![rule] };
+    Any::pack("envoy.extensions.filters.http.header_to_metadata.v3.Config", &config)
+}
+
+fn request_logs(format: Format) -> Vec<AccessLog> {
+    let status =
+        |op, code| AccessLogFilter { status_code_filter: compare(op, code), ..Default::default() };
+    // Applications often respond with 404, and Envoy's own has a flag.
+    let not_404 = any(vec![status(Op::Le, 403), status(Op::Ge, 405)]);
+    let mut failures = vec![flags(&[]), all(vec![status(Op::Ge, 400), not_404])];
+    if format.has_grpc {
+        let prefix = matcher::string(MatchPattern::Prefix("application/grpc".into()), false);
+        let header = Some(proto::HeaderMatcher {
+            name: "content-type".into(),
+            string_match: Some(prefix),
+            ..Default::default()
+        });
+        let header_filter = Some(proto::HeaderFilter { header });
+        let grpc_status_filter = Some(proto::GrpcStatusFilter { statuses: vec![0], exclude: true });
+        failures.push(all(vec![
+            AccessLogFilter { header_filter, ..Default::default() },
+            AccessLogFilter { grpc_status_filter, ..Default::default() },
+        ]));
+    }
+    let failures = [any(failures)].into_iter().chain(Log::Failures.stages().map(stage));
+    vec![
+        log(Kind::Request(Log::Calls), format, all(Log::Calls.stages().map(stage).into())),
+        log(Kind::Request(Log::Failures), format, all(failures.collect())),
+    ]
+}
+
+fn connection_logs(format: Format) -> [AccessLog; 2] {
+    // Of the periodic entries, only the first passes.
+    let duration_filter = compare(Op::Le, OPEN_CONNECTION_MILLIS * 3 / 2);
+    let is_new = AccessLogFilter { duration_filter, ..Default::default() };
+    let (has_bytes, has_failed) = if format.has_caller {
+        let is_denied = cel("connection.termination_details!=''");
+        ("connection.mtls&&request.size+response.size>0", any(vec![flags(&[]), is_denied]))
+    } else {
+        ("request.size+response.size>0", flags(&[]))
+    };
+    [
+        log(Kind::Connection(Log::Calls), format, all(vec![is_new, cel(has_bytes)])),
+        log(Kind::Connection(Log::Failures), format, all(vec![not_periodic(), has_failed])),
+    ]
+}
+
+/// Returns a log. Envoy shares one buffer among the logs of the same kind and format.
+fn log(kind: Kind, format: Format, filter: AccessLogFilter) -> AccessLog {
+    let envoy_grpc = Some(proto::EnvoyGrpc { cluster_name: kind.log().cluster().into() });
+    // Without a timeout, unanswered reports would fill the circuit breaker that xDS also uses.
+    let timeout =
+        proto::GrpcHeader { key: "x-envoy-upstream-rq-timeout-ms".into(), value: "2000".into() };
+    let grpc_service =
+        Some(proto::GrpcService { envoy_grpc, timeout: None, initial_metadata: vec![timeout] });
+    let mut config = proto::OpenTelemetryLog {
+        body: Some(proto::LogBody { string_value: format.render(kind) }),
+        disable_builtin_labels: true,
+        ..Default::default()
+    };
+    if format.envoy_minor >= 37 {
+        config.grpc_service = grpc_service;
+    } else {
+        config.common_config = Some(proto::CommonGrpcLog {
+            log_name: "consul".into(),
+            grpc_service,
+            transport_api_version: proto::ApiVersion::V3.into(),
+        });
+    }
+    let type_name =
+        "envoy.extensions.access_loggers.open_telemetry.v3.OpenTelemetryAccessLogConfig";
+    let typed_config = Some(Any::pack(type_name, &config));
+    AccessLog { name: "consul_report".into(), filter: Some(filter), typed_config }
+}
+
+/// Returns a stage of sampling, which the requests whose metadata has its `name` skip.
+fn stage(name: char) -> AccessLogFilter {
+    let (namespace, key) = SAMPLING_METADATA;
+    let string_match = Some(matcher::string(MatchPattern::Contains(name.into()), false));
+    let metadata_filter = Some(proto::MetadataFilter {
+        matcher: Some(proto::MetadataMatcher {
+            filter: namespace.into(),
+            path: vec![proto::MetadataSegment { key: key.into() }],
+            value: Some(proto::MetadataValueMatcher { string_match }),
+        }),
+        match_if_key_not_found: Some(Sampling::IMPLIED.metadata().contains(name)),
+    });
+    let runtime_filter = Some(proto::RuntimeFilter {
+        runtime_key: RUNTIME_KEY.into(),
+        percent_sampled: Some(proto::FractionalPercent {
+            numerator: 10_000 / Sampling::STAGE_WEIGHT,
+            denominator: Denominator::TenThousand.into(),
+        }),
+        use_independent_randomness: true,
+    });
+    any(vec![
+        AccessLogFilter { metadata_filter, ..Default::default() },
+        AccessLogFilter { runtime_filter, ..Default::default() },
+    ])
+}
+
+fn compare(op: Op, default_value: u32) -> Option<proto::StatusCodeFilter> {
+    let value = Some(proto::RuntimeUInt32 { default_value, runtime_key: RUNTIME_KEY.into() });
+    let comparison = Some(proto::ComparisonFilter { op: op.into(), value });
+    Some(proto::StatusCodeFilter { comparison })
+}
+
+/// Matches the given response flags or, if there are none, every flag.
+fn flags(names: &[&str]) -> AccessLogFilter {
+    let filter = proto::ResponseFlagFilter { flags: names.iter().map(|it| (*it).into()).collect() };
+    AccessLogFilter { response_flag_filter: Some(filter), ..Default::default() }
+}
+
+fn cel(expression: &str) -> AccessLogFilter {
+    // A string encodes as field 1, which is the expression.
+    let type_name = "envoy.extensions.access_loggers.filters.cel.v3.ExpressionFilter";
+    let typed_config = Some(Any::pack(type_name, &expression.to_owned()));
+    let extension_filter = Some(proto::ExtensionFilter { name: "cel".into(), typed_config });
+    AccessLogFilter { extension_filter, ..Default::default() }
+}
+
+fn all(filters: Vec<AccessLogFilter>) -> AccessLogFilter {
+    AccessLogFilter { and_filter: Some(proto::AndFilter { filters }), ..Default::default() }
+}
+
+fn any(filters: Vec<AccessLogFilter>) -> AccessLogFilter {
+    AccessLogFilter { or_filter: Some(proto::OrFilter { filters }), ..Default::default() }
+}

@@ -1,0 +1,16 @@
+//! Envoy's reports of its calls. `docs/internals/xds.md` gives the reasons for the design.
+//!
+//! Each filter chain has two OpenTelemetry access logs, one of all calls and one of those that may
+//! have failed. Their configuration is constant, because a change would drain connections. All that
+//! varies is in [`Reporting`]: the key and the address are in the cluster of each log, and the
+//! sampling is in the routes. A [`Decoder`] turns reports into batches, and a [`Sampler`] adapts
+//! the sampling to them.
+
+mod decoder;
+pub(crate) mod entry;
+mod reporting;
+mod sampling;
+
+pub use decoder::{Decoded, Decoder};
+pub use reporting::{CHECK_INTERVAL, CHECK_PATH, EXPORT_PATH, KEY_HEADER, Reporting, Target};
+pub use sampling::{HostId, Log, Sampler, Sampling};

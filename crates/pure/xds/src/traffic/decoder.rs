@@ -1,0 +1,164 @@
+//! Turns a report, which is an OpenTelemetry `ExportLogsServiceRequest`, into batches.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use mesh::{
+    plan::{Direction, DownstreamTls, FilterChain, Forwarding, Plan, ProxyKind},
+    traffic::{Batch, caller},
+};
+use model::{Str, mesh::traffic::Reason};
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+
+use super::{
+    entry::{CLOSED_CHAIN, Entry, Kind, LIMITED_CHAIN, Outcome},
+    sampling::{HostId, Log, Sampler, Sampling},
+};
+
+/// Field numbers of `resource_logs.scope_logs.log_records.body.string_value`.
+const ENTRY_PATH: [u32; 5] = [1, 2, 2, 5, 1];
+/// Maximum number of flows in one report. Envoy sends a report when it reaches 16 KiB.
+const MAX_FLOWS: usize = 512;
+
+/// Decodes the reports of one Envoy.
+#[derive(Debug, Default)]
+pub struct Decoder {
+    /// The TCP filter chains on which a response was seen. On the others, a connection without a
+    /// response is not counted, because their protocol may have none.
+    answering: BTreeSet<Str>,
+}
+
+#[derive(Debug, Default)]
+pub struct Decoded {
+    pub batches: Vec<Batch>,
+    /// Set if the report is from [`Log::Failures`], even if none of its calls has failed.
+    pub is_failure_log: bool,
+}
+
+/// The entries of a report that have the same filter chain, route and caller.
+struct Group<'p> {
+    batch: Batch,
+    chain: Option<&'p FilterChain>,
+    host: Option<HostId>,
+    connect_timeout: Option<Duration>,
+}
+
+impl Decoder {
+    /// Decodes a report, and counts its requests in `sampler`. Each call counts `scale` times.
+    /// Returns `None` for invalid protobuf. Entries that the plan does not explain are skipped.
+    pub fn decode(
+        &mut self,
+        report: &[u8],
+        plan: &Plan,
+        scale: u64,
+        sampler: &mut Sampler,
+    ) -> Option<Decoded> {
+        let mut groups = BTreeMap::new();
+        let mut is_failure_log = false;
+        visit(report, &ENTRY_PATH, &mut |bytes| {
+            let Some(entry) = str::from_utf8(bytes).ok().and_then(Entry::parse) else { return };
+            is_failure_log |= entry.kind.log() == Log::Failures;
+            let id = [entry.chain, entry.host, entry.cluster, entry.caller, entry.forwarded_caller];
+            if (groups.len() < MAX_FLOWS || groups.contains_key(&id))
+                && let Some(group) = groups.entry(id).or_insert_with(|| Group::of(&entry, plan))
+            {
+                self.add(&entry, group, plan, scale, sampler);
+            }
+        })?;
+        let batches = groups.into_values().flatten().map(|group| group.batch);
+        let batches = batches.filter(|batch| batch.counts.calls > 0).collect();
+        Some(Decoded { batches, is_failure_log })
+    }
+
+    /// Forgets the filter chains that a new plan lacks.
+    pub fn retain(&mut self, plan: &Plan) {
+        let chains = plan.listeners.iter().flat_map(|listener| &listener.filter_chains);
+        self.answering = chains.filter_map(|it| self.answering.take(&it.stat_prefix)).collect();
+    }
+
+    fn add(
+        &mut self,
+        entry: &Entry<'_>,
+        group: &mut Group<'_>,
+        plan: &Plan,
+        scale: u64,
+        sampler: &mut Sampler,
+    ) {
+        let mut weight = 1;
+        if let (Kind::Request(log), Some(host)) = (entry.kind, &group.host) {
+            weight = Sampling::from_metadata(entry.sampling).weight(log);
+            sampler.count(host.clone(), log, weight);
+        }
+        let name = group.chain.map(|chain| &chain.stat_prefix);
+        if entry.kind == Kind::Connection(Log::Calls) && entry.has_response {
+            self.answering.extend(name.cloned());
+        }
+        let reaches_application = plan.reaches_application(group.batch.key.direction);
+        let reason = match entry.outcome(reaches_application, group.connect_timeout) {
+            Some(Outcome::Succeeded) => None,
+            Some(Outcome::Failed(reason)) => Some(reason),
+            Some(Outcome::Unanswered) if name.is_some_and(|it| self.answering.contains(it)) => {
+                Some(Reason::Reset)
+            }
+            Some(Outcome::Unanswered) | None => return,
+        };
+        let error = reason.map(|reason| entry.error(reason));
+        group.batch.add(weight.saturating_mul(scale), entry.latency, error);
+    }
+}
+
+impl<'p> Group<'p> {
+    fn of(entry: &Entry<'_>, plan: &'p Plan) -> Option<Self> {
+        let name = entry.chain.trim_start_matches(CLOSED_CHAIN).trim_start_matches(LIMITED_CHAIN);
+        let (mut key, chain) = plan.listeners.iter().find_map(|listener| {
+            let chain = listener.filter_chains.iter().find(|it| &*it.stat_prefix == name);
+            let has_log =
+                plan.kind != ProxyKind::Sidecar || listener.direction == Direction::Inbound;
+            let is_match = chain.is_some() || (name.is_empty() && has_log);
+            Some((is_match.then(|| plan.flow(listener, chain))??, chain))
+        })?;
+        if let Some(DownstreamTls::Mutual { peers, .. }) = chain.and_then(|it| it.tls.as_ref()) {
+            let forwarded = Some(entry.forwarded_caller).filter(|id| !id.is_empty());
+            let partition = &plan.tenancy.partition;
+            key.source = caller(&plan.trust_for(peers), partition, entry.caller, forwarded);
+        }
+        let mut host = None;
+        let mut connect_timeout = None;
+        match chain.map(|chain| &chain.forwarding) {
+            Some(Forwarding::Http(http)) => {
+                let named = http.virtual_hosts.iter().find(|it| &*it.name == entry.host);
+                host = Some((http.route_name.clone(), named.map(|it| it.name.clone())));
+                if key.destination.is_none() {
+                    let destinations = plan.destinations.as_ref()?;
+                    key.destination = destinations.of_route(entry.host, entry.cluster).cloned();
+                }
+            }
+            Some(Forwarding::Tcp { cluster, .. }) => {
+                connect_timeout = plan.clusters.get(cluster).map(|it| it.connect_timeout);
+            }
+            Some(Forwarding::Closed { .. }) | None => {}
+        }
+        Some(Self { batch: Batch::new(key, host.is_some()), chain, host, connect_timeout })
+    }
+}
+
+/// Passes each value of the nested field `path` to `found`. Unlike generated code it allocates
+/// nothing, so a report of empty messages cannot multiply in memory.
+fn visit<'a>(mut message: &'a [u8], path: &[u32], found: &mut impl FnMut(&'a [u8])) -> Option<()> {
+    let Some((wanted, rest)) = path.split_first() else {
+        found(message);
+        return Some(());
+    };
+    while !message.is_empty() {
+        let (field, wire_type) = decode_key(&mut message).ok()?;
+        if (field, wire_type) == (*wanted, WireType::LengthDelimited) {
+            let length = usize::try_from(decode_varint(&mut message).ok()?).ok()?;
+            visit(message.split_off(..length)?, rest, found)?;
+        } else {
+            skip_field(wire_type, field, &mut message, DecodeContext::default()).ok()?;
+        }
+    }
+    Some(())
+}

@@ -1,0 +1,302 @@
+//! One entry of a report: its format, and the outcome that it describes.
+//!
+//! An entry is a line for each field. Each kind of entry leaves the fields that it does not need
+//! empty, because every field costs Envoy time.
+
+use std::time::Duration;
+
+use mesh::traffic::response_failure;
+use model::mesh::traffic::{LastError, Reason};
+
+use super::sampling::Log;
+
+/// Namespace and key of the dynamic metadata that holds a request's sampling.
+pub(crate) const SAMPLING_METADATA: (&str, &str) = ("consul_report", "s");
+/// Age at which a TCP connection that is still open is logged, in milliseconds.
+pub(crate) const OPEN_CONNECTION_MILLIS: u32 = 1_000;
+/// Prefixes of the names of the filter chains that may close a connection without logging it.
+pub(crate) const CLOSED_CHAIN: &str = "closed:";
+pub(crate) const LIMITED_CHAIN: &str = "limited:";
+const FIELDS: usize = 18;
+/// The caller that a mesh gateway names. The ID follows the certificate's quoted subject, within
+/// which quotes are escaped.
+const FORWARDED_ID: &str = concat!(
+    "%CEL(connection.uri_san_peer_certificate.contains('/gateway/mesh/')?",
+    r#"re.extract(request.headers['x-forwarded-client-cert'],r'[^\\]";URI=([^;,]+)',r'\1'):'')%"#
+);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Request(Log),
+    Connection(Log),
+    /// A connection that may have been closed before it reached the last filter of a chain.
+    Listener,
+}
+
+const KINDS: [(Kind, &str); 5] = [
+    (Kind::Request(Log::Calls), "r"),
+    (Kind::Request(Log::Failures), "R"),
+    (Kind::Connection(Log::Calls), "c"),
+    (Kind::Connection(Log::Failures), "C"),
+    (Kind::Listener, "L"),
+];
+
+/// The properties of a filter chain and of its Envoy that select the fields.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Format {
+    pub(crate) envoy_minor: u32,
+    pub(crate) has_caller: bool,
+    pub(crate) has_grpc: bool,
+    /// Set if the destination depends on the request.
+    pub(crate) is_routed: bool,
+}
+
+impl Kind {
+    pub(crate) const fn log(self) -> Log {
+        match self {
+            Self::Request(log) | Self::Connection(log) => log,
+            Self::Listener => Log::Failures,
+        }
+    }
+}
+
+impl Format {
+    /// Returns Envoy's format string. Its fields are in the order of [`Entry`].
+    pub(crate) fn render(self, kind: Kind) -> String {
+        let when = |condition: bool, field: &'static str| if condition { field } else { "" };
+        let is_request = matches!(kind, Kind::Request(_));
+        let is_open = kind == Kind::Connection(Log::Calls);
+        let explains = kind != Kind::Request(Log::Calls);
+        // Each version is the oldest with which its fields were tested.
+        let since = |minor| self.envoy_minor >= minor;
+        let (details, latency) = match kind {
+            Kind::Request(_) if since(36) => {
+                ("%RESPONSE_CODE_DETAILS%", "%COMMON_DURATION(DS_RX_BEG:US_RX_BEG:us)%")
+            }
+            Kind::Request(_) => ("%RESPONSE_CODE_DETAILS%", "%RESPONSE_DURATION%500"),
+            // Whole milliseconds become microseconds, in the middle of their range.
+            Kind::Connection(_) => (
+                "%CONNECTION_TERMINATION_DETAILS%",
+                when(is_open && since(36), "%UPSTREAM_CONNECTION_POOL_READY_DURATION%500"),
+            ),
+            Kind::Listener => (when(since(38), "%DOWNSTREAM_LOCAL_CLOSE_REASON%"), ""),
+        };
+        let transport_error = if kind == Kind::Listener {
+            "%DOWNSTREAM_TRANSPORT_FAILURE_REASON%"
+        } else {
+            when(explains, "%UPSTREAM_TRANSPORT_FAILURE_REASON%")
+        };
+        let (namespace, key) = SAMPLING_METADATA;
+        let sampling = format!("%DYNAMIC_METADATA({namespace}:{key})%");
+        let fields: [&str; FIELDS] = [
+            KINDS.iter().find(|(own, _)| *own == kind).map_or("", |(_, tag)| *tag),
+            "%FILTER_CHAIN_NAME%",
+            when(is_request && self.is_routed, "%ROUTE_NAME%"),
+            when(is_request && self.is_routed, "%UPSTREAM_CLUSTER%"),
+            when(self.has_caller, "%DOWNSTREAM_PEER_URI_SAN%"),
+            when(is_request && self.has_caller && since(36), FORWARDED_ID),
+            if is_request { &sampling } else { "" },
+            when(is_request, "%RESPONSE_CODE%"),
+            when(self.has_grpc, "%TRAILER(grpc-status):2% %RESP(grpc-status):2%"),
+            "%RESPONSE_FLAGS%",
+            details,
+            transport_error,
+            when(explains && kind != Kind::Listener, "%UPSTREAM_HOST%"),
+            latency,
+            when(matches!(kind, Kind::Connection(_)), "%DURATION%"),
+            when(is_open, "%ACCESS_LOG_TYPE%"),
+            when(is_open, "%BYTES_RECEIVED%"),
+            when(is_open, "%BYTES_SENT%"),
+        ];
+        fields.join("\n")
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Entry<'a> {
+    pub(super) kind: Kind,
+    pub(super) chain: &'a str,
+    pub(super) host: &'a str,
+    pub(super) cluster: &'a str,
+    pub(super) caller: &'a str,
+    pub(super) forwarded_caller: &'a str,
+    pub(super) sampling: &'a str,
+    status: Option<u16>,
+    grpc_status: Option<u32>,
+    flags: &'a str,
+    details: &'a str,
+    transport_error: &'a str,
+    endpoint: &'a str,
+    pub(super) latency: Option<Duration>,
+    duration: Duration,
+    is_open: bool,
+    has_request: bool,
+    pub(super) has_response: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Succeeded,
+    Failed(Reason),
+    /// A connection that ended without a response. Envoy does not log which side closed it.
+    Unanswered,
+}
+
+impl<'a> Entry<'a> {
+    pub(super) fn parse(text: &'a str) -> Option<Self> {
+        let mut lines = text.split('\n');
+        let mut next = || lines.next().map(|line| if line == "-" { "" } else { line });
+        let tag = next()?;
+        let entry = Self {
+            kind: KINDS.iter().find(|(_, own)| *own == tag)?.0,
+            chain: next()?,
+            host: next()?,
+            cluster: next()?,
+            caller: next()?,
+            forwarded_caller: next()?,
+            sampling: next()?,
+            status: next()?.parse().ok().filter(|status| *status > 0),
+            grpc_status: next()?.split(' ').find_map(|code| code.parse().ok()),
+            flags: next()?,
+            details: next()?,
+            transport_error: next()?,
+            endpoint: next()?,
+            latency: next()?.parse().ok().map(Duration::from_micros),
+            duration: Duration::from_millis(next()?.parse().unwrap_or(0)),
+            is_open: next()? == "TcpPeriodic",
+            has_request: next()? != "0",
+            has_response: next()? != "0",
+        };
+        // A certificate with a line break in its URI must not shift the fields.
+        next().is_none().then_some(entry)
+    }
+
+    /// Returns `None` if the entry is not a call, or if another entry stands for the call.
+    pub(super) fn outcome(
+        &self,
+        reaches_application: bool,
+        connect_timeout: Option<Duration>,
+    ) -> Option<Outcome> {
+        let failure = match self.kind {
+            Kind::Request(_) => self.request_failure(reaches_application),
+            Kind::Connection(_) => self.connection_failure(connect_timeout),
+            Kind::Listener => self.listener_failure(),
+        };
+        let is_first = self.is_open || self.duration.as_millis() < OPEN_CONNECTION_MILLIS.into();
+        match (self.kind, failure) {
+            (kind, _) if kind.log() == Log::Failures => failure.map(Outcome::Failed),
+            (_, Some(_)) => None,
+            (Kind::Request(_), None) => Some(Outcome::Succeeded),
+            _ if !is_first => None,
+            _ if self.has_response => Some(Outcome::Succeeded),
+            // With TLS 1.3, the next hop rejects a certificate after the handshake.
+            _ if self.has_tls_error() => Some(Outcome::Failed(Reason::Tls)),
+            _ if !self.has_request => None,
+            _ if self.is_open => Some(Outcome::Succeeded),
+            _ => Some(Outcome::Unanswered),
+        }
+    }
+
+    pub(super) fn error(&self, reason: Reason) -> LastError {
+        let texts = [self.transport_error, self.details, self.flags];
+        let detail = texts.into_iter().find(|text| !matches!(*text, "" | "via_upstream"));
+        LastError {
+            reason,
+            age: Duration::ZERO,
+            http_status: self.status.filter(|status| *status != 200),
+            endpoint: self.endpoint.into(),
+            detail: detail.unwrap_or_default().into(),
+        }
+    }
+
+    fn request_failure(&self, reaches_application: bool) -> Option<Reason> {
+        let status = self.status.unwrap_or(0);
+        let relayed = response_failure(status, self.grpc_status, reaches_application);
+        let has = |text| self.details.contains(text);
+        if self.flags == "DC" || self.flags == "DR" || has("downstream_remote") {
+            // A caller may leave a response unread, which is how streams end.
+            return if self.status.is_some() { relayed } else { Some(Reason::Canceled) };
+        }
+        if self.details == "via_upstream" || status == 101 {
+            return relayed;
+        }
+        if let Some(reason) = self.flagged_failure() {
+            return Some(reason);
+        }
+        if (1..400).contains(&status) && self.grpc_status.is_none_or(|code| code == 0) {
+            return None;
+        }
+        let reasons = [
+            ("rbac_", Reason::Denied),
+            ("jwt_", Reason::JwtRejected),
+            ("ext_authz", Reason::Extension),
+            ("lua_", Reason::Extension),
+            ("wasm", Reason::Extension),
+            ("remote_reset", Reason::Canceled),
+        ];
+        Some(match reasons.into_iter().find(|(text, _)| has(*text)) {
+            Some((_, reason)) => reason,
+            None if has("direct_response") && status >= 500 => Reason::NoRoute,
+            None if (400..500).contains(&status) => Reason::InvalidRequest,
+            None => Reason::Other,
+        })
+    }
+
+    fn connection_failure(&self, connect_timeout: Option<Duration>) -> Option<Reason> {
+        if self.details.starts_with("rbac_") {
+            return Some(Reason::Denied);
+        }
+        // Envoy's timers may fire a little early.
+        let is_late = connect_timeout.is_some_and(|it| self.duration >= it - it / 10);
+        match self.flagged_failure()? {
+            Reason::ConnectFailed if is_late => Some(Reason::ConnectTimeout),
+            // A refused connection always has a description.
+            Reason::ConnectFailed if self.transport_error.is_empty() => Some(Reason::Reset),
+            // An idle connection, or a reset after the last byte, is not a failed call.
+            Reason::IdleTimeout => None,
+            _ if self.flags == "UR" || self.flags == "UC" => None,
+            reason => Some(reason),
+        }
+    }
+
+    fn listener_failure(&self) -> Option<Reason> {
+        if self.details == "over_connection_limit" {
+            Some(Reason::ConnectionLimit)
+        } else if self.chain.is_empty() || self.chain.starts_with(CLOSED_CHAIN) {
+            Some(Reason::NoRoute)
+        } else {
+            self.has_tls_error().then_some(Reason::CallerTls)
+        }
+    }
+
+    /// Envoy also describes a closed socket as a TLS error, of the system library.
+    fn has_tls_error(&self) -> bool {
+        self.transport_error.starts_with("TLS") && !self.transport_error.contains(":system")
+    }
+
+    /// Translates Envoy's response flags.
+    fn flagged_failure(&self) -> Option<Reason> {
+        self.flags.split(',').find_map(|flag| {
+            Some(match flag {
+                "NR" | "NC" => Reason::NoRoute,
+                "UH" | "DF" => Reason::NoHealthyEndpoint,
+                "UF" | "UC" if self.has_tls_error() => Reason::Tls,
+                "UF" if self.details.contains("timeout") => Reason::ConnectTimeout,
+                "UF" if self.transport_error.starts_with("TLS") => Reason::Reset,
+                "UF" if self.details.ends_with("{remote_connection_failure}") => Reason::Reset,
+                "UF" => Reason::ConnectFailed,
+                "UC" | "UR" | "LR" => Reason::Reset,
+                "UPE" => Reason::Protocol,
+                "DPE" | "IH" => Reason::InvalidRequest,
+                "UT" | "UMSDR" | "DT" => Reason::RequestTimeout,
+                "SI" => Reason::IdleTimeout,
+                "UO" => Reason::UpstreamLimit,
+                "RL" => Reason::RateLimited,
+                "UAEX" | "RLSE" | "NFCF" | "FI" => Reason::Extension,
+                // These accompany another flag, or describe no failure.
+                "" | "URX" | "DI" | "DC" | "DR" | "RFCF" => return None,
+                _ => Reason::Other,
+            })
+        })
+    }
+}

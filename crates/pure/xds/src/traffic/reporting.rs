@@ -1,0 +1,56 @@
+//! The settings with which one Envoy reports.
+
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
+
+use model::Secret;
+
+use super::sampling::{HostId, Sampling};
+
+pub const EXPORT_PATH: &str = "/opentelemetry.proto.collector.logs.v1.LogsService/Export";
+/// Path of the health check with which Envoy proves that it reaches a [`Target::Address`].
+pub const CHECK_PATH: &str = "/opentelemetry.proto.collector.logs.v1.LogsService/Check";
+pub const CHECK_INTERVAL: Duration = Duration::from_secs(300);
+/// Header that carries [`Reporting::key`].
+pub const KEY_HEADER: &str = "x-consul-report-key";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reporting {
+    /// The minor number of Envoy's version. Envoy rejects a log format that it does not know.
+    pub envoy_minor: u32,
+    pub target: Target,
+    /// A random value that authorizes the reports of one xDS stream, and nothing else.
+    pub key: Secret<String>,
+    /// While this is set, Envoy discards the log of all calls.
+    pub pauses_calls: bool,
+    pub pauses_failures: bool,
+    /// Omits the hosts whose requests are all logged.
+    pub sampling: BTreeMap<HostId, Sampling>,
+}
+
+/// The route from Envoy to the agent that holds its xDS stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// The cluster of the agent in Envoy's bootstrap.
+    Bootstrap,
+    /// The agent's gRPC port. With TLS, `certificate` is the SHA-256 hash of its certificate.
+    Address { address: SocketAddr, certificate: Option<[u8; 32]> },
+}
+
+impl Reporting {
+    pub const fn new(envoy_minor: u32, target: Target, key: Secret<String>) -> Self {
+        let sampling = BTreeMap::new();
+        Self { envoy_minor, target, key, pauses_calls: false, pauses_failures: false, sampling }
+    }
+
+    /// Returns `true` if Envoy's reason for rejecting a resource names a part of reporting.
+    pub fn is_cause_of(rejection: &str) -> bool {
+        let parts = [
+            "consul_report",
+            "OpenTelemetryAccessLog",
+            "ExpressionFilter",
+            "filter expression",
+            "field in StreamInfo",
+        ];
+        parts.iter().any(|part| rejection.contains(part))
+    }
+}
