@@ -10,6 +10,7 @@ pub(crate) mod balancer;
 mod codec;
 pub(crate) mod exposure;
 mod node;
+mod reports;
 
 use std::{
     convert::Infallible,
@@ -30,7 +31,11 @@ use futures_util::{
 use mesh::planner::Implementation;
 use metrics::Metrics;
 use model::{Scope, Secret, acl::ANONYMOUS_SECRET};
-use proxy_config::{AdsStream, CatalogProxy, EnvoyProxy, ProxyConfigs, ProxyRegistry, ProxySource};
+use pki::ListenerTls;
+use proxy_config::{
+    AdsStream, CatalogProxy, EnvoyProxy, ProxyConfigs, ProxyRegistry, ProxySource, ReportKeys,
+    ReportingEnvoy,
+};
 use server::{ReadOptions, Server};
 use state::query::NodeServices;
 use throttle::KeyedLogThrottle;
@@ -39,9 +44,11 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use tonic::{Request, Response, Status, Streaming, body::Body, server::NamedService};
+use tonic::{
+    Request, Response, Status, Streaming, body::Body, server::NamedService, service::Routes,
+};
 use xds::{
-    bootstrap::CREDENTIAL_KEY,
+    bootstrap::{AGENT_CLUSTER, CREDENTIAL_KEY},
     proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},
 };
 
@@ -49,6 +56,7 @@ use self::{
     balancer::{BalancedStream, Balancer, DRAIN_INTERVAL},
     codec::AdsCodec,
     node::ConnectedProxy,
+    reports::ReportService,
 };
 use crate::{
     local::Local,
@@ -90,6 +98,8 @@ pub(crate) struct AdsContext {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) counts: Arc<StreamCounts>,
     pub(crate) opening: Connections,
+    pub(crate) report_keys: Arc<ReportKeys>,
+    pub(crate) tls: Arc<ListenerTls>,
     pub(crate) is_connect_enabled: bool,
     pub(crate) has_acls: bool,
     pub(crate) server: Option<Server>,
@@ -115,6 +125,11 @@ pub(crate) struct StreamCounts {
 impl AdsService {
     pub(crate) fn new(context: AdsContext) -> Self {
         Self(Arc::new(context))
+    }
+
+    /// Adds this service, and the one at which its Envoys report their calls.
+    pub(crate) fn add_to(self, routes: Routes) -> Routes {
+        routes.add_service(ReportService(Arc::clone(&self.0.report_keys))).add_service(self)
     }
 
     pub(crate) fn start_balancing(&self, is_enabled: bool) {
@@ -146,7 +161,10 @@ impl tower::Service<http::Request<Body>> for AdsService {
                 let text = "only delta xDS is served; set api_type to DELTA_GRPC in the bootstrap";
                 return Ok(Status::unimplemented(text).into_http());
             }
-            let open = tower::service_fn(move |request| Arc::clone(&context).open(request).boxed());
+            let has_agent_cluster = request.uri().host() == Some(AGENT_CLUSTER);
+            let open = tower::service_fn(move |request| {
+                Arc::clone(&context).open(request, has_agent_cluster).boxed()
+            });
             let mut grpc =
                 tonic::server::Grpc::new(AdsCodec).max_decoding_message_size(MAX_REQUEST_BYTES);
             Ok(grpc.streaming(open, request).await)
@@ -158,6 +176,7 @@ impl AdsContext {
     async fn open(
         self: Arc<Self>,
         request: Request<Streaming<DeltaDiscoveryRequest>>,
+        has_agent_cluster: bool,
     ) -> Result<Response<Responses>, Status> {
         let opened_at = Instant::now();
         if !self.is_connect_enabled {
@@ -210,7 +229,16 @@ impl AdsContext {
         let (end, status) = oneshot::channel();
         let metrics = Arc::clone(&self.metrics);
         let id = proxy.id.clone();
-        let envoy = EnvoyProxy { id: proxy.id, drain_time: proxy.drain_time };
+        let reporting = proxy.reporting_minor.and_then(|minor| {
+            let addresses = if has_agent_cluster {
+                Vec::new()
+            } else {
+                reports::addresses(client.local_address?, &self.local.node().address)
+            };
+            let tls = client.has_tls.then(|| Arc::clone(&self.tls));
+            Some(ReportingEnvoy { keys: Arc::clone(&self.report_keys), minor, addresses, tls })
+        });
+        let envoy = EnvoyProxy { id: proxy.id, drain_time: proxy.drain_time, reporting };
         let stream =
             AdsStream::new(envoy, watch, requests, sender, metrics, opened_at, self.ack_timeout);
         let context = Arc::clone(&self);

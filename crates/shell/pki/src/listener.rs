@@ -4,6 +4,7 @@
 use std::{fmt, sync::Arc};
 
 use arc_swap::ArcSwap;
+use aws_lc_rs::digest::{SHA256, digest};
 use rustls::{
     ServerConfig, SupportedCipherSuite,
     crypto::CryptoProvider,
@@ -45,7 +46,8 @@ struct GrpcConfigs {
     peering: Arc<ServerConfig>,
     /// Configuration for all other server names.
     non_peering: Arc<ServerConfig>,
-    has_operator_identity: bool,
+    /// SHA-256 hash of the operator's certificate, if there is one.
+    fingerprint: Option<[u8; 32]>,
 }
 
 /// The active TLS configurations of the HTTPS and gRPC listeners. They can be replaced at runtime.
@@ -71,7 +73,7 @@ impl ListenerConfigs {
             grpc: Arc::new(GrpcConfigs {
                 peering: server_config(&peering_settings, certificate, &[tls::ALPN_H2])?,
                 non_peering: server_config(grpc, certificate, &[tls::ALPN_H2])?,
-                has_operator_identity: grpc.identity.is_some(),
+                fingerprint: grpc.identity.as_ref().and_then(fingerprint),
             }),
         })
     }
@@ -103,11 +105,20 @@ impl ListenerTls {
         Arc::clone(if is_peer { &current.grpc.peering } else { &current.grpc.non_peering })
     }
 
+    /// Returns the SHA-256 hash of the operator's certificate for gRPC.
+    pub fn grpc_fingerprint(&self) -> Option<[u8; 32]> {
+        self.current.load().grpc.fingerprint
+    }
+
     /// Returns `true` if [`Self::grpc`] presents the cluster's certificate for `server_name`.
     pub fn uses_peering_certificate(&self, server_name: Option<&str>) -> bool {
-        !self.current.load().grpc.has_operator_identity
+        self.grpc_fingerprint().is_none()
             || server_name.is_some_and(|name| self.certificate.matches_server_name(name))
     }
+}
+
+fn fingerprint(identity: &OperatorIdentity) -> Option<[u8; 32]> {
+    digest(&SHA256, identity.certified.cert.first()?).as_ref().try_into().ok()
 }
 
 fn server_config(

@@ -4,11 +4,14 @@
 //! first replaces every authorization filter with one that denies all callers.
 
 mod rejections;
+pub(crate) mod report_keys;
+pub(crate) mod reports;
+mod turns;
 
 use std::{fmt, sync::Arc, time::Duration};
 
 use checks::Outcome;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use mesh::plan::{StreamError, Update};
 use metrics::Metrics;
 use model::{CheckStatus, agent::ScopedId, mesh::proxy_status::ConfigState};
@@ -22,7 +25,10 @@ use xds::{
     proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},
 };
 
-use self::rejections::InboundResources;
+use self::{
+    rejections::InboundResources,
+    reports::{ReportingEnvoy, Reports},
+};
 use crate::configs::{ConfigWatch, Delivery};
 
 /// Maximum time for which a denied stream waits for Envoy to acknowledge the denial.
@@ -40,6 +46,8 @@ pub struct EnvoyProxy {
     pub id: ScopedId,
     /// Envoy's `--drain-time-s`.
     pub drain_time: Duration,
+    /// `None` if it cannot report its calls.
+    pub reporting: Option<ReportingEnvoy>,
 }
 
 /// Connects a [`ConfigWatch`], a renderer and the protocol's state machine.
@@ -61,6 +69,10 @@ pub struct AdsStream {
     drained_revocation: u64,
     /// The last report, or `None` if an update has made it outdated.
     reported: Option<Report>,
+    calls: Option<Box<Reports>>,
+    is_reporting: bool,
+    /// `true` if only reporting has changed since Envoy was last in sync.
+    is_current: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +101,9 @@ impl AdsStream {
         let renderer = Renderer::new(rand::random());
         Box::new(Self {
             proxy: proxy.id,
+            calls: proxy.reporting.map(|envoy| Reports::new(envoy, &watch)),
+            is_reporting: false,
+            is_current: false,
             watch,
             requests,
             responses,
@@ -172,6 +187,9 @@ impl AdsStream {
                     Err(status) if status.code() == Code::OutOfRange => return Err(Some(status)),
                     Ok(None) | Err(_) => return Err(None),
                 },
+                Some(report) = OptionFuture::from(self.calls.as_mut().map(|it| it.next())) => {
+                    self.record_calls(report.as_deref());
+                }
                 () = writable(&self.responses, is_blocked) => {}
                 () = sleep_until(deadline.unwrap_or(now)), if deadline.is_some() => {}
             }
@@ -242,7 +260,32 @@ impl AdsStream {
         }
     }
 
+    fn record_calls(&mut self, report: Option<&[u8]>) {
+        let Some(calls) = &mut self.calls else { return };
+        let batches = calls.handle(report, self.watch.source());
+        if !batches.is_empty() {
+            self.watch.record_traffic(batches);
+        }
+        self.update_reporting();
+    }
+
+    /// Passes the state of reporting on to Envoy and to the proxy's status.
+    fn update_reporting(&mut self) {
+        let Some(calls) = &self.calls else { return };
+        let changes = self.renderer.set_reporting(calls.settings());
+        self.session.invalidate(&changes, self.renderer.resources());
+        if self.is_reporting != calls.is_reporting() {
+            self.is_reporting = calls.is_reporting();
+            self.watch.set_reporting(self.is_reporting);
+        }
+    }
+
     fn apply(&mut self, update: &Update) {
+        self.is_current = false;
+        if let Some((calls, plan)) = self.calls.as_mut().zip(update.plan.as_ref()) {
+            calls.set_plan(plan);
+            self.update_reporting();
+        }
         let changes = self.renderer.apply(update);
         self.session.invalidate(&changes, self.renderer.resources());
         if let Some(plan) = &update.plan {
@@ -263,14 +306,33 @@ impl AdsStream {
             let changes = self.renderer.resume(&request);
             self.session.invalidate(&changes, self.renderer.resources());
         }
+        if let Some(calls) = &mut self.calls
+            && request.type_url == ResourceType::Cluster.type_url()
+            && !self.session.is_subscribed(ResourceType::Cluster)
+        {
+            calls.resume(&request);
+            self.update_reporting();
+        }
         match self.session.receive(&request, self.renderer.resources(), now) {
             Ok(None) => {}
-            Ok(Some(Receipt::Accepted(_))) => self.watch.record_acknowledgement(),
+            Ok(Some(Receipt::Accepted(kind))) => {
+                if let Some(calls) = self.calls.as_mut().filter(|_| kind == ResourceType::Listener)
+                {
+                    calls.accept();
+                }
+                if !self.is_current {
+                    self.watch.record_acknowledgement();
+                }
+            }
             Ok(Some(Receipt::Rejected(Rejection { kind, message }))) => {
+                if self.calls.as_mut().is_some_and(|calls| calls.reject(&message)) {
+                    tracing::warn!(proxy = %self.proxy, "this Envoy cannot report its calls, and runs without reporting; upgrade it");
+                }
                 self.watch.record_rejection(format!("{kind:?}"), message);
             }
             Err(error) => return Err(Status::resource_exhausted(error.to_string())),
         }
+        self.update_reporting();
         Ok(())
     }
 
@@ -302,6 +364,10 @@ impl AdsStream {
     /// Passes a change of Envoy's progress on to the proxy's health.
     fn report(&mut self, now: Instant) {
         let progress = self.session.progress(now - self.opened_at);
+        if self.is_current && progress == Progress::Pending {
+            return;
+        }
+        self.is_current = progress == Progress::Synced;
         self.watch.set_state(match progress {
             Progress::Pending => ConfigState::Pending,
             Progress::Synced => ConfigState::Current,

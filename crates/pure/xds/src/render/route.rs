@@ -140,6 +140,7 @@ impl RouteRenderer<'_> {
             r#match: Some(route_match(&route.matching)),
             route: Some(action),
             direct_response: None,
+            name: String::new(),
             typed_per_filter_config: route_jwt::rules(&route.jwt, self.jwt_providers)?,
             request_headers_to_add: request.0,
             request_headers_to_remove: request.1,

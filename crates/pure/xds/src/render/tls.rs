@@ -135,6 +135,7 @@ pub(super) fn operator_secret(cluster: &str, resource: &str) -> SdsSecretConfig 
     let service = GrpcService {
         envoy_grpc: Some(EnvoyGrpc { cluster_name: cluster.into() }),
         timeout: Some(proto::duration(OPERATOR_SDS_TIMEOUT)),
+        initial_metadata: Vec::new(),
     };
     let source = ConfigSource {
         api_config_source: Some(ApiConfigSource {

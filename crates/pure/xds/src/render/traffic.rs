@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use mesh::plan::{
-    Direction, DownstreamTls, FilterChain, Forwarding, Listener, Plan, Protocol, ProxyKind,
+use mesh::{
+    plan::{
+        Direction, DownstreamTls, FilterChain, Forwarding, Listener, Plan, Protocol, ProxyKind,
+    },
+    traffic::PROBE_USER_AGENT,
 };
 use model::{Str, mesh::traffic::FlowKey};
 
@@ -69,10 +72,14 @@ pub(super) fn extend_chain(
         is_routed: flow.destination.is_none(),
     };
     if let Forwarding::Http(http) = &chain.forwarding {
-        let Ok(mut manager) = proto::HttpConnectionManager::decode(config.value.clone()) else { return };
+        let Ok(mut manager) = proto::HttpConnectionManager::decode(config.value.clone()) else {
+            return;
+        };
         format.has_grpc = http.protocol != Protocol::Http;
         extend_routes(&http.route_name, format.is_routed, reporting, output);
-        manager.http_filters.insert(0, Filter::inline(SAMPLING_FILTER, sampling(Sampling::default())));
+        manager
+            .http_filters
+            .insert(0, Filter::inline(SAMPLING_FILTER, sampling(Sampling::default())));
         manager.access_log.extend(request_logs(format));
         config.value = manager.encode_to_vec().into();
     } else {
@@ -133,31 +140,36 @@ fn sampling(sampling: Sampling) -> Any {
     Any::pack("envoy.extensions.filters.http.header_to_metadata.v3.Config", &config)
 }
 
-fn request_logs(format: Format) -> Vec<AccessLog> {
+fn request_logs(format: Format) -> [AccessLog; 2] {
     let status =
         |op, code| AccessLogFilter { status_code_filter: compare(op, code), ..Default::default() };
     // Applications often respond with 404, and Envoy's own has a flag.
     let not_404 = any(vec![status(Op::Le, 403), status(Op::Ge, 405)]);
     let mut failures = vec![flags(&[]), all(vec![status(Op::Ge, 400), not_404])];
     if format.has_grpc {
-        let prefix = matcher::string(MatchPattern::Prefix("application/grpc".into()), false);
-        let header = Some(proto::HeaderMatcher {
-            name: "content-type".into(),
-            string_match: Some(prefix),
-            ..Default::default()
-        });
-        let header_filter = Some(proto::HeaderFilter { header });
+        let prefix = MatchPattern::Prefix("application/grpc".into());
         let grpc_status_filter = Some(proto::GrpcStatusFilter { statuses: vec![0], exclude: true });
-        failures.push(all(vec![
-            AccessLogFilter { header_filter, ..Default::default() },
-            AccessLogFilter { grpc_status_filter, ..Default::default() },
-        ]));
+        let has_error = AccessLogFilter { grpc_status_filter, ..Default::default() };
+        failures.push(all(vec![header("content-type", Some(prefix), false), has_error]));
     }
-    let failures = [any(failures)].into_iter().chain(Log::Failures.stages().map(stage));
-    vec![
-        log(Kind::Request(Log::Calls), format, all(Log::Calls.stages().map(stage).into())),
-        log(Kind::Request(Log::Failures), format, all(failures.collect())),
-    ]
+    let logs = [(Log::Calls, Vec::new()), (Log::Failures, vec![any(failures)])];
+    logs.map(|(name, mut filters)| {
+        filters.extend(name.stages().map(stage));
+        let probe = MatchPattern::Exact(PROBE_USER_AGENT.into());
+        filters.push(any([None, Some(probe)].map(|it| header("user-agent", it, true)).into()));
+        log(Kind::Request(name), format, all(filters))
+    })
+}
+
+/// Matches a request header's value or, without a pattern, its presence.
+fn header(name: &str, pattern: Option<MatchPattern>, invert_match: bool) -> AccessLogFilter {
+    let header = Some(proto::HeaderMatcher {
+        name: name.into(),
+        present_match: pattern.is_none().then_some(true),
+        string_match: pattern.map(|pattern| matcher::string(pattern, false)),
+        invert_match,
+    });
+    AccessLogFilter { header_filter: Some(proto::HeaderFilter { header }), ..Default::default() }
 }
 
 fn connection_logs(format: Format) -> [AccessLog; 2] {

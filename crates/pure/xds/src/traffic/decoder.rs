@@ -86,7 +86,7 @@ impl Decoder {
         scale: u64,
         sampler: &mut Sampler,
     ) {
-        let mut weight = 1;
+        let mut weight = 1_u64;
         if let (Kind::Request(log), Some(host)) = (entry.kind, &group.host) {
             weight = Sampling::from_metadata(entry.sampling).weight(log);
             sampler.count(host.clone(), log, weight);
@@ -105,7 +105,12 @@ impl Decoder {
             Some(Outcome::Unanswered) | None => return,
         };
         let error = reason.map(|reason| entry.error(reason));
-        group.batch.add(weight.saturating_mul(scale), entry.latency, error);
+        let weight = weight.saturating_mul(scale);
+        if error.is_none() && matches!(entry.status, Some(400..500)) {
+            let sum = &mut group.batch.counts.client_errors;
+            *sum = sum.saturating_add(weight);
+        }
+        group.batch.add(weight, entry.latency, error);
     }
 }
 
@@ -132,7 +137,8 @@ impl<'p> Group<'p> {
                 host = Some((http.route_name.clone(), named.map(|it| it.name.clone())));
                 if key.destination.is_none() {
                     let destinations = plan.destinations.as_ref()?;
-                    key.destination = destinations.of_route(entry.host, entry.cluster).cloned();
+                    key.destination =
+                        destinations.of_route(Some(entry.host), Some(entry.cluster)).cloned();
                 }
             }
             Some(Forwarding::Tcp { cluster, .. }) => {

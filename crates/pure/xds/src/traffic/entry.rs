@@ -121,7 +121,7 @@ pub(super) struct Entry<'a> {
     pub(super) caller: &'a str,
     pub(super) forwarded_caller: &'a str,
     pub(super) sampling: &'a str,
-    status: Option<u16>,
+    pub(super) status: Option<u16>,
     grpc_status: Option<u32>,
     flags: &'a str,
     details: &'a str,
@@ -182,7 +182,8 @@ impl<'a> Entry<'a> {
             Kind::Connection(_) => self.connection_failure(connect_timeout),
             Kind::Listener => self.listener_failure(),
         };
-        let is_first = self.is_open || self.duration.as_millis() < OPEN_CONNECTION_MILLIS.into();
+        let is_first =
+            self.is_open || self.duration.as_millis() < u128::from(OPEN_CONNECTION_MILLIS);
         match (self.kind, failure) {
             (kind, _) if kind.log() == Log::Failures => failure.map(Outcome::Failed),
             (_, Some(_)) => None,

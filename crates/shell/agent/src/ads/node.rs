@@ -6,7 +6,7 @@ use model::{agent::ScopedId, tenancy::DEFAULT};
 use prost_types::value::Kind;
 use proxy_config::{CatalogProxy, ProxySource};
 use tonic::Status;
-use xds::{bootstrap::DRAIN_TIME_KEY, proto::Node};
+use xds::{NodeExtensions, bootstrap::DRAIN_TIME_KEY, proto::Node};
 
 use crate::xds_access::ProxyDigest;
 
@@ -25,6 +25,8 @@ pub(super) struct ConnectedProxy {
     pub(super) source: ProxySource,
     pub(super) software: String,
     pub(super) drain_time: Duration,
+    /// The minor number of the version of an Envoy that can report its calls.
+    pub(super) reporting_minor: Option<u32>,
 }
 
 /// Interprets the node. `agent` is this agent's own.
@@ -47,9 +49,12 @@ pub(super) fn identify(node: Option<Node>, agent: &model::Node) -> Result<Connec
     }
     let id = ScopedId::new(namespace, &node.id);
     let mut software = node.user_agent_name.clone();
+    let mut reporting_minor = None;
     if let Some(version) = node.user_agent_build_version.as_ref().and_then(|build| build.version) {
         let major = version.major_number;
         let minor = version.minor_number;
+        reporting_minor =
+            (major == 1 && node.extensions == Some(NodeExtensions::ALL)).then_some(minor);
         software = format!("{software} {major}.{minor}.{}", version.patch);
         if node.user_agent_name == "envoy" && (major, minor) < MIN_ENVOY {
             return Err(Status::invalid_argument(format!(
@@ -70,7 +75,7 @@ pub(super) fn identify(node: Option<Node>, agent: &model::Node) -> Result<Connec
     let drain_time = Duration::from_secs(seconds.unwrap_or(ENVOY_DRAIN_SECONDS).into());
     let partition = if is_local { &*agent.partition } else { partition };
     let digest = ProxyDigest::new(partition, node_name, &id);
-    Ok(ConnectedProxy { id, digest, source, software, drain_time })
+    Ok(ConnectedProxy { id, digest, source, software, drain_time, reporting_minor })
 }
 
 #[cfg(test)]

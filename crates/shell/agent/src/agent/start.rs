@@ -252,6 +252,8 @@ fn serve_grpc(agent: &Agent, plaintext: Vec<Listener>, tls: Vec<Listener>) {
         metrics: Arc::clone(&shared.metrics),
         counts: Arc::clone(&shared.xds_streams),
         opening: Connections::default(),
+        report_keys: Arc::default(),
+        tls: Arc::clone(&shared.tls),
         is_connect_enabled: shared.startup_config.connect.enabled,
         has_acls: shared.startup_config.acl.enabled,
         server: agent.server().cloned(),
@@ -262,7 +264,7 @@ fn serve_grpc(agent: &Agent, plaintext: Vec<Listener>, tls: Vec<Listener>) {
     });
     ads.start_balancing(shared.startup_config.performance.enable_xds_load_balancing);
     let services = Grpc::new(
-        routes.unwrap_or_default().add_service(ads),
+        ads.add_to(routes.unwrap_or_default()),
         Arc::clone(&agent.shared.tls),
         &shared.startup_config,
         shared.node.budget.clone(),

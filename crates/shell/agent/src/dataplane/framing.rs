@@ -21,10 +21,10 @@ use crate::net::grpc::limits::CallPermit;
 const MAX_REQUEST_BYTES: usize = 128 << 10;
 
 /// Encoded response messages. An error ends the call.
-pub(super) type Messages = BoxStream<'static, Result<Vec<u8>, Status>>;
+pub(crate) type Messages = BoxStream<'static, Result<Vec<u8>, Status>>;
 
 /// Reads the body and returns its only message.
-pub(super) async fn read_request(mut body: Body) -> Result<Vec<u8>, Status> {
+pub(crate) async fn read_request(mut body: Body) -> Result<Vec<u8>, Status> {
     let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {
         let data = frame?.into_data().unwrap_or_default();
@@ -42,7 +42,7 @@ pub(super) fn decode<M: Message + Default>(message: &[u8]) -> Result<M, Status> 
 }
 
 /// Builds a response that holds `permit` until its last message has been sent.
-pub(super) fn respond(messages: Messages, permit: Arc<CallPermit>) -> http::Response<Body> {
+pub(crate) fn respond(messages: Messages, permit: Arc<CallPermit>) -> http::Response<Body> {
     let frames = stream::unfold(Some((messages, permit)), |open| async move {
         let (mut messages, permit) = open?;
         let status = match messages.next().await {

@@ -4,14 +4,16 @@ pub(crate) mod admission;
 mod authority;
 pub(crate) mod availability;
 pub(crate) mod limits;
+mod status_message;
 
 use std::{
     io,
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::Arc,
     time::Duration,
 };
 
+use futures_util::TryFutureExt;
 use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use pki::ListenerTls;
@@ -65,11 +67,21 @@ pub(crate) struct GrpcClient {
     pub(crate) is_local: bool,
     /// `true` if the client presented a certificate that `verify_incoming` accepted.
     pub(crate) is_verified: bool,
+    pub(crate) has_tls: bool,
+    /// The address at which the connection arrived; `None` for a Unix socket.
+    pub(crate) local_address: Option<SocketAddr>,
 }
 
 impl GrpcClient {
-    const fn new(ip: IpAddr, is_local: bool) -> Self {
-        Self { ip, has_peering_certificate: false, is_local, is_verified: false }
+    const fn new(ip: IpAddr, is_local: bool, local_address: Option<SocketAddr>) -> Self {
+        Self {
+            ip,
+            has_peering_certificate: false,
+            is_local,
+            is_verified: false,
+            has_tls: false,
+            local_address,
+        }
     }
 }
 
@@ -148,12 +160,13 @@ impl Grpc {
                 // This fails only if the client has already disconnected, which a read detects.
                 let _ = stream.set_nodelay(true);
                 let ip = client.ip();
-                let is_local = ip.to_canonical().is_loopback()
-                    || stream.local_addr().is_ok_and(|local| local.ip() == ip);
-                self.spawn_connection(stream, GrpcClient::new(ip, is_local), tls_only);
+                let local = stream.local_addr().ok();
+                let is_local =
+                    ip.to_canonical().is_loopback() || local.is_some_and(|local| local.ip() == ip);
+                self.spawn_connection(stream, GrpcClient::new(ip, is_local, local), tls_only);
             }
             Listener::Unix(listener) => {
-                let client = GrpcClient::new(UNIX_CLIENT, true);
+                let client = GrpcClient::new(UNIX_CLIENT, true, None);
                 self.spawn_connection(listener.accept().await?.0, client, tls_only);
             }
         }
@@ -216,6 +229,7 @@ impl Grpc {
             {
                 Some((stream, has_peering_certificate)) => {
                     client.has_peering_certificate = has_peering_certificate;
+                    client.has_tls = true;
                     client.is_verified = stream.get_ref().1.peer_certificates().is_some();
                     Box::new(stream)
                 }
@@ -285,6 +299,7 @@ impl Grpc {
             let routes = routes.clone();
             let call = connection.begin_call();
             call.serve(request.map(Body::new), move |request| routes.oneshot(request))
+                .map_ok(status_message::unescape)
         });
         let stream = AuthorityFilter::new(stream);
         let stream = PrefaceTimeout::new(HANDSHAKE_TIMEOUT, stream, Some(permit));

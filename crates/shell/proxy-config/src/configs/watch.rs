@@ -113,6 +113,25 @@ impl ProxyConfigs {
 }
 
 impl ConfigWatch {
+    pub(crate) const fn source(&self) -> &ProxySource {
+        &self.source
+    }
+
+    pub(crate) fn agent_config(&self) -> Receiver<Arc<AgentConfig>> {
+        self.config.clone()
+    }
+
+    pub(crate) fn record_traffic(&self, batches: Vec<mesh::traffic::Batch>) {
+        self.configs.record_traffic(&self.source, batches);
+    }
+
+    /// Records whether an absence of reports means that the proxy has no calls.
+    pub(crate) fn set_reporting(&self, is_reporting: bool) {
+        if let Some(reporter) = &self.reporter {
+            reporter.set_reporting(is_reporting);
+        }
+    }
+
     /// Waits for the next update. The first is complete, and each later one holds everything that
     /// changed since the previous call. Cancellation loses nothing.
     ///

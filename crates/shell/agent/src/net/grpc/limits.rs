@@ -79,6 +79,7 @@ pub(super) struct Connection {
 struct Usage {
     calls: usize,
     authorized_calls: usize,
+    is_kept: bool,
     slot: Option<Reservation>,
     memory: Option<Reservation>,
 }
@@ -89,7 +90,7 @@ impl Connection {
         let usage = &mut *self.usage.lock();
         change(usage);
         let reserve = |budget: &Budget| budget.reserve(self.ip, self.revoked.clone());
-        if usage.authorized_calls > 0 {
+        if usage.authorized_calls > 0 || usage.is_kept {
             usage.slot = None;
         } else if usage.slot.is_none() {
             // A failure cancels `revoked`.
@@ -131,6 +132,11 @@ impl CallPermit {
         if !self.is_authorized.swap(true, Relaxed) {
             self.connection.update(|usage| usage.authorized_calls += 1);
         }
+    }
+
+    /// Counts the connection as authorized between its calls too. Envoy reuses it for each report.
+    pub(crate) fn keep_connection(&self) {
+        self.connection.update(|usage| usage.is_kept = true);
     }
 
     /// Accounts for memory that decoding has added to the received bytes.

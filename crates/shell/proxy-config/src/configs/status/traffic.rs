@@ -6,7 +6,7 @@ use mesh::{plan::Plan, traffic::Report};
 use model::mesh::traffic::Traffic;
 use tokio::time::Instant;
 
-use super::{Record, StatusBoard};
+use super::{Record, Reporter, StatusBoard};
 use crate::configs::proxy_key::ProxyKey;
 
 impl Record {
@@ -14,6 +14,13 @@ impl Record {
         let traffic = self.calls.traffic(now);
         let is_reporting = self.streams.last_key_value().is_some_and(|(_, it)| it.is_reporting());
         (is_reporting || !traffic.flows.is_empty()).then_some(traffic)
+    }
+}
+
+impl Reporter {
+    pub(crate) fn set_reporting(&self, is_reporting: bool) {
+        self.edit_progress(|progress| progress.can_report = is_reporting);
+        self.board.traffic_changed.notify_one();
     }
 }
 
