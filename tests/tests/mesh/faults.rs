@@ -5,6 +5,7 @@
 //! The system must have no finding before the next fault, and no trace may succeed while the call
 //! fails.
 
+mod agents;
 mod caller;
 mod cluster;
 mod destination;

@@ -370,3 +370,67 @@ fn server_with_a_rejected_certificate_does_not_blame_the_others() {
     assert!(text.contains("the certificate of s1 is valid"), "{text}");
     assert!(!text.contains("recover") && !text.contains("Restart"), "{text}");
 }
+
+#[test]
+fn tolerance_follows_the_connections_between_servers() {
+    for (count, cuts, tolerance) in
+        [(3, &[(1, 3)][..], 0), (5, &[(1, 3)], 2), (5, &[(1, 3), (1, 4)], 1)]
+    {
+        let mut facts = cluster(count);
+        for (from, to) in cuts {
+            report(&mut facts, *from)
+                .unreachable_servers
+                .insert(format!("id{to}"), "timed out".into());
+        }
+        assert_eq!(diagnose(&facts).failure_tolerance, Some(tolerance), "{cuts:?}");
+        assert!(outline(&facts).contains(&"WARNING server.link".to_owned()));
+    }
+}
+
+#[test]
+fn isolated_server_advises_neither_restart_nor_recovery() {
+    let mut facts = cluster(3);
+    depose_leader(&mut facts);
+    set_unreachable(&mut facts, 1);
+    set_unreachable(&mut facts, 2);
+    facts.running = vec!["s2".into(), "s3".into()];
+    let text = format!("{:?}", diagnose(&facts).findings);
+    assert!(text.contains("is blocked") && !text.contains("recover") && !text.contains("Restart"));
+}
+
+#[test]
+fn reports_of_client_agents_are_grouped_and_offer_no_command() {
+    let mut facts = cluster(1);
+    facts.clients.server = "s1".into();
+    for number in 0..1_000 {
+        let name = format!("c{number}");
+        let findings = vec![Finding::broken("disk.low", "s1 is\nfull").command("false")];
+        let clock_ms = if number == 7 { NOW_MS + 30_000 } else { NOW_MS };
+        let report =
+            AgentReport { findings, clock_ms, ..report(&mut facts, 0).clone() }.bounded(&name);
+        assert_eq!(report.raft, None);
+        let outcome = Outcome::Responded { report, sent_ms: NOW_MS, received_ms: NOW_MS };
+        facts.clients.probes.push(Probe { node_id: name.clone(), name, address: None, outcome });
+    }
+    let findings = diagnose(&facts).findings;
+    assert_eq!((findings.len(), &*findings[0].summary), (4, "c0: s1 is full"));
+    assert!(findings.iter().all(|finding| finding.commands.is_empty()));
+    assert!(findings[2].details.concat().ends_with("and 987 more."));
+    assert!(findings[3].summary.starts_with("the clock of c7 is 30 s ahead"));
+}
+
+#[test]
+fn refused_token_has_only_its_own_remedy() {
+    let errors = admission::AdmissionErrors {
+        join: None,
+        auto_encrypt: Some("ACL not found at 10.0.0.1".into()),
+        connection: Some("the server requires TLS".into()),
+    };
+    let mut own = unverified("c1", Outage::NoServers);
+    errors.explain(&mut own, false);
+    for finding in [own.findings.remove(0), errors.disconnected("c1").unwrap()] {
+        let text = finding.details.concat();
+        assert!(text.contains("acl.tokens.agent."), "{text}");
+        assert!(["Start the", "TLS", "10.0."].iter().all(|part| !text.contains(part)), "{text}");
+    }
+}

@@ -7,6 +7,7 @@
 
 mod clients;
 pub(crate) mod local;
+mod mesh;
 mod pool;
 mod remote;
 pub(super) mod stored_data;
@@ -180,12 +181,16 @@ fn own_report<'a>(
         let report = local::report(agent, caller, lookup);
         let (mut report, unreachable) = tokio::join!(report, remote::test_servers(agent));
         report.unreachable_servers = unreachable;
+        if report.raft.as_ref().is_some_and(|raft| raft.is_leader) {
+            report.findings.extend(Box::pin(mesh::failing_peerings(agent, caller)).await);
+        }
         // The log needs the same permission.
         if require_read(agent, caller, Resource::Agent).is_ok() {
             let name = agent.local().node().node.as_str();
             report
                 .findings
                 .extend(agent.log().into_iter().flat_map(|it| it.failures().findings(name)));
+            report.findings.extend(mesh::failing_proxies(agent));
             report.udp_failures = agent.pool().serf().udp_failures();
         }
         report

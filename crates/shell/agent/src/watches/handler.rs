@@ -128,6 +128,7 @@ async fn invoke_http(
             doctor.code = "failure.watch-handler",
             doctor.subject = id,
             watch = kind,
+            error = output.split(" Output: ").next(),
             output,
             "http watch handler failed with output"
         );

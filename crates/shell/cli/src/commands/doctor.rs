@@ -25,10 +25,10 @@ impl Subcommand for Doctor {
         synopsis: "Diagnose the cluster and suggest fixes",
         usage: &["[options]"],
         about: &[
-            "Check the servers, the gossip pool and the local agent: quorum and failure \
-             tolerance, replication, disk space, clocks, certificates, tokens, gossip keys, \
-             versions and unsafe settings. The command works on any agent, also without a leader, \
-             and prints the cause and the remedy of each problem.",
+            "Check every agent of the cluster: quorum and failure tolerance, replication, \
+             connections, disk space, clocks, certificates, tokens, gossip keys, versions, unsafe \
+             settings and lasting failures in the logs. The command works on any agent, also \
+             without a leader, and prints the cause and the remedy of each problem.",
             "$ consul doctor",
             "With ACLs, the token needs operator:read. A complete diagnosis also needs agent:read, \
              node:read, keyring:read and acl:read.",

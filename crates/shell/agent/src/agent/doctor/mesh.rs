@@ -1,0 +1,49 @@
+//! Finds the peerings and proxies that keep failing. Either can be deleted while it fails, so their
+//! state is read instead of the log.
+
+use std::time::Duration;
+
+use model::{Caller, PeeringState, tenancy::ALL_PARTITIONS};
+use server::ReadOptions;
+use state::query::PeeringList;
+use troubleshoot::{cluster::one_line, report::Finding};
+
+use crate::Agent;
+
+const MAX_LISTED: usize = 10;
+const READ_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Reports the peerings that `caller` may read. Only the leader knows the state of their streams.
+pub(super) async fn failing_peerings(agent: &Agent, caller: &Caller) -> Option<Finding> {
+    let query = PeeringList { partition: ALL_PARTITIONS.into() };
+    let read = agent.cluster().query(caller, &query, ReadOptions::STALE);
+    let rows = tokio::time::timeout(READ_TIMEOUT, read).await.ok()?.ok()?.result.into_value();
+    let mut lines = Vec::new();
+    for row in &rows {
+        let error = row.live.as_ref().and_then(|live| live.trouble.as_deref());
+        let error = match row.peering.state {
+            PeeringState::Failing => error.or(Some("its stream is down")),
+            PeeringState::Establishing | PeeringState::Active => error,
+            _ => None,
+        };
+        lines.extend(error.map(|error| format!("{}: {error}", row.peering.name)));
+    }
+    let summary = format!("errors are reported for {} of {} peerings", lines.len(), rows.len());
+    listing(Finding::warning("failure.peering", summary), &lines, "consul peering doctor")
+}
+
+pub(super) fn failing_proxies(agent: &Agent) -> Option<Finding> {
+    let problem = |id: model::agent::ScopedId| {
+        Some(format!("{id}: {}", agent.proxy_configs().status_for_leader(&id).problem?))
+    };
+    let lines: Vec<String> =
+        agent.local().proxies().ids().into_iter().filter_map(problem).collect();
+    let summary =
+        format!("{} has proxies without a working configuration", agent.local().node().node);
+    listing(Finding::warning("failure.proxy", summary), &lines, "consul troubleshoot proxies")
+}
+
+fn listing(mut finding: Finding, lines: &[String], command: &str) -> Option<Finding> {
+    finding.details.extend(lines.iter().take(MAX_LISTED).map(|line| one_line(line)));
+    (!lines.is_empty()).then(|| finding.detail(format!("For the remedy, run {command}.")))
+}
