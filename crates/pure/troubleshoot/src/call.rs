@@ -10,8 +10,10 @@
 //!
 //! The caller sees some faults only by their effect, such as an upstream without healthy instances.
 //! Such a fault is a [`Verdict::Symptom`], whose cause is sought in the destination's hops.
+//! Finally, [`evidence`] compares the trail with the calls that the proxies have observed.
 
 mod dead_end;
+mod reasons;
 mod target;
 mod trail;
 mod vantage;
@@ -19,7 +21,12 @@ mod vantage;
 pub mod dial;
 pub mod dns;
 pub mod endpoints;
+pub mod evidence;
 pub mod gateway;
+pub mod listener;
+pub mod lookup;
+pub mod request;
+pub mod settings;
 pub mod peering;
 pub mod route;
 pub mod sidecar;

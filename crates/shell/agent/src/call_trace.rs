@@ -3,12 +3,15 @@
 //! This module gathers the facts in the order of the path, and [`troubleshoot::call`] evaluates
 //! them. Every read uses the caller's token. The plan and the leaf certificate of the source
 //! require `service:write` on it, so a trace reveals nothing that the token could not fetch itself.
-//! The only addresses that are dialed are the source's sidecars and healthy endpoints from the
-//! catalog.
+//! The only addresses that are dialed are the source's proxies, healthy endpoints from the catalog,
+//! and this agent's DNS listener.
 
 mod branch;
 mod dns;
+mod evidence;
+mod listener;
 mod probe;
+mod request;
 mod sidecar;
 mod tracer;
 
@@ -17,7 +20,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use model::Caller;
 use server::RpcError;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use troubleshoot::{
     call::{CallReport, CallRequest, Stopped, source},
     report::Finding,
@@ -50,7 +53,16 @@ pub fn troubleshoot_call<'a>(
     })
 }
 
-async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
+async fn trace(tracer: &mut Tracer<'_>) {
+    let started = Instant::now();
+    // The observed calls also bear on a trace that has stopped at a broken hop.
+    let _ = follow_path(tracer).await;
+    if !tracer.request.uses_dns {
+        Box::pin(evidence::conclude(tracer, started)).await;
+    }
+}
+
+async fn follow_path(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     let request = tracer.request;
     if !request.source_peer.is_empty() {
         tracer.trail.push(source::at_peer(request))?;

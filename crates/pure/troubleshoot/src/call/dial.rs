@@ -89,10 +89,13 @@ impl Dials<'_> {
             return self.successes().into_iter().map(Verdict::Final).collect();
         };
         let mut context = Vec::new();
-        let failed = failures.count();
+        let failed = failures.clone().count();
         let total = self.outcomes.len();
         if total > 1 {
             context.push(format!("{failed} of the {total} endpoints that were dialed failed."));
+            let others = failures.filter(|(other, _)| other != address);
+            let others: Vec<String> = others.map(|(other, _)| other.to_string()).collect();
+            context.extend((failed > 1).then(|| format!("The others: {}.", others.join(", "))));
         }
         let mut verdict = self.failure(address, outcome);
         if self.may_differ_for_caller(address, outcome) {

@@ -77,10 +77,7 @@ pub fn limits(member: &Member) -> Option<Finding> {
     let set: Vec<String> = set.map(|(name, limit)| format!("{name} = {limit}")).collect();
     let summary =
         format!("calls to {} are limited: {}", member.cluster.description, set.join(", "));
-    Some(Finding::new(status, code, summary).detail(
-        "Calls beyond a limit fail, which is not checked. Envoy counts them in its statistics \
-         that end in _overflow.",
-    ))
+    Some(Finding::new(status, code, summary).detail("Calls beyond a limit fail."))
 }
 
 /// Reports a cluster that has a healthy endpoint.
@@ -257,7 +254,7 @@ fn maintenance_command(instance: &CheckServiceNode) -> Option<String> {
 }
 
 /// Describes the checks whose status is `failing` or worse.
-fn failing_checks(instances: &[CheckServiceNode], failing: CheckStatus) -> Vec<String> {
+pub(super) fn failing_checks(instances: &[CheckServiceNode], failing: CheckStatus) -> Vec<String> {
     let is_failing = |check: &HealthCheck| check.status.known().is_none_or(|it| it >= failing);
     let checks = instances.iter().flat_map(|it| it.checks.iter().map(move |check| (it, check)));
     let checks = checks.filter(|(_, check)| is_failing(check)).take(MAX_CHECKS);

@@ -1,21 +1,26 @@
-//! The hop from an API gateway's listeners to the routes that lead to the destination.
+//! The hop from an API or ingress gateway's listeners to the routes that lead to the destination.
 
 use std::net::IpAddr;
 
 use mesh::{
     BindAddress, HostPort,
-    plan::{Forwarding, Listener, Plan, Protocol, Route},
+    plan::{Forwarding, Listener, Plan, Protocol, ProxyKind, Route},
 };
 use model::{
-    CheckServiceNode, Str,
+    CheckServiceNode, ServiceKind, Str,
     mesh::discovery_chain::{Chain, ChainNode},
 };
 
-use super::{route::Branch, sidecar::dialable, target::Target, upstream::Found, vantage::Vantage};
+use super::{listener::Entrance, route::Branch, sidecar::dialable, target::Target, upstream::Found, vantage::Vantage};
 use crate::{extensions, report::Finding};
 
 /// Maximum number of routes or problems that a finding lists.
 const MAX_LISTED: usize = 10;
+
+/// Returns `true` for a gateway that calls services under its own identity.
+pub fn is_caller(proxy: &CheckServiceNode) -> bool {
+    matches!(proxy.service.kind, ServiceKind::ApiGateway | ServiceKind::IngressGateway)
+}
 
 /// Returns the address of an HTTP listener for the liveness probe. A TCP listener would pass the
 /// probe on to its backend.
@@ -80,6 +85,7 @@ impl GatewayFacts<'_> {
         let destination = self.destination;
         let mut branches = Vec::new();
         let mut ways = Vec::new();
+        let mut entrance = None;
         let mut tokens = Vec::new();
         let mut conditions = Vec::new();
         for listener @ Listener { address, filter_chains, .. } in &self.plan.listeners {
@@ -88,7 +94,8 @@ impl GatewayFacts<'_> {
                 if let Forwarding::Tcp { cluster, .. } = &chain.forwarding
                     && self.add_branches([cluster], &mut branches)
                 {
-                    ways.push(format!("All connections on {address}"));
+                    entrance.get_or_insert_with(|| Entrance::new(listener, chain, "*"));
+ways.push(format!("All connections on {address}"));
                 }
                 for (host, route) in routes(&chain.forwarding) {
                     if self.add_branches(route.clusters.iter().map(|it| &it.cluster), &mut branches)
@@ -98,6 +105,7 @@ impl GatewayFacts<'_> {
                         let needed = route.jwt.iter().map(mesh::jwt::describe);
                         tokens.extend(needed.map(|token| format!("{way} need {token}.")));
                         ways.push(way);
+entrance.get_or_insert_with(|| Entrance::new(listener, chain, host));
                     }
                 }
                 if ways.len() > earlier {
@@ -124,7 +132,7 @@ impl GatewayFacts<'_> {
         let finding = Finding::ok("upstream", format!("gateway {source} routes to {destination}"));
         let finding = with_lines(finding, ways);
         // A gateway cannot override a backend's protocol, so none is named for comparison.
-        Some(Found { finding, conditions, branches, listener: None, protocol: Protocol::Tcp })
+        Some(Found { finding, conditions, branches, listener: None, protocol: Protocol::Tcp, entrance, upstream: None })
     }
 
     /// Explains that [`Self::find`] found nothing. `is_complete` is set if ACLs cannot have removed
@@ -142,7 +150,9 @@ impl GatewayFacts<'_> {
         }
         let summary = format!("gateway {source} has no working route to {destination}");
         let causes = self.failures().into_iter().chain(self.plan.warnings.iter().cloned());
-        let advice = if destination.is_local() {
+        let advice = if destination.is_local() && self.plan.kind == ProxyKind::IngressGateway {
+"Add the service to a listener of the gateway's ingress-gateway entry."
+} else if destination.is_local() {
             "An http-route or tcp-route must name the gateway as a parent, and the service as a \
              backend."
         } else {

@@ -86,7 +86,7 @@ impl SidecarFacts<'_> {
     }
 
     fn is_gateway(&self) -> bool {
-        self.sidecar.service.kind == ServiceKind::ApiGateway
+        self.sidecar.service.kind != ServiceKind::ConnectProxy
     }
 
     fn adapt(&self, finding: &mut Finding) {

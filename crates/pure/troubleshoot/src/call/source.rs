@@ -3,7 +3,7 @@
 use model::{CheckServiceNode, NodeName, ServiceKind, Str};
 use syntax::{shell::quoted, spelling::closest};
 
-use super::{target::Target, trail::CallRequest, vantage::Vantage};
+use super::{gateway, target::Target, trail::CallRequest, vantage::Vantage};
 use crate::{
     proxies::is_synthetic,
     report::{Finding, Status},
@@ -29,7 +29,7 @@ pub struct SourceFacts {
 /// The step of a trace that follows the source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Follow these sidecars or API gateways. Those on the agent's machine come first, because its
+    /// Follow these sidecars or gateways. Those on the agent's machine come first, because its
     /// connections take the same route as theirs.
     Sidecars(Vec<CheckServiceNode>),
     /// Skip to the destination, because the source's configuration is not known.
@@ -56,9 +56,10 @@ pub fn check(
     let mut role = "sidecar";
     if facts.proxies.is_empty() {
         let gateways =
-            facts.instances.iter().filter(|it| it.service.kind == ServiceKind::ApiGateway);
+            facts.instances.iter().filter(|it| gateway::is_caller(it));
         facts.proxies.extend(gateways.cloned());
-        role = "API gateway instance";
+        let is_api = facts.proxies.iter().any(|it| it.service.kind == ServiceKind::ApiGateway);
+role = if is_api { "API gateway instance" } else { "ingress gateway instance" };
     }
     if facts.proxies.is_empty() {
         let (finding, next) = without_sidecar(request, vantage, &facts);

@@ -5,7 +5,7 @@ use std::fmt;
 use mesh::plan::EndpointsQuery;
 use model::{
     PeerName, Scope, ServiceName, Str, Tenancy, catalog::SIDECAR_SUFFIX, intention::Service,
-    mesh::discovery_chain::ChainTarget, tenancy::DEFAULT,
+    mesh::{discovery_chain::ChainTarget, traffic::FlowEnd}, tenancy::DEFAULT,
 };
 use syntax::{shell::quoted, spelling::closest};
 
@@ -50,6 +50,11 @@ impl Target {
 
     pub fn is_local(&self) -> bool {
         self.peer.is_local()
+    }
+
+    pub fn flow_end(&self) -> FlowEnd {
+        let Service { name, tenancy } = &self.service;
+        FlowEnd::new(&self.peer, &tenancy.partition, &tenancy.namespace, name)
     }
 
     pub fn scope(&self) -> Scope {

@@ -4,7 +4,7 @@ use model::{Str, intention::Service};
 use serde::{Deserialize, Serialize};
 use syntax::shell::quote_arguments;
 
-use super::target::Target;
+use super::{request::RequestPath, target::Target};
 use crate::report::{Finding, Status};
 
 /// Code of a connection that the destination closes after the handshake.
@@ -22,6 +22,8 @@ pub struct CallRequest {
     pub node: Str,
     /// Set for a source that resolves the destination by DNS and connects without a sidecar.
     pub uses_dns: bool,
+    /// The path of a GET request to send as the source.
+    pub path: Option<RequestPath>,
 }
 
 impl CallRequest {
@@ -29,7 +31,7 @@ impl CallRequest {
     pub fn new(source: Service, destination: Target) -> Self {
         let source_peer = Str::default();
         let node = Str::default();
-        Self { source, source_peer, destination, node, uses_dns: false }
+        Self { source, source_peer, destination, node, uses_dns: false, path: None }
     }
 
     pub fn source_target(&self) -> Target {
@@ -102,10 +104,17 @@ pub fn explain(mut symptom: Finding, may_be_denial: bool, mut hops: Vec<Finding>
     let passed = |code: &str| hops.iter().any(|hop| hop.code == code);
     let is_cleared =
         passed("intention") && passed("application") && Status::of(&hops).exit_code() == 0;
+    let is_allowed = passed("intention");
+    hops.retain(|hop| is_possible(hop) && hop.status != Status::Ok);
     if symptom.code == CLOSED && is_cleared {
         symptom = closed_by_application(symptom);
+    } else if symptom.code == CLOSED && is_allowed {
+        symptom.details.truncate(1);
+        symptom = symptom.detail(
+            "The intentions allow the call. The log of the destination's proxy shows why its \
+             connection to the application ends.",
+        );
     }
-    hops.retain(|hop| is_possible(hop) && hop.status != Status::Ok);
     let Some(cause) = hops.iter_mut().find(|hop| hop.is_broken()) else {
         hops.push(symptom);
         return hops;
@@ -162,7 +171,17 @@ impl Trail {
         self.push(finding).err().unwrap_or(Stopped)
     }
 
-    fn is_broken(&self) -> bool {
+    /// Replaces the findings. The new ones also end at the first that is broken.
+    pub fn revise(&mut self, revise: impl FnOnce(Vec<Finding>) -> Vec<Finding>) {
+        let findings = revise(std::mem::take(&mut self.findings));
+        let _ = self.extend(findings);
+    }
+
+    pub fn findings(&self) -> &[Finding] {
+&self.findings
+}
+
+    pub fn is_broken(&self) -> bool {
         self.findings.last().is_some_and(Finding::is_broken)
     }
 

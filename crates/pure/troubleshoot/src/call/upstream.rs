@@ -17,6 +17,7 @@ use syntax::{shell::quoted, spelling::closest};
 
 use super::{
     dead_end::write_command,
+    listener::Entrance,
     route::{Branch, branches},
     target::{Nearby, Target},
     trail::{CallRequest, Verdict},
@@ -53,6 +54,10 @@ pub struct Found {
     /// The address of the upstream's listener; `None` for a transparent proxy.
     pub listener: Option<String>,
     pub protocol: Protocol,
+    /// `None` for a transparent proxy.
+    pub entrance: Option<Entrance>,
+    /// The name under which the proxy counts the calls, unless that also covers other services.
+    pub upstream: Option<Target>,
 }
 
 impl Found {
@@ -114,7 +119,12 @@ impl<'f> UpstreamFacts<'f> {
             }
             branches.retain(|branch| !branch.members.is_empty());
             branches.dedup();
-            (!branches.is_empty()).then(|| self.found(outbound_chain, branches))
+            let is_shared = branches_of(outbound_chain)
+                .iter()
+                .any(|it| !it.members.first().is_some_and(|first| first.is_for(self.destination)));
+            let mut found = (!branches.is_empty()).then(|| self.found(outbound_chain, branches))?;
+            found.upstream.take_if(|_| is_shared);
+            Some(found)
         })
     }
 
@@ -177,8 +187,12 @@ impl<'f> UpstreamFacts<'f> {
             .into_iter()
             .collect();
         let listener = outbound_chain.upstream.as_ref().map(|upstream| upstream.listen.to_string());
+        let upstream = outbound_chain.upstream.as_ref().map(target_of);
+        let entrance = Entrance::new(outbound_chain.listener, outbound_chain.chain, "*");
+        let protocol = entrance.protocol;
+        let entrance = upstream.is_some().then_some(entrance);
         let Forwarding::Http(http) = &outbound_chain.chain.forwarding else {
-            return Found { finding, conditions, branches, listener, protocol: Protocol::Tcp };
+            return Found { finding, conditions, branches, listener, protocol, entrance, upstream };
         };
         let routes = http.virtual_hosts.iter().flat_map(|host| &host.routes);
         let timeout = routes.filter_map(|route| route.timeout).filter(|it| !it.is_zero()).min();
@@ -192,7 +206,7 @@ impl<'f> UpstreamFacts<'f> {
                  service-router.",
             );
         }
-        Found { finding, conditions, branches, listener, protocol: http.protocol }
+        Found { finding, conditions, branches, listener, protocol, entrance, upstream }
     }
 
     /// Explains that [`Self::find`] found nothing.

@@ -84,6 +84,8 @@ pub(super) async fn trace(
         tracer.conclude(target, verdict.with_context(&context)).await?;
     } else {
         tracer.trail.push(endpoints::usable(member, found))?;
+let instances = tracer.instances(target, true).await?;
+tracer.check_stale_health(&instances)?;
         tracer.trail.extend(endpoints::locality(member, found))?;
         tracer.trail.extend(endpoints::limits(member))?;
         for verdict in Box::pin(dial(tracer, origin, member, target, found)).await? {

@@ -1,17 +1,25 @@
 //! The hops of a call that finds its destination by DNS and connects without a sidecar.
 
+use std::{io, net::SocketAddr};
+
+use ::dns::{DomainName, RecordData, RecordType, codec};
+use futures_util::future::join_all;
+use tokio::{net::UdpSocket, time::timeout};
 use model::CheckServiceNode;
 use server::RpcError;
 use troubleshoot::{
     call::{
         Stopped, Verdict,
         dns::{self, DnsAccess},
-        explain,
+explain, dial::TIMEOUT, listener::dial_address, lookup::{self, Answer, Lookup}, request::not_sent, settings::Settings,
     },
-    report::Finding,
+    report::{Finding, Status},
 };
 
-use super::tracer::Tracer;
+use super::{request::send, tracer::Tracer};
+
+/// Maximum size of an answer over UDP without EDNS, in bytes.
+const MAX_ANSWER_BYTES: usize = 512;
 
 pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     let request = tracer.request;
@@ -34,7 +42,16 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     if instances.is_empty() {
         return Ok(());
     }
-    check_token(tracer, Some(&instances)).await?;
+    tracer.check_stale_health(&instances)?;
+    let answer = look_up(tracer, "service", &instances).await;
+    // The token explains an empty answer, and no other failure.
+    if !answer.is_broken() || matches!(answer.code.as_str(), "dns.empty" | "dns.failed") {
+        let token = check_token(tracer, Some(&instances)).await;
+        let effect = [format!("{}.", answer.summary)];
+        let token = token.map(|it| Verdict::Final(it).with_context(&effect).finding().clone());
+        tracer.trail.extend(token)?;
+    }
+    tracer.trail.push(answer)?;
     let source = request.source_target();
     let sources = tracer.instances(&source, false).await?;
     let vantage = tracer.vantage();
@@ -45,19 +62,96 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     let mut dials = tracer.dial(target, dns::addresses(&instances), None).await;
     dials.is_caller_elsewhere = untested.is_some();
     tracer.trail.extend(dials.verdicts().iter().map(|verdict| verdict.finding().clone()))?;
+    match &request.path {
+        Some(path) if tracer.may_act_as_source() => {
+            let mut requests = Vec::new();
+            for (address, _) in dials.outcomes {
+                requests.push(Box::pin(send(address, path, None)));
+            }
+            let exchanges = join_all(requests).await;
+            tracer.trail.extend(exchanges.iter().map(|it| it.finding(&Settings::default())))?;
+        }
+        Some(_) => tracer.trail.push(not_sent("it needs service:write on the source"))?,
+        None => {}
+    }
     tracer.trail.extend(untested)
+}
+
+/// Checks the lookup of the destination's virtual IP. A transparent proxy may also be called by
+/// another address, so a fault is only a warning.
+pub(super) async fn check_virtual(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
+    let token = check_token(tracer, None).await;
+    let is_allowed = Status::of(&token) == Status::Ok;
+    tracer.trail.extend(token)?;
+    if !is_allowed || !tracer.may_read(&tracer.request.destination) {
+        return Ok(());
+    }
+    let mut answer = look_up(tracer, "virtual", &[]).await;
+    if answer.is_broken() {
+        answer.status = Status::Warning;
+    }
+    tracer.trail.push(answer)
+}
+
+/// Sends the destination's name to this agent's DNS listener.
+async fn look_up(tracer: &Tracer<'_>, kind: &str, instances: &[CheckServiceNode]) -> Finding {
+    let target = &tracer.request.destination;
+    let startup = tracer.agent.startup_config();
+    let partition = &tracer.agent.local().node().partition;
+    let name = lookup::name(target, kind, partition, &startup.dns.domain);
+    let answer = match (startup.listeners.dns.first(), DomainName::parse(&name)) {
+        (None, _) => Answer::Disabled,
+        (_, None) => Answer::InvalidName,
+        (Some(bound), Some(name)) => {
+            let server = dial_address(*bound);
+            let answer = timeout(TIMEOUT, resolve(server, &name)).await;
+            let answer = answer.unwrap_or_else(|elapsed| Err(elapsed.into()));
+            answer.unwrap_or_else(|error| Answer::Failed { server, reason: error.to_string() })
+        }
+    };
+    let lookup = Lookup {
+        target,
+        name: &name,
+        node: tracer.vantage().node,
+        only_passing: tracer.agent.config().dns.only_passing && !instances.is_empty(),
+        instances,
+        shows_addresses: tracer.may_read_nodes(target),
+    };
+    lookup.evaluate(&answer)
+}
+
+async fn resolve(server: SocketAddr, name: &DomainName) -> io::Result<Answer> {
+    let socket = UdpSocket::bind((server.ip(), 0)).await?;
+    socket.connect(server).await?;
+    let mut code = u8::MAX;
+    let mut addresses = Vec::new();
+    let mut aliases = Vec::new();
+    for kind in [RecordType::A, RecordType::Aaaa] {
+        socket.send(&codec::encode_question(rand::random(), name, kind)).await?;
+        let mut reply = Vec::with_capacity(MAX_ANSWER_BYTES);
+        socket.recv_buf(&mut reply).await?;
+        // The response code is in the low bits of the header's fourth byte.
+        code = code.min(reply.get(3).ok_or(io::ErrorKind::InvalidData)? & 0x0f);
+        for record in codec::decode_records(&reply) {
+            match record.data {
+                RecordData::Address(address) => addresses.push(address.to_string()),
+                RecordData::Cname(alias) => aliases.push(alias.to_string()),
+                _ => {}
+            }
+        }
+    }
+    addresses.sort();
+    aliases.dedup();
+    Ok(Answer::Received { server, code, addresses, aliases })
 }
 
 /// Checks that this agent's DNS token sees one of the destination's `instances`. Without them, it
 /// checks the lookup of a virtual IP, which involves no node.
-pub(super) async fn check_token(
-    tracer: &mut Tracer<'_>,
-    instances: Option<&[CheckServiceNode]>,
-) -> Result<(), Stopped> {
+async fn check_token(tracer: &Tracer<'_>, instances: Option<&[CheckServiceNode]>) -> Option<Finding> {
     let cluster = tracer.agent.cluster();
     let target = &tracer.request.destination;
     if !cluster.acls_enabled() {
-        return Ok(());
+        return None;
     }
     let caller = tracer.agent.agent_tokens().dns_caller();
     cluster.prepare(&caller).await;
@@ -77,9 +171,8 @@ pub(super) async fn check_token(
         Err(RpcError::TokenNotFound { .. }) => DnsAccess::UnknownToken,
         _ => {
             let summary = "the DNS token could not be resolved";
-            return tracer.trail.push(Finding::unknown("dns.unchecked", summary));
+            return Some(Finding::unknown("dns.unchecked", summary));
         }
     };
-    let finding = dns::token(target, tracer.vantage().node, access, instances.is_some());
-    tracer.trail.push(finding)
+    Some(dns::token(target, tracer.vantage().node, access, instances.is_some()))
 }

@@ -23,6 +23,8 @@ use troubleshoot::call::{
     sidecar::Liveness,
 };
 
+use super::request::http2_status;
+
 /// Time for which a connection must stay open. In TLS 1.3 a server rejects the client's certificate
 /// only after the client has finished its handshake, and a sidecar dials its application later yet.
 const SETTLE_TIME: Duration = Duration::from_millis(500);
@@ -115,21 +117,7 @@ async fn request_http2(stream: impl AsyncRead + AsyncWrite + Unpin) -> Outcome {
     let exchange = async {
         let request = http::Request::options("http://localhost/")
             .header(http::header::USER_AGENT, "consul-troubleshoot");
-        let (sender, connection) = h2::client::handshake(stream).await.ok()?;
-        let response = async {
-            let mut sender = sender.ready().await.ok()?;
-            let (response, _) = sender.send_request(request.body(()).ok()?, true).ok()?;
-            response.await.ok().map(|response| response.status().as_u16())
-        };
-        // The end of the connection also resolves the response, which may have arrived with it.
-        let drive = async {
-            drop(connection.await);
-            std::future::pending().await
-        };
-        tokio::select! {
-            status = response => status,
-            status = drive => status,
-        }
+        http2_status(stream, request.body(()).ok()?).await
     };
     let result = match timeout(TIMEOUT, exchange).await {
         Ok(Some(status @ 502..=504)) => format!("status {status}"),

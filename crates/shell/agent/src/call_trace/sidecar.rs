@@ -35,7 +35,7 @@ use troubleshoot::{
 
 use super::{
     branch::{self, Origin},
-    dns, probe,
+    dns, listener, probe,
     tracer::Tracer,
 };
 
@@ -78,6 +78,7 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
         }
         Next::Stop => return Ok(()),
     };
+    tracer.path.proxies.clone_from(&rows);
     let mut probes = Vec::new();
     for row in &rows {
         probes.push(Box::pin(probe::liveness(probe_address(tracer, row).await)));
@@ -98,7 +99,7 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
 
 /// Returns the address at which the agent can test whether a proxy responds.
 async fn probe_address(tracer: &mut Tracer<'_>, row: &CheckServiceNode) -> Option<HostPort> {
-    if row.service.kind != ServiceKind::ApiGateway {
+    if !gateway::is_caller(row) {
         return sidecar::public_address(row, tracer.vantage());
     }
     let query = tracer.agent.proxy_configs().plan_query(ProxyRef::Registered {
@@ -147,7 +148,7 @@ async fn trace_sidecar(
     let row = sidecar.row;
     let virtual_ip = routing.virtual_ip;
     let facts = UpstreamFacts { sidecar: row, plan: &plan, destination, known: &known, virtual_ip };
-    let is_gateway = plan.kind == ProxyKind::ApiGateway;
+    let is_gateway = plan.kind != ProxyKind::Sidecar;
     let routes = GatewayFacts { plan: &plan, destination, known: &known };
     let found = if is_gateway { routes.find() } else { facts.find() };
     let rejection = found.as_ref().zip(status).and_then(|(found, status)| found.rejection(status));
@@ -179,7 +180,14 @@ async fn trace_sidecar(
         chain_error: routing.chain_error.as_deref(),
     };
     if found.listener.is_none() && !is_gateway && !origin.is_elsewhere {
-        dns::check_token(tracer, None).await?;
+        dns::check_virtual(tracer).await?;
+    }
+    tracer.path.upstreams.extend(found.upstream);
+    if let Some(entrance) = &found.entrance {
+        tracer.path.listener.get_or_insert_with(|| entrance.address.to_string());
+        if !origin.is_elsewhere {
+            Box::pin(listener::check(tracer, entrance, row.service.port)).await?;
+        }
     }
     for branch in found.branches {
         branch::check_token(tracer, &origin, &branch)?;

@@ -17,10 +17,10 @@ use troubleshoot::{
     call::{
         CallRequest, Nearby, Stopped, Target, Trail, Vantage, Verdict,
         dial::{self, Dials},
-        explain,
+explain, request::Exchange,
         peering::{self, PeeringFacts},
     },
-    quota,
+cluster::sync::stale_health, quota,
     report::Finding,
 };
 
@@ -29,6 +29,16 @@ use crate::{Agent, destination};
 
 /// Replaces the name of this agent's node for a token that may not read it.
 const HIDDEN_NODE: &str = "(hidden by ACLs)";
+
+/// The caller's side of the path, as far as the trace has followed it.
+#[derive(Default)]
+pub(super) struct Path {
+    pub(super) proxies: Vec<CheckServiceNode>,
+    /// The upstreams that lead to the destination.
+    pub(super) upstreams: BTreeSet<Target>,
+    pub(super) listener: Option<String>,
+    pub(super) exchange: Option<Exchange>,
+}
 
 pub(super) struct Tracer<'t> {
     pub(super) agent: &'t Agent,
@@ -39,8 +49,9 @@ pub(super) struct Tracer<'t> {
     options: ReadOptions,
     /// Set once ACLs have removed rows from a result.
     pub(super) was_filtered: bool,
-    /// The hops of each destination. A peer is asked once, whatever the number of branches.
-    destinations: BTreeMap<Target, Vec<Finding>>,
+    /// The hops and inbound calls of each destination, which all branches share.
+    pub(super) destinations: BTreeMap<Target, destination::Observed>,
+    pub(super) path: Path,
 }
 
 impl<'t> Tracer<'t> {
@@ -58,6 +69,7 @@ impl<'t> Tracer<'t> {
             options: ReadOptions::default(),
             was_filtered: false,
             destinations: BTreeMap::new(),
+path: Path::default(),
         })
     }
 
@@ -111,6 +123,12 @@ impl<'t> Tracer<'t> {
     pub(super) fn may_read(&self, target: &Target) -> bool {
         let service = &target.service;
         self.identity.can_read_service(&target.scope(), &service.tenancy.namespace, &service.name)
+    }
+
+    pub(super) fn may_act_as_source(&self) -> bool {
+        let source = &self.request.source;
+        let required = mesh::plan::Identity::Service(source.clone()).required_permission();
+        self.agent.cluster().require(self.caller, &required).is_ok()
     }
 
     pub(super) fn may_read_node(&self, node: &NodeName) -> bool {
@@ -205,22 +223,30 @@ impl<'t> Tracer<'t> {
         self.trail.push(finding)
     }
 
+    /// Warns of instances that get calls although their agents cannot update their health.
+    pub(super) fn check_stale_health(&mut self, instances: &[CheckServiceNode]) -> Result<(), Stopped> {
+        let stale = instances.iter().filter(|instance| instance.is_health_stale());
+        let nodes: BTreeSet<&str> = stale.map(|instance| instance.node.node.as_str()).collect();
+        self.trail.extend(stale_health(&Vec::from_iter(nodes)))
+    }
+
     pub(super) async fn destination_hops(&mut self, target: &Target) -> Vec<Finding> {
-        if let Some(hops) = self.destinations.get(target) {
-            return hops.clone();
+        if let Some(observed) = self.destinations.get(target) {
+            return observed.findings.clone();
         }
         let CallRequest { source, source_peer, .. } = self.request;
         let source = intention::Caller { peer: source_peer.into(), service: source.clone() };
         let peer = (!target.is_local()).then_some(&*target.peer);
-        let hops = destination::diagnose(self.agent, self.caller, &source, &target.service, peer);
-        let hops = hops.await;
-        self.destinations.insert(target.clone(), hops.clone());
+        let observed = destination::observe(self.agent, self.caller, &source, &target.service, peer);
+        let observed = observed.await;
+let hops = observed.findings.clone();
+        self.destinations.insert(target.clone(), observed);
         hops
     }
 
     pub(super) async fn check_destination(&mut self, target: &Target) -> Result<(), Stopped> {
         let hops = self.destination_hops(target).await;
-        self.trail.extend(hops)
+self.trail.extend(hops)
     }
 
     /// Adds a verdict, after asking the destination for the cause of a symptom.

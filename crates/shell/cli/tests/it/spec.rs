@@ -206,7 +206,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
         "ca key server client node cli days dc domain additional-dnsname additional-ipaddress",
     ),
     // `troubleshoot call` and `troubleshoot proxies` exist only in Proconsul.
-    ("troubleshoot call", "CM", "peer node dns format"),
+    ("troubleshoot call", "CM", "peer node dns path format"),
     ("troubleshoot proxies", "CSM", "service format"),
     ("troubleshoot traffic", "CSM", "service source destination peer failing format"),
     ("troubleshoot ports", "", "host ports"),

@@ -1,7 +1,7 @@
 //! The trace of a call between two services.
 
 use model::{Str, Tenancy, intention::Service};
-use troubleshoot::call::{CallRequest, Target};
+use troubleshoot::call::{CallRequest, Target, request::RequestPath};
 
 use super::{
     ca::require_connect,
@@ -55,6 +55,13 @@ fn parse_request(call: &Call) -> Result<CallRequest, HttpError> {
             "node has no effect with dns; send the request to the agent that the source asks",
         ));
     }
+    let path = call.params.value("path").map(str::parse::<RequestPath>).transpose();
+    let path = path.map_err(|error| HttpError::bad_request(error.to_string()))?;
+    if path.is_some() && !source.peer.is_empty() {
+        return Err(HttpError::bad_request(
+            "a request cannot be sent as a source at a peer; use path in the source's cluster",
+        ));
+    }
     let (source_peer, source) = (source.peer, source.service);
     Ok(CallRequest {
         source,
@@ -62,6 +69,7 @@ fn parse_request(call: &Call) -> Result<CallRequest, HttpError> {
         destination,
         node: node.into(),
         uses_dns,
+path,
     })
 }
 

@@ -12,7 +12,7 @@ use crate::output::terminal::escape_line;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
-const CAVEAT: &str = "The application's protocol and responses are not checked, nor the load.";
+const CAVEAT: &str = " The application's responses were not seen: test them with -path.";
 
 #[derive(Default)]
 pub(crate) struct Call {
@@ -20,6 +20,7 @@ pub(crate) struct Call {
     peer: String,
     node: String,
     dns: bool,
+path: String,
     format: String,
 }
 
@@ -32,7 +33,8 @@ impl Subcommand for Call {
             "Follow a call from the service SOURCE to the service DESTINATION: the source's \
              sidecars and upstream, the discovery chain, the peering, gateways, reachability, \
              certificates, the destination's health, and intentions. The command stops at the \
-             first broken hop, and prints its cause, the cluster that must act, and the fix.",
+             first broken hop, and prints its cause, the cluster that must act, and the fix. \
+             The calls that the proxies have recently observed decide the verdict.",
             "$ consul troubleshoot call web db",
             "A name has the form [[PARTITION/]NAMESPACE/]SERVICE, or peer:PEER/[NAMESPACE/]SERVICE \
              for a service in a peer:",
@@ -61,6 +63,7 @@ impl Subcommand for Call {
             "dns",
             "Trace a call that finds the destination through this agent's DNS, and uses no sidecar.",
         );
+set.string(&mut self.path, "path", "Also send a GET request for this path as the source, and report its status.");
         set.string(&mut self.format, "format", "Output format: pretty (default) or json.");
     }
 
@@ -90,6 +93,7 @@ impl Call {
             .query("destination", destination)
             .query_if_set("peer", &self.peer)
             .query_if_set("node", &self.node)
+.query_if_set("path", &self.path)
             .query_if_set("dns", if self.dns { "true" } else { "" });
         let response = request.send_ok().await.context(CONTEXT)?;
         let trace: CallReport = response.json().context(CONTEXT)?;
@@ -104,9 +108,11 @@ impl Call {
 
 fn format_trace(trace: &CallReport) -> String {
     let CallReport { source, destination, status, findings } = trace;
+    let has_calls = findings.iter().any(|it| matches!(it.code.as_str(), "traffic" | "request"));
+let caveat = if has_calls { "" } else { CAVEAT };
     let verdict = match status {
-        Status::Ok => format!("{source} can call {destination}. {CAVEAT}"),
-        Status::Warning => format!("{source} can call {destination}, with warnings. {CAVEAT}"),
+        Status::Ok => format!("{source} can call {destination}.{caveat}"),
+        Status::Warning => format!("{source} can call {destination}, with warnings."),
         Status::Broken => format!("Calls from {source} to {destination} fail."),
         Status::Unknown => {
             format!(

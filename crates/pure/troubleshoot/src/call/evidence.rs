@@ -1,0 +1,287 @@
+//! The last hop of a trace, in which the calls that proxies have observed decide the verdict.
+//!
+//! The earlier hops predict from configuration and probes. If one of them is broken and calls fail,
+//! it is the cause. If none is, the failed calls are reported at the hop where they fail.
+
+use std::time::Duration;
+
+use model::mesh::traffic::{Flow, FlowState, LATEST_PERIOD, Reason};
+
+use super::{
+    reasons::{self, REWRITE_KEYS, TLS_ADVICE, TLS_KEYS},
+    request::Exchange,
+    settings::Settings,
+    trail::{CLOSED, CallRequest},
+};
+use crate::{destination::{Facts, Subject},
+    report::{Finding, Status},
+    traffic::{Assessment, Cause, Hop, assess},
+};
+
+/// Age of the last failure beyond which a probe that succeeds suggests a repair.
+const REPAIR_AGE: Duration = Duration::from_secs(5);
+/// Findings that name a possible cause, each with the reasons that confirm it.
+const SUSPICIONS: [(&str, &[Reason]); 8] = [
+    (CLOSED, &[]),
+    ("gateway.not-relayed", &[]),
+    ("upstream.short-timeout", &[]),
+    ("upstream.low-limit", &[]),
+    ("upstream.transparent", &[]),
+    ("upstream.protocol", &[Reason::Protocol, Reason::InvalidRequest, Reason::Reset]),
+    ("extension.outbound", &[Reason::Extension, Reason::Other]),
+    ("extension.inbound", &[Reason::Extension, Reason::Other]),
+];
+
+#[derive(Clone, Debug, Default)]
+pub struct Evidence {
+    /// The flows of the source's proxies, each with a description of its proxy.
+    pub outbound: Vec<(Flow, String)>,
+    /// The calls to a gateway that matched no service.
+    pub unrouted: Vec<Flow>,
+    /// Descriptions of the source's proxies that do not report their calls.
+    pub unreported: Vec<String>,
+    /// The services to which the discovery chain leads.
+    pub destinations: Vec<(Subject, Facts)>,
+    /// The address that the source must call.
+    pub listener: Option<String>,
+    /// The request that the trace has sent.
+    pub exchange: Option<Exchange>,
+    pub settings: Settings,
+}
+
+/// Returns `true` for a probe that a proxy has ended without giving its reason.
+pub fn is_unexplained(finding: &Finding) -> bool {
+    matches!(finding.code.as_str(), CLOSED | "reach.no-handshake")
+}
+
+fn hop_of(finding: &Finding) -> &str {
+    finding.code.split('.').next().unwrap_or_default()
+}
+
+impl Evidence {
+    pub fn assess(&self) -> Assessment {
+        assess(self.flows())
+    }
+
+    fn flows(&self) -> impl Iterator<Item = (Hop, &Flow)> {
+        let later = self.destinations.iter().flat_map(|(_, facts)| facts.flows());
+        self.outbound.iter().map(|(flow, _)| (Hop::Source, flow)).chain(later)
+    }
+
+    /// Explains a failure of the flow at `position` in [`Self::flows`], unless it is the source's.
+    fn explain_inbound(&self, position: usize, reason: Reason) -> Option<Finding> {
+        let mut all = self.destinations.iter().flat_map(|(subject, facts)| {
+            (0..facts.flows().count()).map(move |index| (subject, facts, index))
+        });
+        let (subject, facts, index) = all.nth(position.checked_sub(self.outbound.len())?)?;
+        facts.explain(subject, index, reason)
+    }
+
+    /// Returns the reason for which a later proxy is closing new connections, such as a probe's.
+    pub fn explain_probe(&self) -> Option<Finding> {
+        self.flows().enumerate().find_map(|(position, (_, flow))| {
+            let error = flow.last_error.as_ref().filter(|error| error.age <= REPAIR_AGE)?;
+            let closes = error.reason == Reason::ConnectionLimit
+                || (!flow.is_http
+                    && matches!(
+                        error.reason,
+                        Reason::ConnectFailed | Reason::ConnectTimeout | Reason::Tls
+                    ));
+            self.explain_inbound(position, error.reason).filter(|_| closes)
+        })
+    }
+
+    /// Returns `true` if a call has just failed, and the report of its reason may be on its way.
+    pub fn awaits_reason(&self) -> bool {
+        let seen = self.assess();
+        let Some(cause) = seen.cause else {
+            return self.exchange.as_ref().is_some_and(Exchange::has_failed);
+        };
+        is_effect(cause) && seen.state == FlowState::Failing && is_now(&seen)
+    }
+
+    /// Revises the findings of the earlier hops, and adds those about the calls.
+    pub fn conclude(&self, request: &CallRequest, mut findings: Vec<Finding>) -> Vec<Finding> {
+        let seen = self.assess();
+        let is_explained = seen.status() == Status::Broken && !seen.cause.is_some_and(is_effect);
+        if is_explained && seen.cause.is_some_and(|cause| cause.hop != Hop::Source) {
+            findings.pop_if(|last| is_unexplained(last));
+        } else if findings.iter().any(is_unexplained)
+            && let Some(cause) = self.explain_probe()
+        {
+            findings.retain(|finding| !is_unexplained(finding));
+            findings.extend((Status::of(&findings) != Status::Broken).then_some(cause));
+        }
+        if let Some(last) = findings.last_mut().filter(|last| last.is_broken()) {
+            self.revise(last, &seen);
+            return findings;
+        }
+        let mut verdict = match seen.cause {
+            Some(cause) => self.failure(request, &seen, cause, &findings),
+            None => self.without_failure(request, &seen),
+        };
+        if let Some(cause) = seen.cause.filter(|_| is_explained) {
+            findings.retain(|finding| {
+                let suspicion = SUSPICIONS.iter().find(|(code, _)| *code == finding.code);
+                if suspicion.is_some_and(|(_, reasons)| reasons.contains(&cause.reason)) {
+                    verdict.details.push(format!("Note that {}.", finding.summary));
+                }
+                suspicion.is_none()
+            });
+        }
+        let mut added = Vec::from_iter(self.unreported());
+        added.extend(self.unrouted(&seen));
+        match self.exchange.as_ref().map(|it| it.finding(&self.settings)) {
+            // One request among many that succeed is enough, because the operator asked for it.
+            Some(sent) if sent.is_broken() && seen.cause.is_some() && is_now(&seen) => {
+                verdict.status = Status::Broken;
+                verdict.details.insert(0, format!("{}.", sent.summary));
+            }
+            sent => added.extend(sent),
+        }
+        if seen.state != FlowState::Idle || self.unreported.is_empty() {
+            added.push(verdict);
+        }
+        added.sort_by_key(Finding::is_broken);
+        findings.extend(added);
+        findings
+    }
+
+    /// Compares a broken hop with the calls.
+    fn revise(&self, broken: &mut Finding, seen: &Assessment) {
+        let tls = self.settings.find(TLS_KEYS);
+        let is_negotiation = ["ProtocolVersion", "HandshakeFailure", "incompatible"]
+            .iter()
+            .any(|alert| broken.summary.contains(alert));
+        if hop_of(broken) == "certificate" && is_negotiation {
+            broken.details = tls;
+            broken.details.push(TLS_ADVICE.to_owned());
+        }
+        // A call that does not reach the source's proxy leaves no evidence.
+        let is_observable = !matches!(hop_of(broken), "source" | "proxy" | "upstream" | "dns");
+        let has_failed = self.exchange.as_ref().is_some_and(Exchange::has_failed);
+        let is_succeeding = seen.latest.failed() == 0 && seen.measured_at == Some(Hop::Source);
+        if is_succeeding && is_now(seen) && is_observable && !has_failed {
+            broken.status = Status::Unknown;
+            broken.details.push(
+                "The latest calls succeeded all the same. They may precede the fault, or use open \
+                 connections, retries or another route."
+                    .to_owned(),
+            );
+        } else if seen.state == FlowState::Failing {
+            let failed = seen.latest.failed();
+            let calls = seen.latest.calls;
+            broken.details.push(format!("{failed} of the latest {calls} calls failed."));
+        }
+        broken.details.extend(self.exchange.iter().map(|sent| format!("{sent}.")));
+    }
+
+    fn failure(
+        &self,
+        request: &CallRequest,
+        seen: &Assessment,
+        cause: Cause,
+        earlier: &[Finding],
+    ) -> Finding {
+        let mut finding = Finding::new(seen.status(), "traffic.failing", seen.summary());
+        if let Some(found) = self.explain_inbound(cause.flow, cause.reason) {
+            finding = Finding { status: finding.status, ..found };
+        } else if cause.hop == Hop::Source || cause.reason == Reason::Application {
+            finding.details.extend(self.last_error(cause));
+            finding = reasons::explain(finding, cause.reason, &self.settings);
+        } else {
+            finding = finding.actor(&*request.destination.peer).detail("See that proxy's log.");
+        }
+        if cause.hop != Hop::Source && cause.reason == Reason::InvalidRequest {
+            finding.details.extend(self.settings.find(&["Protocol"]));
+        }
+        if cause.reason == Reason::Application {
+            finding.details.extend(self.settings.find(REWRITE_KEYS));
+        }
+        let is_old = seen.last_call_age.is_some_and(|age| age > REPAIR_AGE);
+        if is_old && self.is_disproved(cause, earlier) {
+            finding.status = if finding.is_broken() { Status::Unknown } else { Status::Warning };
+            finding.commands.clear();
+            finding.details = Vec::from_iter(self.last_error(cause));
+            finding.details.push("That hop passes the checks of this trace now.".to_owned());
+        }
+        if is_old {
+            finding = finding.detail("No call was seen since. Make one, or send one with -path.");
+        }
+        finding
+    }
+
+    /// Returns `true` if an earlier hop has just tested what `cause` says to fail.
+    fn is_disproved(&self, cause: Cause, earlier: &[Finding]) -> bool {
+        let hop = match (cause.hop, cause.reason) {
+            (Hop::Source, Reason::NoHealthyEndpoint)
+                if self.settings.find(&["PassiveHealthCheck"]).is_empty() =>
+            {
+                "reach"
+            }
+            (Hop::Source, Reason::ConnectFailed) => "certificate",
+            (_, Reason::Denied) => "intention",
+            _ => return false,
+        };
+        earlier.iter().any(|finding| finding.code == hop)
+    }
+
+    fn last_error(&self, cause: Cause) -> Option<String> {
+        let (flow, proxy) = self.outbound.get(cause.flow)?;
+        let error = flow.last_error.as_ref().filter(|error| error.reason == cause.reason)?;
+        let part = |prefix: &str, text: &str| match text {
+            "" => String::new(),
+            text => format!("{prefix}{text}"),
+        };
+        let endpoint = part(", with endpoint ", &error.endpoint);
+        Some(format!("Seen by {proxy}{endpoint}{}.", part(": ", &error.detail)))
+    }
+
+    fn without_failure(&self, request: &CallRequest, seen: &Assessment) -> Finding {
+        let pair = format!("from {} to {}", request.source_target(), request.destination);
+        let mut finding = if seen.state == FlowState::Idle {
+            Finding::ok("traffic.idle", format!("no recent calls {pair} were seen"))
+        } else {
+            let latency = seen.latency.map(|it| Duration::from_micros(it.p95.into()));
+            let latency = latency.map(|it| format!(", p95 {it:.1?}")).unwrap_or_default();
+            Finding::ok("traffic", format!("{} ({:.1}/s{latency})", seen.summary(), seen.rate))
+        };
+        if let failed @ 1.. = seen.recent.failed() {
+            let calls = seen.recent.calls;
+            finding = finding.detail(format!("{failed} of the last minute's {calls} calls failed."));
+        }
+        let listener = self.listener.iter().filter(|_| !is_now(seen) && self.exchange.is_none());
+        finding.details.extend(listener.map(|address| {
+            format!("If the source is calling now, its calls miss the proxy: it must use {address}.")
+        }));
+        finding
+    }
+
+    fn unreported(&self) -> Option<Finding> {
+        let summary = format!("{} does not report its calls", self.unreported.first()?);
+        Some(Finding::warning("traffic.unreported", summary).detail(
+            "Calls may fail unnoticed. Unless its config sets report_traffic = false, upgrade the \
+             agents and restart the proxy. Test a request with -path.",
+        ))
+    }
+
+    fn unrouted(&self, routed: &Assessment) -> Option<Finding> {
+        let seen = assess(self.unrouted.iter().map(|flow| (Hop::Source, flow)));
+        let cause = seen.cause.filter(|_| seen.state == FlowState::Failing)?;
+        // Any client can send a gateway such calls, so they matter only in place of routed ones.
+        if is_now(routed) || routed.last_call_age.is_some_and(|it| Some(it) < seen.last_call_age) {
+            return None;
+        }
+        let summary = format!("calls to the gateway reach no service: {}", cause.describe());
+        Some(reasons::explain(Finding::unknown("", summary), cause.reason, &self.settings))
+    }
+}
+
+fn is_now(seen: &Assessment) -> bool {
+    seen.last_call_age.is_some_and(|age| age <= LATEST_PERIOD)
+}
+
+/// Returns `true` if `cause` is only what the source's proxy sees of a failure behind it.
+fn is_effect(cause: Cause) -> bool {
+    cause.hop == Hop::Source && matches!(cause.reason, Reason::ErrorResponse | Reason::Reset)
+}
