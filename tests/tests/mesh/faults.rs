@@ -15,6 +15,7 @@ mod fault;
 mod gateways;
 mod intentions;
 mod network;
+mod outbound;
 mod peering;
 mod remedies;
 mod report;

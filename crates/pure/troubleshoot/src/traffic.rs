@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use model::mesh::traffic::{CURRENT_AGE, Counts, Flow, FlowState, Latency, Reason};
+use model::mesh::traffic::{CURRENT_AGE, Counts, Flow, FlowState, LATEST_PERIOD, Latency, Reason};
 use serde::{Deserialize, Serialize};
 
 use crate::report::Status;
@@ -78,7 +78,7 @@ pub fn assess<'f>(flows: impl IntoIterator<Item = (Hop, &'f Flow)>) -> Assessmen
         cause = first.cause().and(cause);
     }
     let mut state = first.total.state();
-    for sum in later.iter().filter(|it| it.total.last_call_age <= age.saturating_add(MAX_SKEW)) {
+    for sum in later.iter().filter(|it| it.total.last_call_age.abs_diff(age) <= MAX_SKEW) {
         // A proxy that relays bytes cannot see that the call failed behind it. One that reads the
         // responses can, so it must have retried.
         let limit = if first.total.is_http { FlowState::Degraded } else { FlowState::Failing };
@@ -134,6 +134,16 @@ impl Assessment {
             FlowState::Failing if self.cause.is_some_and(Cause::may_be_ordinary) => Status::Unknown,
             FlowState::Failing => Status::Broken,
         }
+    }
+
+    /// Returns `true` if the source has just made calls, and all of them succeeded.
+    pub fn is_succeeding_now(&self) -> bool {
+        self.measured_at == Some(Hop::Source) && self.latest.failed() == 0 && self.is_now()
+    }
+
+    /// Returns `true` if a call has just been made.
+    pub fn is_now(&self) -> bool {
+        self.last_call_age.is_some_and(|age| age <= LATEST_PERIOD)
     }
 
     /// Returns the share of the recent calls that succeeded, from 0 to 1.
@@ -360,3 +370,6 @@ fn is_client_error(status: u16) -> bool {
 fn float(count: u64) -> f64 {
     f64::from(u32::try_from(count).unwrap_or(u32::MAX))
 }
+
+#[cfg(test)]
+pub(crate) mod tests;

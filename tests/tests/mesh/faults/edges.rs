@@ -22,7 +22,7 @@ pub(super) fn sources() -> Vec<Fault> {
             let gateway = start_ingress_gateway(system);
             system.on_restore(move |_| drop(gateway));
         })
-        .unknown(Caller, "source.not-a-sidecar", &["ingress-gateway", "its config entry"])
+        .unknown(Caller, "proxy.unverified", &["gateway edge", "not seen to respond"])
         .call_succeeds(),
         Fault::new("the ingress gateway is stopped", |system| {
             let mut gateway = start_ingress_gateway(system);

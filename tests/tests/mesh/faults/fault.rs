@@ -116,7 +116,7 @@ impl Fault {
             (start, Some(command)) if !start.is_empty() && command.starts_with(start) => {
                 let output = report::apply_remedy(system.cluster(self.actor).agent(), &finding)?;
                 (self.follow_up)(system, &output);
-                wait_until_healthy(system).map_err(|e| format!("after {commands:?}: {e}"))
+                system.wait_until_settled().map_err(|e| format!("after {commands:?}: {e}"))
             }
             _ => Err(format!("the remedy should be {:?}: {finding}", self.command)),
         }
@@ -184,6 +184,7 @@ fn wait_until_healthy(system: &System) -> Result<(), String> {
 /// Waits until no diagnostic command of either cluster has a finding.
 fn wait_for_no_findings(system: &System) -> Result<(), String> {
     system.wait_until_settled()?;
+    wait_until_healthy(system)?;
     let sides = [Side::Caller, Side::Destination];
     for side in sides.into_iter().take(1 + usize::from(system.is_peered())) {
         let agent = system.cluster(side).agent();

@@ -55,6 +55,16 @@ impl Report {
         if is_ok && self.is_success() { Ok(()) } else { Err(self.describe()) }
     }
 
+    /// Like [`Self::expect_healthy`], but ignores the calls that failed before a repair. They stay
+    /// among the latest for seconds, which would add minutes to a table of faults.
+    pub(super) fn expect_repaired(&self) -> Result<(), String> {
+        let is_repaired = |finding: &Value| {
+            let hop = finding["Code"].as_str().and_then(|code| code.split('.').next());
+            finding["Status"] == "ok" || matches!(hop, Some("traffic" | "inbound"))
+        };
+        if self.findings.iter().all(is_repaired) { Ok(()) } else { Err(self.describe()) }
+    }
+
     /// Returns the expected finding, if the exit code also agrees with the worst finding.
     pub(super) fn find(&self, expected: &Expected) -> Result<&Value, String> {
         let has = |status: &str| self.findings.iter().any(|finding| finding["Status"] == status);

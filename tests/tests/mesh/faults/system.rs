@@ -169,7 +169,7 @@ impl System {
         poll::until(STEP_TIMEOUT, || {
             self.call()?;
             let before = updates()?;
-            self.diagnose()?.expect_healthy()?;
+            self.diagnose()?.expect_repaired()?;
             self.call()?;
             if updates()? == before { Ok(()) } else { Err("Envoy still gets updates".to_owned()) }
         })

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use model::mesh::traffic::{Flow, FlowState, LATEST_PERIOD, Reason};
+use model::mesh::traffic::{Flow, FlowState, Reason};
 
 use super::{
     reasons::{self, REWRITE_KEYS, TLS_ADVICE, TLS_KEYS},
@@ -60,7 +60,12 @@ fn hop_of(finding: &Finding) -> &str {
 
 impl Evidence {
     pub fn assess(&self) -> Assessment {
-        assess(self.flows())
+        let seen = assess(self.flows());
+        // The connections that only later proxies saw are the probes of traces.
+        let is_source_idle = self.listener.is_some()
+            && self.unreported.is_empty()
+            && seen.measured_at != Some(Hop::Source);
+        if is_source_idle && !seen.is_http { Assessment::default() } else { seen }
     }
 
     fn flows(&self) -> impl Iterator<Item = (Hop, &Flow)> {
@@ -97,7 +102,7 @@ impl Evidence {
         let Some(cause) = seen.cause else {
             return self.exchange.as_ref().is_some_and(Exchange::has_failed);
         };
-        is_effect(cause) && seen.state == FlowState::Failing && is_now(&seen)
+        is_effect(cause) && seen.state == FlowState::Failing && seen.is_now()
     }
 
     /// Revises the findings of the earlier hops, and adds those about the calls.
@@ -133,7 +138,7 @@ impl Evidence {
         added.extend(self.unrouted(&seen));
         match self.exchange.as_ref().map(|it| it.finding(&self.settings)) {
             // One request among many that succeed is enough, because the operator asked for it.
-            Some(sent) if sent.is_broken() && seen.cause.is_some() && is_now(&seen) => {
+            Some(sent) if sent.is_broken() && seen.cause.is_some() && seen.is_now() => {
                 verdict.status = Status::Broken;
                 verdict.details.insert(0, format!("{}.", sent.summary));
             }
@@ -160,8 +165,7 @@ impl Evidence {
         // A call that does not reach the source's proxy leaves no evidence.
         let is_observable = !matches!(hop_of(broken), "source" | "proxy" | "upstream" | "dns");
         let has_failed = self.exchange.as_ref().is_some_and(Exchange::has_failed);
-        let is_succeeding = seen.latest.failed() == 0 && seen.measured_at == Some(Hop::Source);
-        if is_succeeding && is_now(seen) && is_observable && !has_failed {
+if seen.is_succeeding_now() && is_observable && !has_failed {
             broken.status = Status::Unknown;
             broken.details.push(
                 "The latest calls succeeded all the same. They may precede the fault, or use open \
@@ -250,7 +254,7 @@ impl Evidence {
             let calls = seen.recent.calls;
             finding = finding.detail(format!("{failed} of the last minute's {calls} calls failed."));
         }
-        let listener = self.listener.iter().filter(|_| !is_now(seen) && self.exchange.is_none());
+        let listener = self.listener.iter().filter(|_| !seen.is_now() && self.exchange.is_none());
         finding.details.extend(listener.map(|address| {
             format!("If the source is calling now, its calls miss the proxy: it must use {address}.")
         }));
@@ -269,16 +273,12 @@ impl Evidence {
         let seen = assess(self.unrouted.iter().map(|flow| (Hop::Source, flow)));
         let cause = seen.cause.filter(|_| seen.state == FlowState::Failing)?;
         // Any client can send a gateway such calls, so they matter only in place of routed ones.
-        if is_now(routed) || routed.last_call_age.is_some_and(|it| Some(it) < seen.last_call_age) {
+        if routed.is_now() || routed.last_call_age.is_some_and(|it| Some(it) < seen.last_call_age) {
             return None;
         }
         let summary = format!("calls to the gateway reach no service: {}", cause.describe());
         Some(reasons::explain(Finding::unknown("", summary), cause.reason, &self.settings))
     }
-}
-
-fn is_now(seen: &Assessment) -> bool {
-    seen.last_call_age.is_some_and(|age| age <= LATEST_PERIOD)
 }
 
 /// Returns `true` if `cause` is only what the source's proxy sees of a failure behind it.

@@ -3,6 +3,7 @@
 mod cluster;
 mod dead_ends;
 mod dials;
+mod evidence;
 mod gateways;
 mod hops;
 mod routes;

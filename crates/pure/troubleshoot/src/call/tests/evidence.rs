@@ -1,0 +1,92 @@
+//! Tests of the hops that rest on real calls, requests and sockets.
+
+use std::sync::Arc;
+
+use model::{
+    ConfigEntry,
+    mesh::traffic::{Flow, Reason},
+};
+use proptest::proptest;
+use serde_json::json;
+
+use super::cluster::{codes, request};
+use crate::{
+    call::{evidence::Evidence, listener, request::RequestPath, settings::Settings},
+    report::{Finding, Status},
+    traffic::tests::{aged, flow, healthy},
+};
+
+fn conclude(flow: Flow, earlier: Finding) -> Vec<Finding> {
+    let evidence = Evidence { outbound: vec![(flow, "web-1".into())], ..Evidence::default() };
+    evidence.conclude(&request(), vec![earlier])
+}
+
+#[test]
+fn unforeseen_failure_is_broken_and_replaces_guesses() {
+    let found = conclude(flow(100, Reason::Other, 503), Finding::unknown("gateway.not-relayed", ""));
+    assert_eq!((codes(&found), Status::of(&found)), (vec!["traffic.failing"], Status::Broken));
+    assert_eq!(found[0].details[0], "Seen by web-1, with endpoint 10.0.0.2:21000: its own words.");
+}
+
+#[test]
+fn broken_hop_stays_the_only_cause_unless_calls_succeed_now() {
+    for (flow, code, status) in [
+        (flow(100, Reason::Reset, 503), "intention.denied", Status::Broken),
+        (healthy(), "intention.denied", Status::Unknown),
+        (aged(healthy(), 9), "intention.denied", Status::Broken),
+        (healthy(), "proxy.frozen", Status::Broken),
+    ] {
+        let found = conclude(flow, Finding::broken(code, ""));
+        assert_eq!((codes(&found), Status::of(&found)), (vec![code], status));
+    }
+}
+
+#[test]
+fn failure_that_a_probe_disproves_fades_with_its_age() {
+    for (age, status) in
+        [(0, Status::Broken), (9, Status::Unknown), (30, Status::Warning), (60, Status::Ok)]
+    {
+        let failed = aged(flow(100, Reason::ConnectFailed, 503), age);
+        assert_eq!(Status::of(&conclude(failed, Finding::ok("certificate", ""))), status, "{age}");
+    }
+}
+
+#[test]
+fn proxy_that_does_not_report_is_not_idle() {
+    let silent = Evidence { unreported: vec!["web-1".into()], ..Evidence::default() };
+    assert_eq!(codes(&silent.conclude(&request(), vec![])), ["traffic.unreported"]);
+    assert_eq!(codes(&Evidence::default().conclude(&request(), vec![])), ["traffic.idle"]);
+}
+
+#[test]
+fn names_only_the_settings_for_the_destination() {
+    let overrides = ["db", "api"].map(|name| json!({"Name": name, "ConnectTimeoutMs": 1}));
+    let entry = json!({
+        "Kind": "service-defaults", "Name": "web", "Protocol": "http",
+        "UpstreamConfig": {"Overrides": overrides},
+    });
+    let entries = [Arc::new(ConfigEntry::decode(&entry).unwrap())];
+    assert_eq!(
+        Settings::new(&entries, &[], &[&"api".into()]).find(&["ConnectTimeoutMs", "Protocol"]),
+        ["service-defaults/web sets UpstreamConfig.Overrides[1].ConnectTimeoutMs = 1."]
+    );
+}
+
+#[test]
+fn finds_a_port_that_another_process_shares() {
+    let parse = |port: &str, state: &str| {
+        listener::parse_listening(&format!(" 0: 00000000:{port} 00000000:0000 {state} 0:0"))
+    };
+    let [upstream, public] = ["0050", "5208"].map(|port| parse(port, "0A").unwrap());
+    assert_eq!(parse("0050", "01"), None);
+    assert!(listener::shared(upstream, 21_000, &[upstream, public]).is_none());
+    assert!(listener::shared(upstream, 21_000, &[upstream, upstream, public]).is_some());
+}
+
+proptest! {
+    #[test]
+    fn path_cannot_leave_the_request_line(text in "[/a?% \r\n#é\\\\]{0,6}") {
+        let is_safe = text.starts_with('/') && !text.contains([' ', '\r', '\n', '#', 'é', '\\']);
+        assert_eq!(text.parse::<RequestPath>().is_ok(), is_safe);
+    }
+}
