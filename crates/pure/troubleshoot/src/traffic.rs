@@ -314,7 +314,9 @@ impl<'f> Sum<'f> {
             // The destination counts the application's own 4xx responses as successes.
             if status.is_some_and(is_client_error) {
                 let scaled = theirs.failed().saturating_mul(own.calls);
-                count = count.min(scaled.div_ceil(theirs.calls.max(1)));
+                let ordinary = count.saturating_sub(scaled.div_ceil(theirs.calls.max(1)));
+own.client_errors = own.client_errors.saturating_add(ordinary);
+count -= ordinary;
             }
             if count > 0 {
                 let reason = theirs.main_reason().unwrap_or(Reason::ErrorResponse);

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use model::mesh::traffic::{Flow, FlowState, Reason};
+use model::mesh::traffic::{Counts, Flow, FlowState, Reason};
 
 use super::{
-    reasons::{self, REWRITE_KEYS, TLS_ADVICE, TLS_KEYS},
+    reasons::{self, REWRITE_ADVICE, REWRITE_KEYS, TLS_ADVICE, TLS_KEYS},
     request::Exchange,
     settings::Settings,
     trail::{CLOSED, CallRequest},
@@ -123,7 +123,7 @@ impl Evidence {
         }
         let mut verdict = match seen.cause {
             Some(cause) => self.failure(request, &seen, cause, &findings),
-            None => self.without_failure(request, &seen),
+            None => self.client_errors(&seen).unwrap_or_else(|| self.without_failure(request, &seen)),
         };
         if let Some(cause) = seen.cause.filter(|_| is_explained) {
             findings.retain(|finding| {
@@ -259,6 +259,26 @@ if seen.is_succeeding_now() && is_observable && !has_failed {
             format!("If the source is calling now, its calls miss the proxy: it must use {address}.")
         }));
         finding
+    }
+
+    /// Reports requests that mostly get a 4xx status. That may be ordinary, unless a route changes
+    /// what the application receives.
+    fn client_errors(&self, seen: &Assessment) -> Option<Finding> {
+        let Counts { calls, client_errors, .. } = seen.latest;
+        if client_errors <= calls / 2 {
+            return None;
+        }
+        let summary = format!(
+            "the application answers {client_errors} of the latest {calls} requests with a 4xx status"
+        );
+        let details = self.settings.find(REWRITE_KEYS);
+        let (status, advice) = if details.is_empty() {
+            (Status::Warning, "The mesh delivers them. Check their paths and credentials, and that \
+                the destination's port is that of the right application.")
+        } else {
+            (Status::Unknown, REWRITE_ADVICE)
+        };
+        Some(Finding { details, ..Finding::new(status, "traffic.client-errors", summary) }.detail(advice))
     }
 
     fn unreported(&self) -> Option<Finding> {

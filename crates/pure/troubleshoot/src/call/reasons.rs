@@ -8,7 +8,8 @@ use crate::report::Finding;
 pub(super) const TLS_KEYS: &[&str] = &["TLSMinVersion", "TLSMaxVersion", "CipherSuites"];
 pub(super) const TLS_ADVICE: &str = "Give TLS.Outgoing of the caller's mesh entry a version and a \
     cipher suite that TLS.Incoming of the destination's allows, and that suit the CA's key type.";
-pub(super) const REWRITE_KEYS: &[&str] = &["PrefixRewrite", "URLRewrite", "Host"];
+pub(super) const REWRITE_KEYS: &[&str] = &["PrefixRewrite", "URLRewrite", "Host", "Remove"];
+pub(super) const REWRITE_ADVICE: &str = "If the application accepts the request as it was sent, correct or remove that setting.";
 
 /// Sets the code of a failure at the source's proxy, and adds its settings and remedy.
 pub(super) fn explain(mut finding: Finding, reason: Reason, settings: &Settings) -> Finding {

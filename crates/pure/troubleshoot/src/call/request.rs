@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr, time::Duration};
 
 use mesh::HostPort;
 
-use super::{reasons::REWRITE_KEYS, settings::Settings};
+use super::{reasons::{REWRITE_ADVICE, REWRITE_KEYS}, settings::Settings};
 use crate::report::Finding;
 
 /// Maximum wait for the response's headers. It exceeds a route's default timeout.
@@ -64,7 +64,7 @@ impl Exchange {
                 let advice = if details.is_empty() {
                     "Check that the application serves this path to a GET without credentials."
                 } else {
-                    "If the application serves the path as it was sent, correct that rewrite."
+                    REWRITE_ADVICE
                 };
                 Finding { details, ..Finding::unknown("request.refused", summary) }.detail(advice)
             }
