@@ -137,6 +137,10 @@ fn auto_encrypt_requires_node_write_and_follows_a_root_rotation() {
     );
     launch(&mut dc, "auto", Role::Client, &hcl);
     wait_for_log(&dc, "auto", "lacks permission 'node:write' on \"auto\"", 1);
+    let in_partition = hcl.replace(&https.to_string(), "-1") + "partition = \"finance\"";
+    launch(&mut dc, "finance", Role::Client, &in_partition);
+    wait_for_log(&dc, "finance", "created with -partition finance", 1);
+    dc.kill("finance");
 
     let server = dc.agent("dc1-s1");
     let body = json!({"NodeIdentities": [{"NodeName": "auto", "Datacenter": "dc1"}]}).to_string();

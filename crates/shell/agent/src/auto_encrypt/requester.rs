@@ -59,6 +59,17 @@ pub(crate) struct Requester {
     pub(crate) last_error: Arc<Mutex<Option<String>>>,
 }
 
+/// Explains a denial in a partition, which the server's text does not mention.
+fn partition_advice(partition: &str, error: &str) -> String {
+    if matches!(partition, "" | model::tenancy::DEFAULT) || !error.contains("lacks permission") {
+        return String::new();
+    }
+    format!(
+        "; the partition {partition} must exist, and the agent token must be created with \
+         -partition {partition}"
+    )
+}
+
 impl Requester {
     /// Runs until gossip stops.
     pub(crate) async fn run(mut self) {
@@ -88,7 +99,8 @@ impl Requester {
                 Err(error) => {
                     tracing::warn!(
                         doctor.code = "failure.auto-encrypt",
-                        "auto_encrypt: failed to obtain a certificate; will retry: {error}"
+                        "auto_encrypt: failed to obtain a certificate; will retry: {error}{}",
+                        partition_advice(&self.id.partition, &error)
                     );
                     sleep(delay.mul_f64(0.5 + rand::random::<f64>())).await;
                     delay = BACKOFF.after(delay);
