@@ -21,8 +21,8 @@ pub use proxy_config::{BootstrapError, ProxyConfig};
 
 use admin::StaticResources;
 
-/// Name of the cluster of the agent, as in Consul. It is the `:authority` of the xDS stream.
-pub const AGENT_CLUSTER: &str = "local_agent";
+use crate::traffic::AGENT_CLUSTER;
+
 /// Key of [`Bootstrap::credential`] in the metadata of the xDS stream.
 pub const CREDENTIAL_KEY: &str = "x-consul-xds-credential";
 /// Key of [`Bootstrap::drain_seconds`] in the metadata of the node.

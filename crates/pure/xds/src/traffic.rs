@@ -12,5 +12,7 @@ mod reporting;
 mod sampling;
 
 pub use decoder::{Decoded, Decoder};
-pub use reporting::{CHECK_INTERVAL, CHECK_PATH, EXPORT_PATH, KEY_HEADER, Reporting, Target};
+pub use reporting::{
+    AGENT_CLUSTER, CHECK_INTERVAL, CHECK_PATH, EXPORT_PATH, KEY_HEADER, Reporting, Target,
+};
 pub use sampling::{HostId, Log, Sampler, Sampling};

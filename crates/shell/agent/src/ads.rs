@@ -48,8 +48,9 @@ use tonic::{
     Request, Response, Status, Streaming, body::Body, server::NamedService, service::Routes,
 };
 use xds::{
-    bootstrap::{AGENT_CLUSTER, CREDENTIAL_KEY},
+    bootstrap::CREDENTIAL_KEY,
     proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},
+    traffic::AGENT_CLUSTER,
 };
 
 use self::{

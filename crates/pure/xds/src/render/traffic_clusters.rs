@@ -6,10 +6,9 @@ use serde_json::{Value, json};
 
 use super::{cluster, output::Output};
 use crate::{
-    bootstrap::AGENT_CLUSTER,
     proto::{self, Address, Any, http_health_check::Codec, json_struct},
     resource::ResourceType,
-    traffic::{CHECK_INTERVAL, CHECK_PATH, KEY_HEADER, Log, Reporting, Target},
+    traffic::{AGENT_CLUSTER, CHECK_INTERVAL, CHECK_PATH, KEY_HEADER, Log, Reporting, Target},
 };
 
 /// Envoy waits for the first health check before it uses any new cluster, so this is short.

@@ -6,6 +6,8 @@ use model::Secret;
 
 use super::sampling::{HostId, Sampling};
 
+/// Name of the agent's cluster in the bootstrap. It is the `:authority` of the xDS stream.
+pub const AGENT_CLUSTER: &str = "local_agent";
 pub const EXPORT_PATH: &str = "/opentelemetry.proto.collector.logs.v1.LogsService/Export";
 /// Path of the health check with which Envoy proves that it reaches a [`Target::Address`].
 pub const CHECK_PATH: &str = "/opentelemetry.proto.collector.logs.v1.LogsService/Check";

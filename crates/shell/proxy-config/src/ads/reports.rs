@@ -11,6 +11,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 use xds::{
+    Version,
     proto::DeltaDiscoveryRequest,
     traffic::{CHECK_INTERVAL, Decoder, Log, Reporting, Sampler, Target},
 };
@@ -113,7 +114,9 @@ impl Reports {
     pub(super) fn resume(&mut self, request: &DeltaDiscoveryRequest) {
         let clusters = &request.initial_resource_versions;
         self.has_accepted = clusters.contains_key(Log::Failures.cluster());
-        self.is_withheld = !clusters.is_empty() && !self.has_accepted;
+        // The listeners of an Envoy that comes from Consul are replaced in any case.
+        let is_ours = clusters.values().any(|version| Version::parse(version).is_some());
+        self.is_withheld = is_ours && !self.has_accepted;
     }
 
     /// Notes that Envoy has accepted listeners.
