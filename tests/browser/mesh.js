@@ -20,7 +20,7 @@ test("the topology follows an intention and a sidecar's health live", async () =
   await page.goto(first.page("services/storefront"));
   await page.getByRole("navigation", { name: "Service" }).getByRole("link", { name: "Topology" }).click();
   await expect(callTo(page, "inventory").getByText("The subset v2 has no healthy instance.")).isVisible();
-  await expect(page.getByText("No request or error rates.")).isVisible();
+  await expect(callTo(page, "inventory").getByText("Not reported")).isVisible();
   const Sources = [{ Name: "storefront", Action: "deny" }];
   await first.request("PUT", "/v1/config", { Kind: "service-intentions", Name: "inventory", Sources });
   await expect(callTo(page, "inventory").getByText("An intention denies the call.")).isVisible();
@@ -54,11 +54,11 @@ test("a call is available only while its proxies run", async (t) => {
 /** Returns the defects of the wide graph: edges that miss their card, labels that overlap, and clipped names. */
 function findLayoutDefects() {
   const all = (/** @type {string} */ selector) => [...document.querySelectorAll(selector)];
-  const hubs = all("#graph-middle .node");
   const defects = [];
   for (const edge of all(".edge")) {
+    const hubs = all(`#${edge.closest(".graph")?.id} [data-side="middle"] .node`);
     const path = /** @type {SVGPathElement} */ (edge.querySelector(".line path"));
-    const end = path.getPointAtLength(edge.closest("#graph-in") ? path.getTotalLength() : 0);
+    const end = path.getPointAtLength(edge.closest('[data-side="in"]') ? path.getTotalLength() : 0);
     const { x, y } = new DOMPoint(end.x, end.y).matrixTransform(path.getScreenCTM() ?? undefined);
     const name = edge.querySelector(".near")?.textContent?.replace(/^\w+ /, "");
     const box = hubs.find((hub) => !name || hub.getAttribute("title")?.startsWith(`${name},`))?.getBoundingClientRect();
@@ -85,7 +85,7 @@ test("a crowded graph with long and hostile names stays legible at every width",
   for (const path of ["services/inventory/topology", "topology"]) {
     await page.setViewportSize({ width: 1440, height: 900 });
     await page.goto(first.page(path));
-    await expect(page.getByRole("link", { name: "not drawn" })).isVisible();
+    await expect(page.getByRole("link", { name: "not drawn" }).first()).isVisible();
     assert.deepEqual(await page.evaluate(findLayoutDefects), [], path);
     assert.deepEqual(await findViolations(page), [], path);
   }
@@ -123,6 +123,52 @@ test("routing, instance and proxy pages show what needs attention", async () => 
   await page.goto(first.page("proxies?filter=storefront"));
   await expect(callTo(page, "storefront-sidecar-proxy").getByText("Unknown", { exact: true })).isVisible();
   assertNoPageErrors();
+});
+
+test("the form changes a split, and never overwrites a change unseen", async (t) => {
+  t.after(() => seedMesh(first));
+  const stored = () => first.request("GET", "/v1/config/service-splitter/inventory");
+  const weights = async () => (await stored()).Splits.map((/** @type {{ Weight: number }} */ split) => split.Weight);
+  const page = await open();
+  const press = (/** @type {string} */ name) => page.getByRole("button", { name }).click();
+  const review = async (/** @type {string[]} */ ...shares) => {
+    for (const [index, share] of shares.entries()) await page.getByLabel(`inventory subset v${index + 1}`).fill(share);
+    await press("Review changes");
+  };
+  await page.goto(first.page("services/inventory/routing"));
+  await review("110", "10");
+  await expect(page.getByText("Enter a percentage from 0 to 100.")).isVisible();
+  await review("66.67", "10");
+  await expect(page.getByText("The shares add up to 76.67%.")).isVisible();
+  await review("66.67", "33.33");
+  const RequestHeaders = { Set: { "x-canary": "1" } };
+  const Splits = [{ Weight: 50, ServiceSubset: "v1" }, { Weight: 50, ServiceSubset: "v2", RequestHeaders }];
+  await first.request("PUT", "/v1/config", { Kind: "service-splitter", Name: "inventory", Meta: { owner: "shop" }, Splits });
+  await expect(page.getByText("The split has changed")).isVisible();
+  await press("Save changes");
+  await expect(page.locator("[data-concurrent]").getByText("x-canary")).isVisible();
+  assert.deepEqual(await weights(), [50, 50]);
+  assert.deepEqual(await findViolations(page), []);
+  await press("Save changes");
+  await expect(page.locator(".shares").getByText("33.33%")).isVisible();
+  const saved = await stored();
+  assert.deepEqual([await weights(), saved.Meta, saved.Splits[1].RequestHeaders], [[66.67, 33.33], { owner: "shop" }, RequestHeaders]);
+
+  await first.request("DELETE", "/v1/config/service-splitter/inventory");
+  await page.reload();
+  await review("100", "0");
+  await press("Save changes");
+  await expect(page.getByRole("heading", { name: "Change the split" })).isVisible();
+  assert.deepEqual(await weights(), [100]);
+  assertNoPageErrors();
+});
+
+test("a narrow intention has its source and destination on one line", async () => {
+  const page = await open({ width: 360 });
+  await page.goto(first.page("intentions?filter=inventory"));
+  const box = (/** @type {string} */ selector) => page.locator(`tbody ${selector}`).first().evaluate((cell) => cell.getBoundingClientRect().toJSON());
+  const [source, destination, action] = await Promise.all(["th", '[data-label="Destination"]', ".state"].map(box));
+  assert.ok(destination.top < source.bottom && source.right <= destination.left && destination.bottom <= action.top);
 });
 
 test("a card's link keeps the token, and ACLs hide the rest", async () => {
@@ -167,7 +213,7 @@ async function showRates(status, series) {
     (await import(script)).default({ authFetch });
   };
   await page.evaluate(run, { status, series, script: "/ui/assets/mesh.js" });
-  await expect(page.locator("#rates", { hasText: "Rates are" })).isVisible();
+  await expect(page.locator("#rates", { hasText: "Prometheus are" })).isVisible();
   return page.locator("[data-rate], #rates").allTextContents();
 }
 
@@ -187,6 +233,6 @@ test("rates come from both proxies' series, and absent ones are not zero", async
     ],
   });
   assert.deepEqual(texts.slice(0, 4), ["20 req/s, 5% 5xx, 50% 4xx", "2.5 conn/s, 1 failed/s", "0 conn/s", "No data"]);
-  assert.deepEqual(await showRates(403, {}), [...Array(4).fill("Unknown"), "Rates are unknown: 403 Permission denied"]);
+  assert.deepEqual(await showRates(403, {}), [...Array(4).fill("Unknown"), "Rates from Prometheus are unknown: 403 Permission denied"]);
   assertNoPageErrors();
 });

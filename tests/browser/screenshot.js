@@ -51,7 +51,7 @@ if (folder) {
 } else {
   const page = await open({ width: 1400, height: 790 });
   await page.goto(first.page("peers/cluster-02"));
-  await page.getByText("The clusters are connected").waitFor();
+  await page.getByText("Active", { exact: true }).first().waitFor();
   await waitForReports(page);
   await page.screenshot({ path: GUIDE_PICTURE });
   console.log(`Written: ${GUIDE_PICTURE}`);

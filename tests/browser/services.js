@@ -33,6 +33,8 @@ test("the Authorize step prefills the intention form", async () => {
   const entry = await first.request("GET", "/v1/config/service-intentions/backend-service");
   const [{ Name, Peer, Action }] = entry.Sources;
   assert.deepEqual({ Name, Peer, Action }, { Name: "frontend-service", Peer: "cluster-02", Action: "allow" });
+  await page.goto(first.page("peers/cluster-02"));
+  assert.equal(await page.locator(".step", { hasText: /Connect|Stream|Export/ }).count(), 0);
   assertNoPageErrors();
 });
 

@@ -1,7 +1,7 @@
 //! A running shop in three peered clusters, with calls in every state.
 
 import { aclCluster, first, second } from "./cluster.js";
-import { runMeshGateway, runService } from "./workload.js";
+import { keepCalling, runMeshGateway, runService } from "./workload.js";
 
 /** @typedef {import("./cluster.js").Cluster} Cluster */
 
@@ -29,7 +29,7 @@ export async function runShop() {
   }
 
   await write(first, "proxy-defaults", "global", { MeshGateway: { Mode: "local" } });
-  await write(first, "service-defaults", "catalog", { Protocol: "http" });
+  for (const name of ["catalog", "checkout"]) await write(first, "service-defaults", name, { Protocol: "http" });
   await write(first, "service-resolver", "inventory", { Failover: { "*": { Targets: [{ Peer: "us-east" }] } } });
   const readOnly = [{ Action: "allow", HTTP: { Methods: ["GET"] } }];
   for (const [name, Sources] of Object.entries({
@@ -61,4 +61,10 @@ export async function runShop() {
     await exportServices(cluster, Object.fromEntries(Object.keys(callers).map((name) => [name, ["dc1"]])));
   }
   await aclCluster.report("fraud-check", "fail");
+
+  await runService(first, "web", { upstreams: [upstream("", "catalog"), upstream("", "checkout")] });
+  await runService(second, "storefront", { upstreams: [upstream("dc1", "catalog"), upstream("dc1", "checkout")] });
+  await second.waitFor("/v1/health/connect/checkout?peer=dc1&passing", (endpoints) => endpoints.length > 0);
+  const calls = { web: ["catalog", "checkout"], storefront: ["catalog", "checkout"], catalog: ["search"], checkout: ["inventory", "payments"], payments: ["fraud-check"] };
+  for (const [source, destinations] of Object.entries(calls)) destinations.forEach((destination) => keepCalling(source, destination));
 }

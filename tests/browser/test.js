@@ -18,3 +18,4 @@ await import("./provider.js");
 await import("./mesh.js");
 await import("./shell.js");
 await import("./accessible.js");
+await import("./traffic.js");

@@ -2,7 +2,7 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { createServer } from "node:http";
+import { createServer, get } from "node:http";
 
 /** @typedef {import("./cluster.js").Cluster} Cluster */
 
@@ -14,8 +14,22 @@ export function stopWorkloads() {
 }
 process.on("exit", stopWorkloads);
 
-async function listen() {
-  const server = createServer((_, response) => response.end("ok")).listen(0, "127.0.0.1");
+/** The local port of each upstream, by `SOURCE DESTINATION`. @type {Map<string, number>} */
+const upstreamPorts = new Map();
+
+/** Calls an upstream ten times per second, until the workloads stop. @param {string} source @param {string} destination */
+export function keepCalling(source, destination) {
+  const port = upstreamPorts.get(`${source} ${destination}`);
+  if (!port) throw new Error(`${source} has no upstream ${destination}`);
+  // The pages show the outcome of the calls.
+  const call = () => get({ host: "127.0.0.1", port, agent: false }, (response) => response.resume()).on("error", () => {});
+  const timer = setInterval(call, 100);
+  stops.push(() => clearInterval(timer));
+}
+
+/** @param {import("node:http").RequestListener} respond */
+async function listen(respond = (_, response) => response.end("ok")) {
+  const server = createServer(respond).listen(0, "127.0.0.1");
   await once(server, "listening");
   return { server, port: /** @type {import("node:net").AddressInfo} */ (server.address()).port };
 }
@@ -40,13 +54,14 @@ function runProxy(cluster, flags) {
  * Starts and registers an HTTP application with its sidecar, and returns the sidecar's process.
  * @param {Cluster} cluster
  * @param {string} Name
- * @param {{ ID?: string, Meta?: object, upstreams?: object[], proxy?: object }} [options]
+ * @param {{ ID?: string, Meta?: object, upstreams?: { DestinationName: string, DestinationPeer?: string }[], proxy?: object, respond?: import("node:http").RequestListener }} [options]
  */
-export async function runService(cluster, Name, { ID = Name, Meta = {}, upstreams = [], proxy = {} } = {}) {
-  const { server, port } = await listen();
+export async function runService(cluster, Name, { ID = Name, Meta = {}, upstreams = [], proxy = {}, respond } = {}) {
+  const { server, port } = await listen(respond);
   stops.push(() => server.close().closeAllConnections());
   const Upstreams = [];
   for (const upstream of upstreams) Upstreams.push({ LocalBindPort: await freePort(), ...upstream });
+  for (const { DestinationName, LocalBindPort } of Upstreams) upstreamPorts.set(`${Name} ${DestinationName}`, LocalBindPort);
   const Port = await freePort();
   const Checks = [
     { Name: "Sidecar listening", TCP: `127.0.0.1:${Port}`, Interval: "1s" },

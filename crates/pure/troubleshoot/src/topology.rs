@@ -1,4 +1,4 @@
-//! The state of many calls at once, from stored facts alone, for the web UI.
+//! The state of many calls at once, from stored facts and the proxies' reports, for the web UI.
 //!
 //! On a server, [`Links`] derives the pairs of services from upstreams, discovery chains, gateways
 //! and intentions, and [`Calls`] adds the facts about each pair that a page shows. The agent that
@@ -9,7 +9,9 @@ mod calls;
 mod directory;
 mod evaluation;
 mod links;
+mod peer_decision;
 mod proxies;
+mod recent_calls;
 mod sidecars;
 
 pub use crate::health::Health;
@@ -17,5 +19,7 @@ pub use calls::{Call, Calls, DeliveryFault, Gateway, GatewayRole};
 pub use directory::{Directory, Listing, Party, Presence, ServiceRef, WILDCARD};
 pub use evaluation::{CallContext, CallState, Reason, evaluate};
 pub use links::{Chains, Link, Links, Origin, ROUTING_KINDS, compile};
+pub use peer_decision::PeerDecision;
 pub use proxies::{ProxyFault, ProxyRow};
+pub use recent_calls::RecentCalls;
 pub use sidecars::{Sidecars, is_sidecar, mesh_endpoints_query};

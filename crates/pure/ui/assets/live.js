@@ -43,7 +43,7 @@ import { startOidcLogin, completeOidcLogin, logIn, logOut } from "./script/login
 import { flushDeferred } from "./script/merge.js";
 import { loadPage, initPage, navigate, openDialog, togglePause, refresh, resume, stopListening, toast, reconnectIfIdle } from "./script/page.js";
 import { runDueReports } from "./script/reports.js";
-import { submitQuery } from "./script/shell.js";
+import { submitQuery, submitTestRequest } from "./script/shell.js";
 import { send } from "./script/send.js";
 import { authFetch, initSession, hasToken } from "./script/session.js";
 
@@ -156,6 +156,7 @@ document.addEventListener("submit", (event) => {
   const form = /** @type {HTMLFormElement} */ (event.target);
   if ("login" in form.dataset) logIn(form);
   else if ("ask" in form.dataset) submitQuery(form);
+  else if ("testRequest" in form.dataset) submitTestRequest(form);
   else send(form, event.submitter);
 });
 

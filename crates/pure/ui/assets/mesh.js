@@ -106,9 +106,9 @@ async function update(authFetch, note) {
   let found;
   try {
     found = await read(authFetch, [...new Set(cells.map(({ service }) => service))], note.dataset.datacenter ?? "");
-    note.textContent = "Rates are averages over 2 minutes, measured at the caller's proxy.";
+    note.textContent = "Rates from Prometheus are averages over 2 minutes, measured at the caller's proxy.";
   } catch (error) {
-    note.textContent = `Rates are unknown: ${error instanceof Error ? error.message : error}`;
+    note.textContent = `Rates from Prometheus are unknown: ${error instanceof Error ? error.message : error}`;
   }
   for (const { element, service, namespace, cluster } of cells) {
     const samples = found?.get(JSON.stringify([service, cluster]));

@@ -1,6 +1,6 @@
 //! Adds health, gateways and the effective intention to a pair of services.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
     MeshGatewayMode, PeerName, Scope, ServiceKind, Str, Tenancy,
@@ -17,8 +17,10 @@ use state::{
 
 use super::{
     directory::{Directory, Party, Presence, ServiceRef},
-    links::{Link, Origin},
+    links::{Chains, Link, Origin, hide_unreadable, merge_duplicates},
+    peer_decision::{PeerDecision, peer_facts},
     proxies::{ProxyFault, ProxyRow},
+    recent_calls::{FlowIndex, RecentCalls},
 };
 use crate::{
     authorization::{self, Verdict},
@@ -27,7 +29,7 @@ use crate::{
     report::{Finding, Status},
 };
 
-/// A configured path from one service to another.
+/// A configured or observed path from one service to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Call {
     pub source: Party,
@@ -53,6 +55,12 @@ pub struct Call {
     /// `true` if the deciding intention or the source's route requires a JWT for some requests.
     #[serde(default)]
     pub needs_jwt: bool,
+    /// `None` if no proxy reports the calls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recent: Option<RecentCalls>,
+    /// `None` unless the destination is in a peer that has replied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peer_decision: Option<PeerDecision>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,6 +124,7 @@ pub struct Calls<'l> {
     leader: &'l dyn LeaderView,
     datacenter: Str,
     directory: Directory<'l>,
+    flows: FlowIndex<'l>,
     /// Delivery faults, by destination and by whether the source is local.
     faults: BTreeMap<(ServiceRef, bool), Vec<DeliveryFault>>,
     /// The status of each peering's stream, by partition and peer.
@@ -153,6 +162,7 @@ impl<'l> Calls<'l> {
             leader,
             datacenter: datacenter.clone(),
             directory: Directory::new(reader, leader, partition),
+            flows: FlowIndex::new(reader, leader, &gateways),
             faults: BTreeMap::new(),
             streams: BTreeMap::new(),
             rules: BTreeMap::new(),
@@ -169,6 +179,39 @@ impl<'l> Calls<'l> {
 
     pub fn party(&mut self, reader: &Reader<'_>, service: &ServiceRef) -> Party {
         self.directory.get(reader, service).party.clone()
+    }
+
+    /// Adds the calls of `services` that only their proxies' reports show, such as those of a
+    /// transparent proxy, or of a peer's service that no intention names.
+    pub fn with_observed(
+        &mut self,
+        reader: &Reader<'_>,
+        tenancy: &Tenancy,
+        mut links: Vec<Link>,
+        services: &BTreeSet<ServiceRef>,
+    ) -> Vec<Link> {
+        let mut known = BTreeSet::new();
+        for link in &links {
+            let names = link.upstreams.iter().chain([&link.destination]);
+            known.extend(names.map(|to| (link.source.key(), to.key())));
+        }
+        let mut chains = Chains::new(&self.datacenter);
+        for service in services {
+            for (from, to) in self.flows.pairs(reader, service) {
+                // A mesh gateway routes a peer's calls from an export to targets that are not.
+                let is_second_leg = !from.peer.is_local() && !self.is_exported(reader, &from, &to);
+                if is_second_leg || !known.insert((from.key(), to.key())) {
+                    continue;
+                }
+                let is_outbound = services.contains(&from.key());
+                let link = Link::new(from, to, Origin::Upstream);
+                for mut link in if is_outbound { chains.expand(reader, link) } else { vec![link] } {
+                    hide_unreadable(reader, tenancy, &mut link);
+                    links.push(link);
+                }
+            }
+        }
+        merge_duplicates(links)
     }
 
     pub fn resolve(&mut self, reader: &Reader<'_>, link: Link) -> Call {
@@ -231,7 +274,10 @@ impl<'l> Calls<'l> {
         let terminating =
             destination.terminating_gateways.filter(|_| link.origin != Origin::Linked);
         let terminating = terminating.map(|presence| other(GatewayRole::Terminating, presence));
+        let reply = peer_facts(reader, self.leader, &link.source, to);
         Call {
+            recent: self.flows.recent_calls(reader, &link),
+            peer_decision: reply.map(|(facts, subject)| PeerDecision::of(facts.findings(&subject))),
             source,
             destination: destination.party.clone(),
             origin: link.origin,

@@ -251,6 +251,9 @@ pub struct Party {
     /// Names of the Envoy extensions that can refuse the calls that the service makes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outbound_extensions: Option<String>,
+    /// `true` if the agent of an instance cannot update its checks.
+    #[serde(default)]
+    pub has_stale_health: bool,
 }
 
 impl Party {
@@ -266,6 +269,7 @@ impl Party {
             presence,
             proxy_fault: None,
             outbound_extensions: None,
+            has_stale_health: false,
         }
     }
 }
@@ -345,6 +349,8 @@ fn read(
         (None, None) if is_destination() => Presence::Untracked,
         (None, None) => service.absence(reader),
     };
+    party.has_stale_health =
+        instances.iter().chain(&endpoints).any(CheckServiceNode::is_health_stale);
     if let Some(instance) = instances.first() {
         party.kind = instance.service.kind.clone();
     }

@@ -1,9 +1,10 @@
-//! Evaluates a call from the catalog, the config entries, the proxies' status and the peerings.
+//! Evaluates a call. The calls that the proxies observe decide, and the catalog, the config
+//! entries, the proxies' status and the peerings explain.
 //!
-//! Nothing is dialed, so the best result says that no known fact stands against the call, not that
-//! the call works. Every fact that is missing or hidden makes the call unknown.
+//! Without recent calls, the best result says that no known fact stands against the call, not that
+//! the call works. Every fact that is missing or hidden makes such a call unknown.
 
-use model::PeeringState;
+use model::{PeeringState, mesh::traffic::FlowState};
 
 use self::CallState::{Available, Blocked, Broken, Degraded, Unknown};
 use super::{
@@ -18,6 +19,9 @@ use crate::{
     health::Health,
     report::Status,
 };
+
+const PEER_DECIDES: &str = "Peer decides";
+const PROXY_FAULT: &str = "Proxy fault";
 
 /// The state of a call, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,6 +78,11 @@ pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
         reasons.push(reason(Unknown, "Needs JWT", "Some or all requests need a valid JWT."));
     }
     reasons.extend(peering(call, context));
+    if call.destination.has_stale_health {
+        let text =
+            format!("An agent of {} cannot sync, so its health is stale.", context.destination);
+        reasons.push(reason(Degraded, "Stale health", text));
+    }
     reasons.extend(delivery_reasons(call, context));
     for subset in &call.empty_subsets {
         let text = format!("The subset {subset} has no healthy instance.");
@@ -96,6 +105,8 @@ pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
     let is_denial = authorization.as_ref().is_some_and(|it| it.state < Unknown);
     let position = if is_denial { 0 } else { reasons.len() };
     reasons.splice(position..position, authorization);
+    add_peer_reasons(call, &mut reasons);
+    apply_recent_calls(call, &mut reasons);
     // A call that nothing attempts and that is denied anyway does not get worse with other faults.
     reasons.sort_by_key(|it| (it.state != Blocked, it.state));
     reasons.dedup_by(|a, b| a.text == b.text);
@@ -104,6 +115,58 @@ pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
         reasons.retain(|it| it.state < Unknown);
     }
     reasons
+}
+
+/// Adds the hops at a peer, unless the imported data already shows a fault that is as severe.
+fn add_peer_reasons(call: &Call, reasons: &mut Vec<Reason>) {
+    for finding in call.peer_decision.iter().flat_map(|it| it.faults.iter().rev()) {
+        let state = state_of(call, finding.status);
+        let label = match &*finding.code {
+            "intention.l7" => "L7 rules",
+            "intention.jwt" => "Needs JWT",
+            "health.stale" => "Stale health",
+            "export.missing" => "Not exported",
+            _ if state == Unknown => "Unknown",
+            code if code.starts_with("intention") => "Denied",
+            _ => "Fault at peer",
+        };
+        if reasons.iter().all(|it| it.state > state) {
+            let text = format!("In {}: {}.", call.destination.service.peer, finding.summary);
+            reasons.push(reason(state, label, text));
+        }
+    }
+}
+
+/// Lets the observed calls overrule the predictions in `reasons`.
+fn apply_recent_calls(call: &Call, reasons: &mut Vec<Reason>) {
+    let Some(recent) = &call.recent else { return };
+    if recent.state == FlowState::Succeeding {
+        reasons.retain(|it| it.label != PEER_DECIDES);
+    }
+    if recent.is_succeeding {
+        // The calls may precede the fault, or use open connections. One that does not reach the
+        // source's proxy leaves no evidence.
+        for predicted in
+            reasons.iter_mut().filter(|it| it.state == Broken && it.label != PROXY_FAULT)
+        {
+            predicted.state = Unknown;
+            predicted.text += " The latest calls still succeeded.";
+        }
+    }
+    let state = match recent.status {
+        Status::Ok => return,
+        Status::Broken => Broken,
+        status => state_of(call, status),
+    };
+    let label = match recent.state {
+        FlowState::ApplicationErrors | FlowState::Succeeding => "App errors",
+        FlowState::FailedEarlier => "Failed earlier",
+        FlowState::Degraded => "Some fail",
+        _ => "Calls fail",
+    };
+    // A rule that predicts the failure names its cause, so it stays first.
+    let position = if state == Unknown { 0 } else { reasons.len() };
+    reasons.insert(position, reason(state, label, sentence(&recent.summary)));
 }
 
 /// Returns the reasons about the gateways and the destination.
@@ -129,9 +192,11 @@ fn delivery_reasons(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
     reasons
 }
 
-/// Returns `true` if the source declares the call, rather than being permitted to make it.
-const fn is_attempted(call: &Call) -> bool {
+/// Returns `true` if the source declares or makes the call, rather than being permitted to.
+fn is_attempted(call: &Call) -> bool {
+    let has_calls = call.recent.as_ref().is_some_and(|it| it.state != FlowState::Idle);
     !matches!(call.origin, Origin::Intention | Origin::Export)
+        || (has_calls && !call.source.service.is_wildcard())
 }
 
 /// Returns the state for a fault. A fault of a failover target affects no call yet.
@@ -149,7 +214,7 @@ const fn state_of(call: &Call, status: Status) -> CallState {
     }
 }
 
-const fn denial(call: &Call) -> CallState {
+fn denial(call: &Call) -> CallState {
     if is_attempted(call) { fault(call) } else { Blocked }
 }
 
@@ -158,10 +223,6 @@ fn authorization(call: &Call, allows_by_default: bool) -> Option<Reason> {
     let to = &call.destination.service;
     let denied = |text: &str| reason(denial(call), "Denied", text);
     Some(match (call.verdict, call.verdict.effect(allows_by_default)) {
-        (Verdict::DefaultPolicy, Some(Effect::Allow)) => {
-            let text = "No intention matches, and the default policy allows the call.";
-            reason(Available, "Allowed", text)
-        }
         (_, Some(Effect::Allow)) => return None,
         (_, Some(Effect::L7)) if call.needs_jwt => return None,
         (_, Some(Effect::L7)) => reason(Unknown, "L7 rules", "L7 permissions decide each request."),
@@ -186,13 +247,17 @@ fn authorization(call: &Call, allows_by_default: bool) -> Option<Reason> {
                 reason(Unknown, "No sidecar", text)
             }
         }
-        (Verdict::Elsewhere, _) if call.origin == Origin::Linked => return None,
+        (Verdict::Elsewhere, _)
+            if call.origin == Origin::Linked || call.peer_decision.is_some() =>
+        {
+            return None;
+        }
         (Verdict::Elsewhere, _) if to.is_query => {
             unknown("The prepared query selects the destination.")
         }
         (Verdict::Elsewhere, _) => {
             let text = format!("The intentions of {}{} decide.", to.peer, to.datacenter);
-            reason(Unknown, "Peer decides", text)
+            reason(Unknown, PEER_DECIDES, text)
         }
         (Verdict::Hidden, _) => unknown("The decision needs service:read on the destination."),
     })
@@ -271,7 +336,7 @@ fn proxy_reason(fault: &ProxyFault, total: CallState) -> Reason {
     let text = sentence(&fault.summary);
     match fault.status {
         Status::Unknown => unknown(text),
-        _ => reason(if fault.is_total { total } else { Degraded }, "Proxy fault", text),
+        _ => reason(if fault.is_total { total } else { Degraded }, PROXY_FAULT, text),
     }
 }
 
@@ -310,7 +375,8 @@ fn destination_reason(call: &Call, context: &CallContext<'_>) -> Option<Reason> 
             let text = format!("A check of {name} warns, but every instance gets calls.");
             Some(reason(Available, "Check warns", text))
         }
-        Presence::Known { status: Health::Unchecked, .. } => {
+        // A peer knows more about its instances than their imported checks.
+        Presence::Known { status: Health::Unchecked, .. } if call.peer_decision.is_none() => {
             Some(unknown(format!("{name} has no health checks.")))
         }
         Presence::Hidden => {

@@ -27,6 +27,7 @@ pub const ROUTING_KINDS: [&str; 3] = ["service-router", "service-splitter", "ser
 /// The configuration that links two services, most specific first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Origin {
+    /// The source declares the call, or a proxy has observed it.
     Upstream,
     /// The discovery chain of this upstream sends traffic to the destination.
     Routed(ServiceName),
@@ -54,11 +55,17 @@ pub struct Link {
     pub subsets: Vec<(Str, Subset)>,
     /// `true` if the source is an API gateway that requires a JWT for some of the requests.
     pub needs_jwt: bool,
+    /// Keys of the services that the source names in its calls, before their chains apply.
+    pub upstreams: BTreeSet<ServiceRef>,
+    /// Keys of the other services to which those chains lead.
+    pub other_targets: BTreeSet<ServiceRef>,
 }
 
 impl Link {
     pub fn new(source: ServiceRef, destination: ServiceRef, origin: Origin) -> Self {
         Self {
+            upstreams: [destination.key()].into(),
+            other_targets: BTreeSet::new(),
             source,
             destination,
             origin,
@@ -76,10 +83,12 @@ pub struct Links {
     pub all: Vec<Link>,
     /// `true` if the page's service has a transparent proxy.
     pub is_transparent: bool,
+    /// Keys of the services that have a sidecar.
+    pub meshed: BTreeSet<ServiceRef>,
 }
 
 impl Links {
-    /// Reads the links from and to `focus`, or without it those that cross a peering. An intention
+    /// Reads the links from and to `focus`, or without it all of the partition. An intention
     /// for a wildcard destination that covers `focus` links to that service itself.
     pub fn read(
         reader: &Reader<'_>,
@@ -91,7 +100,7 @@ impl Links {
         let key = focus.map(ServiceRef::key);
         let is_wanted = |link: &Link| match &key {
             Some(key) => link.source.key() == *key || link.destination.key() == *key,
-            None => !link.source.peer.is_local() || !link.destination.peer.is_local(),
+            None => true,
         };
         let mut chains = Chains::new(datacenter);
         let mut all = Vec::new();
@@ -152,7 +161,11 @@ impl Links {
             hide_unreadable(reader, tenancy, link);
         }
         all.retain(is_wanted);
-        Self { all: merge_duplicates(all), is_transparent: focus.is_some_and(is_transparent) }
+        Self {
+            all: merge_duplicates(all),
+            is_transparent: focus.is_some_and(is_transparent),
+            meshed: sidecars.into_keys().collect(),
+        }
     }
 }
 
@@ -203,7 +216,7 @@ fn api_gateway_links(reader: &Reader<'_>, partition: &Str, datacenter: &Str) -> 
 
 /// Replaces each end that the token may not read with one nameless service. A source in a peer is
 /// only a name in an intention, which the token has read.
-fn hide_unreadable(reader: &Reader<'_>, tenancy: &Tenancy, link: &mut Link) {
+pub(super) fn hide_unreadable(reader: &Reader<'_>, tenancy: &Tenancy, link: &mut Link) {
     let hides = |end: &ServiceRef| !end.is_wildcard() && !end.is_query && !end.is_readable(reader);
     let hidden = || ServiceRef::new("", &tenancy.partition, &tenancy.namespace, &"".into());
     if link.source.peer.is_local() && hides(&link.source) {
@@ -215,7 +228,7 @@ fn hide_unreadable(reader: &Reader<'_>, tenancy: &Tenancy, link: &mut Link) {
 }
 
 /// Keeps the most specific link of each pair, with every hop that any of the pair's links needs.
-fn merge_duplicates(mut links: Vec<Link>) -> Vec<Link> {
+pub(super) fn merge_duplicates(mut links: Vec<Link>) -> Vec<Link> {
     links.sort_by(|a, b| a.origin.cmp(&b.origin));
     let mut pairs: BTreeMap<(ServiceRef, ServiceRef), Link> = BTreeMap::new();
     for link in links {
@@ -225,6 +238,8 @@ fn merge_duplicates(mut links: Vec<Link>) -> Vec<Link> {
             first.mode = link.mode;
         }
         first.needs_jwt |= link.needs_jwt;
+        first.upstreams.extend(link.upstreams);
+        first.other_targets.extend(link.other_targets);
         for subset in link.subsets {
             if first.subsets.iter().all(|(name, _)| *name != subset.0) {
                 first.subsets.push(subset);
@@ -325,7 +340,7 @@ impl Chains {
 
     /// Replaces a link's destination with the targets of its discovery chain, because intentions
     /// apply to those.
-    fn expand(&mut self, reader: &Reader<'_>, link: Link) -> Vec<Link> {
+    pub(super) fn expand(&mut self, reader: &Reader<'_>, link: Link) -> Vec<Link> {
         let upstream = &link.destination;
         if !upstream.peer.is_local() || !upstream.is_in_catalog() {
             return vec![link];
@@ -339,6 +354,12 @@ impl Chains {
             source: link.source.clone(),
             needs_jwt: link.needs_jwt,
             mode: if link.mode.is_empty() { &target.mode } else { &link.mode }.clone(),
+            upstreams: [upstream.key()].into(),
+            other_targets: targets
+                .iter()
+                .map(|it| it.destination.key())
+                .filter(|it| *it != target.destination.key())
+                .collect(),
             ..target.clone()
         };
         targets.iter().map(to_link).collect()

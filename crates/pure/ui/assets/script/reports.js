@@ -15,7 +15,7 @@ const REPORT_TIMEOUT = 60_000;
 
 /**
  * The last run of each panel. `endedAt` is `Infinity` while it is in progress.
- * @type {WeakMap<HTMLElement, { version: string | undefined, endedAt: number }>}
+ * @type {WeakMap<HTMLElement, { version: string | undefined, endedAt: number, path: string }>}
  */
 const reportRuns = new WeakMap();
 
@@ -25,26 +25,33 @@ function markLeader() {
   for (const mark of all("[data-server]")) setText(mark, mark.dataset.server === leader ? "(leader)" : "");
 }
 
-/** Runs a panel's checks, unless they are running already. @param {HTMLElement} panel */
-export async function runReport(panel) {
+/**
+ * Runs a panel's checks, unless they are running already.
+ * @param {HTMLElement} panel
+ * @param {string} path The path of a test request. A run that has one supersedes the current run.
+ */
+export async function runReport(panel, path = "") {
   const result = find("[data-result]", panel);
-  if (!result || reportRuns.get(panel)?.endedAt === Infinity) return;
-  const run = { version: panel.dataset.version, endedAt: Infinity };
+  if (!result || (!path && reportRuns.get(panel)?.endedAt === Infinity)) return;
+  const run = { version: panel.dataset.version, endedAt: Infinity, path };
   const isAwaited = panel.id === "report-call" && !reportRuns.has(panel);
   reportRuns.set(panel, run);
   result.ariaBusy = "true";
   // An old result must not pass for the current state.
   const withdraw = (/** @type {string} */ reason) => {
+    if (reportRuns.get(panel) !== run) return;
     result.hidden = true;
     markLeader();
     showError(panel, `Unknown. ${reason}`);
   };
   const overdue = setTimeout(withdraw, REPORT_OVERDUE_AFTER, "The checks have not finished yet.");
   try {
-    const response = await authFetch(`${panel.dataset.report}&panel`, { signal: AbortSignal.timeout(REPORT_TIMEOUT) });
+    /** @type {Record<string, string>} */
+    const headers = path ? { "X-Consul-Test-Path": path } : {};
+    const response = await authFetch(`${panel.dataset.report}&panel`, { headers, signal: AbortSignal.timeout(REPORT_TIMEOUT) });
     const fresh = parseHtml(await response.text()).getElementById(result.id);
     if (!fresh || !find(".checked", fresh)) throw new Error(`the server returned ${response.status}`);
-    if (!panel.isConnected) return;
+    if (!panel.isConnected || reportRuns.get(panel) !== run) return;
     showError(panel, "");
     replace(fresh);
     markLeader();
@@ -55,7 +62,7 @@ export async function runReport(panel) {
     withdraw(`The checks could not run: ${isFromServer ? error.message : "the server did not respond"}.`);
   } finally {
     clearTimeout(overdue);
-    result.ariaBusy = null;
+    if (reportRuns.get(panel) === run) result.ariaBusy = null;
     run.endedAt = Date.now();
   }
 }
@@ -67,6 +74,8 @@ export function runDueReports() {
   for (const panel of all("[data-report]")) {
     const last = reportRuns.get(panel);
     const interval = last?.version === panel.dataset.version ? Number(panel.dataset.interval) * 1000 : MIN_REPORT_INTERVAL;
+    // A test request is never repeated, and its result stays until the token changes.
+    if (last?.path && last.version === panel.dataset.version) continue;
     const isDue = last && Date.now() - last.endedAt >= interval;
     if (!last || (isDue && !document.hidden && !updatesArePaused())) runReport(panel);
   }

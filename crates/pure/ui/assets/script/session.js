@@ -42,7 +42,7 @@ export function initSession(changed) {
  * @param {RequestInit} [options]
  */
 export function authFetch(path, options = {}) {
-  return fetch(path, token ? { ...options, headers: { "X-Consul-Token": token } } : options);
+  return fetch(path, token ? { ...options, headers: { ...options.headers, "X-Consul-Token": token } } : options);
 }
 
 /**

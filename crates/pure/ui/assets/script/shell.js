@@ -4,6 +4,7 @@
 // input   find     URL of the global search, opened with Enter
 //         setting  stores the field as a preference of this browser
 // form    ask      URL to open with the fields as its query
+//         test-request  reruns the call's report with the field as the path of a request
 // button  retry    API path that redials a peer
 //         recheck  reruns the enclosing report
 //         step     moves the checkboxes by this number of pages
@@ -29,6 +30,12 @@ export function submitQuery(form) {
   if (validate(form)) openWithQuery(form.dataset.ask ?? "", fields(form).map(({ name, value }) => [name, value]));
 }
 
+/** @param {HTMLFormElement} form */
+export function submitTestRequest(form) {
+  const panel = document.getElementById("report-call");
+  if (panel && validate(form)) runReport(panel, fields(form)[0].value);
+}
+
 /** @param {HTMLButtonElement} button */
 async function retryPeering(button) {
   button.disabled = true;
@@ -36,7 +43,7 @@ async function retryPeering(button) {
   try {
     const response = await authFetch(button.dataset.retry ?? "", { method: "PUT" });
     toast(response.ok ? "Connected to the peer" : `Still not connected: ${(await response.text()).trim()}`);
-    all("[data-report]").forEach(runReport);
+    all("[data-report]").forEach((panel) => runReport(panel));
   } catch {
     toast("Cannot reach the server");
   } finally {

@@ -121,6 +121,16 @@ impl Badge {
         }
     }
 
+    /// Replaces a health that the node's agent cannot update. A critical one still keeps calls
+    /// away, so it stays.
+    pub(crate) fn or_stale(self, is_stale: bool) -> Self {
+        if is_stale && self.tone != Tone::Bad {
+            Self::small(Tone::Warn, "unknown", "Stale")
+        } else {
+            self
+        }
+    }
+
     /// Returns the sort key that puts the most severe status first: Degraded precedes Warning.
     pub(crate) const fn sort_key(self) -> (u8, &'static str) {
         (self.tone.sort_key(), self.word)

@@ -35,6 +35,9 @@ pub struct NodeRow {
     pub failing_count: usize,
     /// Name of the worst node check, if it is failing.
     pub trouble: Option<Str>,
+    /// `true` if the node's agent is alive, but cannot update its checks.
+    #[serde(default)]
+    pub has_stale_health: bool,
 }
 
 impl NodeRow {
@@ -170,6 +173,8 @@ pub(super) fn nodes(reader: &Reader<'_>, page: &Page) -> Vec<NodeRow> {
                 *worst = found;
             }
         }
+        let stale: BTreeSet<_> =
+            checks.iter().filter(|it| it.marks_stale_health()).map(|it| &it.node).collect();
         all.extend(nodes.iter().map(|node| {
             let (status, check) = match worst.remove(&node.node) {
                 Some((status, check)) => (status, Some(check)),
@@ -185,6 +190,7 @@ pub(super) fn nodes(reader: &Reader<'_>, page: &Page) -> Vec<NodeRow> {
                 status,
                 instances,
                 failing_count,
+                has_stale_health: stale.contains(&node.node),
                 trouble: check.filter(|_| status.is_failing()),
             }
         }));

@@ -36,6 +36,9 @@ pub struct ServiceRow {
     pub tags: BTreeSet<Str>,
     /// Check name and node name of the worst failing check, if any check is failing.
     pub trouble: Option<(Str, NodeName)>,
+    /// A node whose agent cannot update the checks of an instance.
+    #[serde(default)]
+    pub stale_node: Option<NodeName>,
     /// The peers that the service is exported to.
     pub exported_to: BTreeSet<PeerName>,
     /// A node name, address or instance ID that contains the list's search text.
@@ -104,6 +107,7 @@ impl ServiceRow {
             external_sources: BTreeSet::new(),
             tags: BTreeSet::new(),
             trouble: None,
+            stale_node: None,
             exported_to: BTreeSet::new(),
             matched_instance: None,
         }
@@ -111,6 +115,9 @@ impl ServiceRow {
 
     fn add_instance(&mut self, instance: &CheckServiceNode, sidecars: &Sidecars<'_>) {
         self.instances += 1;
+        if instance.is_health_stale() {
+            self.stale_node = Some(instance.node.node.clone());
+        }
         self.healthy += usize::from(sidecars.is_healthy(instance));
         self.is_in_mesh |= instance.service.connect.native;
         self.external_sources.extend(external_source(instance).cloned());

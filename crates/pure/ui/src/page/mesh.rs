@@ -10,7 +10,7 @@ const PROXY_STATUS: &str = "connect/proxy-status";
 /// A page about the service mesh.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum MeshPage {
-    /// The calls between this cluster and its peers.
+    /// The calls within this cluster, and between it and its peers.
     Topology,
     Proxies,
     ServiceTopology {

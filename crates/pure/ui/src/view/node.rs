@@ -33,6 +33,7 @@ pub(super) struct View<'a> {
     node: &'a Node,
     /// The status of the node checks.
     mark: Badge,
+    has_stale_health: bool,
     /// Each service instance, with the worst status among its own, its sidecars' and the node's
     /// checks, and its URL.
     instances: Vec<(&'a NodeService, Badge, String)>,
@@ -53,6 +54,7 @@ impl<'a> View<'a> {
         let location = &context.data.page.location;
         let peer = context.data.peer(&location.peer);
         let is_stale = peer.is_some_and(|peer| peer.is_stale());
+        let has_stale_health = !is_stale && node.checks.iter().any(|it| it.marks_stale_health());
         let mut by_instance: BTreeMap<(String, &str), Health> = BTreeMap::new();
         for check in node.checks.iter().filter(|check| !check.service_id.is_empty()) {
             let key = (check.service_id.to_lowercase(), &*check.namespace);
@@ -84,7 +86,7 @@ impl<'a> View<'a> {
             let page =
                 MeshPage::Instance { name: name.into(), node: node.node.node.clone().into(), id };
             let href = context.href_in_peer(&location.peer, &page.path());
-            (service, Badge::health(worst.filter(|_| !is_stale)), href)
+            (service, Badge::health(worst.filter(|_| !is_stale)).or_stale(has_stale_health), href)
         };
         let mut instances: Vec<_> = node.services.iter().map(|service| row(service)).collect();
         instances.sort_by_key(|(_, mark, _)| mark.tone.sort_key());
@@ -112,7 +114,8 @@ impl<'a> View<'a> {
             context,
             icons: ICONS,
             node,
-            mark: Badge::health((!is_stale).then_some(node_health)),
+            mark: Badge::health((!is_stale).then_some(node_health)).or_stale(has_stale_health),
+            has_stale_health,
             footer: ListFooter::paginate(context, &mut instances),
             instances,
             cluster: ClusterLabel::new(context, &location.peer),

@@ -71,12 +71,17 @@ impl<'a> View<'a> {
 
 fn row<'a>(context: &RenderContext<'_>, node: &'a NodeRow) -> Row<'a> {
     let note = match (&node.trouble, node.failing_count) {
+        _ if node.has_stale_health => Note::new("The agent cannot sync its checks"),
         (Some(check), _) => Note::new(&**check),
         (None, 0) => Note::default(),
         (None, 1) => Note::new("1 failing instance"),
         (None, failing) => Note::new(format!("{failing} failing instances")),
     };
-    let (mark, note) =
-        health_with_note(context, &node.peer, Badge::health(Some(node.status)), note);
+    let (mark, note) = health_with_note(
+        context,
+        &node.peer,
+        Badge::health(Some(node.status)).or_stale(node.has_stale_health),
+        note,
+    );
     Row { node, cluster: ClusterLabel::new(context, &node.peer), mark, note }
 }

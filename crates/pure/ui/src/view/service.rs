@@ -228,13 +228,15 @@ fn row<'a>(
     let passing = checks.iter().filter(|check| health(check) == Health::Passing).count();
     let (name, id) = (service.service.clone(), service.id.clone());
     let page = MeshPage::Instance { name: name.into(), node: node.node.clone().into(), id };
+    let has_stale_health = !is_stale && instance.is_health_stale();
     Row {
         href: context.href_in_peer(&service.peer_name, &page.path()),
         id: url::element_id("i", &[&node.node, &service.namespace, &service.id]),
         instance,
-        sidecar: (!sidecars.is_empty())
-            .then(|| Badge::health((!is_stale).then_some(sidecar_health))),
-        mark: Badge::health((!is_stale).then_some(status)),
+        sidecar: (!sidecars.is_empty()).then(|| {
+            Badge::health((!is_stale).then_some(sidecar_health)).or_stale(has_stale_health)
+        }),
+        mark: Badge::health((!is_stale).then_some(status)).or_stale(has_stale_health),
         status,
         address: address(node, service),
         tags: joined(&service.tags),

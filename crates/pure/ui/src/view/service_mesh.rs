@@ -2,6 +2,7 @@
 
 mod badges;
 mod call;
+mod figures;
 mod graph;
 mod instance;
 mod party;

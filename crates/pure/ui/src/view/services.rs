@@ -85,7 +85,11 @@ impl<'a> View<'a> {
 fn row<'a>(context: &RenderContext<'_>, service: &'a ServiceRow) -> Row<'a> {
     let note = match &service.trouble {
         Some((check, node)) => Note::new(format!("{check} on {node}")),
-        None => Note::default(),
+        None => service
+            .stale_node
+            .as_ref()
+            .map(|node| Note::new(format!("Stale health on {node}")))
+            .unwrap_or_default(),
     };
     let mark = Badge::service(service.status, service.healthy > 0);
     let (mark, note) = health_with_note(context, &service.peer, mark, note);

@@ -3,6 +3,8 @@
 //! Each case changes a cluster in which `app` of the peer `ams1` can call `db`, and `web` can call
 //! the peer's `api`. Nothing is dialed. The last tests show the intended differences.
 
+mod traffic;
+
 use std::sync::Arc;
 
 use mesh::{DefaultPolicy, plan::UpstreamError};
@@ -24,7 +26,7 @@ use troubleshoot::{
         Target,
         peering::{self, PeeringFacts},
     },
-    destination::{DestinationQuery, Subject},
+    destination::{DestinationQuery, Facts, Subject},
     peerings::{self, ConnectionProbe, DiagnosisInput, Observations},
     quota,
     report::Status::{self, Broken, Unknown, Warning},
@@ -214,6 +216,7 @@ fn importer(statuses: &[&str]) -> SampleCluster {
             "Proxy": {"DestinationServiceName": "api"}, "Connect": {"PeerMeta": meta}});
         register(&mut sample, sidecar, status);
     }
+    sample.peer_reply = Some(facts(&cluster(|_| {}), false).1.to_reply().into());
     sample
 }
 
@@ -238,8 +241,7 @@ fn cluster(change: Change) -> SampleCluster {
     sample
 }
 
-/// Returns the status of the trace, and the code of its first finding that is not OK.
-fn trace(sample: &SampleCluster, default_allow: bool) -> (Status, String) {
+fn facts(sample: &SampleCluster, default_allow: bool) -> (Subject, Facts) {
     let query = DestinationQuery {
         source: Caller { peer: PEER.into(), service: Service::in_default_tenancy("app") },
         destination: Service::in_default_tenancy("db"),
@@ -248,7 +250,20 @@ fn trace(sample: &SampleCluster, default_allow: bool) -> (Status, String) {
     };
     let facts = query.run(&Reader::new(&sample.store), sample);
     let DestinationQuery { source, destination, .. } = query;
-    let findings = facts.findings(&Subject { source, destination, peer: PeerName::local() });
+    (Subject { source, destination, peer: PeerName::local() }, facts)
+}
+
+/// Returns a cluster whose `web` calls a peer that replies with the facts of `exporter`.
+fn caller_of(exporter: &SampleCluster) -> SampleCluster {
+    let mut sample = importer(&["passing"]);
+    sample.peer_reply = Some(facts(exporter, false).1.to_reply().into());
+    sample
+}
+
+/// Returns the status of the trace, and the code of its first finding that is not OK.
+fn trace(sample: &SampleCluster, default_allow: bool) -> (Status, String) {
+    let (subject, facts) = facts(sample, default_allow);
+    let findings = facts.findings(&subject);
     let cause = findings.iter().find(|finding| finding.status != Status::Ok);
     (Status::of(&findings), cause.map(|finding| finding.code.clone()).unwrap_or_default())
 }
@@ -291,8 +306,6 @@ fn topology(sample: &SampleCluster, start: &str, allows_peers: bool) -> Status {
     let row = call(&html, start);
     match row.split(' ').next().unwrap() {
         "Available" => Status::Ok,
-        // Only a trace can ask the peer, so this is the best state of an outbound call.
-        "Unknown" if row.contains("healthy The intentions of ams1 decide.") => Status::Ok,
         "Unknown" => Unknown,
         "Degraded" => Warning,
         "Broken" | "Blocked" => Broken,
@@ -356,6 +369,7 @@ fn all_three_agree_on_a_call_to_an_export() {
         let sample = cluster(change);
         let diagnosis = doctor(&sample, false);
         assert_eq!(verdicts(&sample, false), [status; 3], "case {index}: {diagnosis:?}");
+        assert_eq!(topology(&caller_of(&sample), OUTBOUND, false), status, "caller {index}");
         assert_eq!(trace(&sample, false).1, cause, "case {index}");
         assert_eq!(peerings::label(&diagnosis), label, "case {index}: {diagnosis:?}");
         assert_eq!(diagnosis.verdict.is_healthy(), label != IMPAIRED, "case {index}");
@@ -410,7 +424,7 @@ fn all_three_agree_on_the_state_of_the_peering() {
     // The state, the stream's error, whether `api` is imported, the status of the call, and the
     // labels of the doctor, which is about the stream, and of the graph.
     for (state, trouble, has_instances, status, label, edge) in [
-        (Active, None, true, Status::Ok, "OK", "Peer decides"),
+        (Active, None, true, Status::Ok, "OK", "hide\">Available<"),
         (Active, Some("too large"), true, Warning, IMPAIRED, "Peer degraded"),
         (Failing, Some("refused"), true, Warning, "BROKEN", "Peer failing"),
         (Failing, Some("refused"), false, Broken, "BROKEN", "No peering"),

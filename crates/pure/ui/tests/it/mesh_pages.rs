@@ -52,9 +52,26 @@ fn routing_shows_routes_weights_and_the_subset_without_instances() {
     let html = shop().html("fra1/services/api/routing");
     let (admin, rest) = html.split_once("All other requests").unwrap();
     assert!(admin.contains("Path starts with /admin"), "{admin}");
-    let (v1, v2) = rest.split_once("<b>10%</b>").unwrap();
+    let (v1, v2) = rest.split_once("id=\"resolver-2\"").unwrap();
+    assert!(v1.contains("#resolver-2\"><b>10%</b>"), "{v1}");
     assert!(v1.contains("<b>90%</b>") && v1.contains("receives the traffic"), "{v1}");
     assert!(!v1.contains("This traffic fails") && v2.contains("This traffic fails"), "{v2}");
+}
+
+#[test]
+fn routes_share_a_subset_and_its_form_needs_write_access() {
+    let mut sample = shop();
+    sample.write_config_entry(&json!({"Kind": "service-router", "Name": "api", "Routes": [{
+        "Match": {"HTTP": {"PathPrefix": "/old"}}, "Destination": {"ServiceSubset": "v1"}}]}));
+    let page = "fra1/services/api/routing";
+    let html = sample.html(page);
+    let counts =
+        ["subset <b>v1</b>", "\"#resolver-0\"", "data-split="].map(|it| html.matches(it).count());
+    assert_eq!(counts, [1, 2, 2]);
+    let read_only =
+        sample.data_with_rules(page, r#"service "api" { policy = "read" }"#).html(&shell());
+    assert!(html.contains("Save changes") && !read_only.contains("Save changes"));
+    assert!(read_only.contains("service:write"), "{read_only}");
 }
 
 #[test]
@@ -109,7 +126,7 @@ fn proxy_that_its_agent_withdrew_from_the_catalog_is_shown() {
 fn rates_are_requested_only_with_a_provider() {
     let data = shop().data("fra1/services/web/topology");
     let html = data.html(&shell());
-    assert!(html.contains("No request or error rates") && !html.contains("data-rate="));
+    assert!(!html.contains("Prometheus") && !html.contains("data-rate="));
     assert!(!html.contains("assets/mesh."));
     let html = data.html(&Shell { metrics: FeatureState::On, ..shell() });
     assert!(html.contains("assets/mesh.") && html.contains("ams1/default/stock"), "{html}");

@@ -115,6 +115,6 @@ fn only_a_failing_peer_has_red_lanes() {
 #[test]
 fn exporting_is_optional_for_a_peer_that_only_imports() {
     let sample = SampleCluster::new();
-    assert!(sample.html("fra1/peers/billing").contains("This cluster only imports"));
+    assert!(!sample.html("fra1/peers/billing").contains("setup steps"));
     assert!(sample.html("fra1/peers/store-porto").contains("Choose the services to export"));
 }

@@ -9,6 +9,7 @@ use model::{
     agent::ScopedId,
     catalog::Registration,
     mesh::proxy_status::{ProxyStatus, ReportedStatus},
+    mesh::traffic::{Flow, Traffic},
     peering::{Freshness, LiveStatus as Stream, StoredPeering},
 };
 use serde_json::{Value, json};
@@ -32,6 +33,10 @@ pub(crate) struct SampleCluster {
     stream: Option<Stream>,
     /// The status that agents have reported, by proxy ID.
     pub(crate) proxies: BTreeMap<String, ProxyStatus>,
+    /// The recent calls of the proxies that report them, by proxy ID.
+    pub(crate) flows: BTreeMap<String, Vec<Flow>>,
+    /// The reply of every peer to every inquiry.
+    pub(crate) peer_reply: Option<Arc<[u8]>>,
 }
 
 impl query::LeaderView for SampleCluster {
@@ -50,6 +55,14 @@ impl query::LeaderView for SampleCluster {
     fn proxy_status(&self, proxy: &CheckServiceNode) -> Option<ReportedStatus> {
         let status = Arc::new(self.proxies.get(&*proxy.service.id)?.clone());
         Some(ReportedStatus { status, reported_at: self.now(), is_expired: false })
+    }
+
+    fn proxy_traffic(&self, proxy: &CheckServiceNode) -> Option<Traffic> {
+        Some(Traffic { flows: self.flows.get(&*proxy.service.id)?.clone(), ..Traffic::default() })
+    }
+
+    fn peer_reply(&self, _: &Str, _: &[u8]) -> Option<Arc<[u8]>> {
+        self.peer_reply.clone()
     }
 
     fn withdrawn_proxies(&self, _: &str) -> Vec<(Str, ScopedId, ReportedStatus)> {
@@ -71,6 +84,8 @@ impl SampleCluster {
             live: LivePeerings::default(),
             stream: None,
             proxies: BTreeMap::new(),
+            flows: BTreeMap::new(),
+            peer_reply: None,
         }
     }
 

@@ -1,9 +1,12 @@
 //! Services in the mesh, for the sample cluster.
 
+use std::time::Duration;
+
 use model::{
     HealthCheck, NodeService, Scope,
     catalog::Registration,
     mesh::proxy_status::{ConfigState, ProxyStatus},
+    mesh::traffic::{Counts, Direction, Flow, FlowEnd, FlowKey, Latency, Reason},
 };
 use serde_json::{Value, json};
 use state::Command;
@@ -90,6 +93,26 @@ pub(crate) fn shop() -> SampleCluster {
         sample.write_config_entry(&entry);
     }
     sample
+}
+
+/// Returns 100 requests of the last 10 seconds between two services, each named `[PEER/]NAME`.
+pub(crate) fn flow(direction: Direction, ends: [&str; 2], failures: &[(Reason, u64)]) -> Flow {
+    let [source, destination] = ends.map(|end| {
+        let (peer, name) = end.split_once('/').unwrap_or(("", end));
+        Some(FlowEnd::new(&peer.into(), "default", "default", name))
+    });
+    let counts =
+        Counts { calls: 100, failures: failures.iter().copied().collect(), ..Counts::default() };
+    Flow {
+        key: FlowKey { direction, source, destination },
+        is_http: true,
+        recent: counts.clone(),
+        period: Duration::from_secs(10),
+        latest: counts,
+        last_call_age: Duration::ZERO,
+        latency: Some(Latency { p50: 2_000, p95: 12_000, p99: 40_000 }),
+        last_error: None,
+    }
 }
 
 /// Returns the rest of the row of a call, such as `web → calls api`.

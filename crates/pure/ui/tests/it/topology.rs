@@ -1,12 +1,18 @@
 //! The state of calls in the topologies.
 
-use model::mesh::proxy_status::{ConfigState, ProxyStatus};
+use model::mesh::{
+    proxy_status::{ConfigState, ProxyStatus},
+    traffic::{
+        Direction::{Inbound, Outbound},
+        Flow, Reason,
+    },
+};
 use serde_json::json;
 use ui::{IntentionPolicy, Shell};
 
 use super::{
     sample::{SampleCluster, shell},
-    sample_mesh::{call, mesh_service, register, running, shop, upstream},
+    sample_mesh::{call, flow, mesh_service, register, running, shop, upstream},
     text::rows,
 };
 
@@ -30,7 +36,7 @@ fn assert_call(html: &str, start: &str, state: &str, reason: &str) {
 fn intentions_are_evaluated_for_the_targets_of_the_chain() {
     let html = shop().html("fra1/services/web/topology");
     let api = call(&html, "web → calls api");
-    assert!(api.starts_with("Degraded Allow 1 of 1 healthy The subset v2 has no"), "{api}");
+    assert!(api.starts_with("Degraded Allow 1 of 1 healthy Not reported The subset v2"), "{api}");
     let admin = call(&html, "web → calls admin");
     assert!(admin.starts_with("Broken Deny") && admin.contains("routed from api"), "{admin}");
     assert!(rows(&html)[0].starts_with("web → calls admin"));
@@ -231,7 +237,7 @@ fn services_that_acls_hide_are_not_named() {
     assert_call(&page, "web → calls Services hidden by ACLs", "Unknown", "needs service:read");
     let page = html("fra1/services/web/topology", &wider);
     assert_call(&page, "web → calls api", "Unknown Allow", "hide the sidecars");
-    assert!(!page.contains("admin") && !page.contains(">Allowed<"), "{page}");
+    assert!(!page.contains("admin") && !page.contains("hide\">Available<"), "{page}");
     for path in ["api/routing", "api/topology"] {
         assert!(!sample.data_with_rules(&format!("fra1/services/{path}"), &rules).is_found());
     }
@@ -258,4 +264,81 @@ fn graph_is_bounded_and_keeps_the_broken_call_in_view() {
     assert_eq!(rows(&html).len(), 50);
     let html = sample.html("fra1/services/db/topology?filter=app-150");
     assert_eq!((html.matches("class=\"edge\"").count(), rows(&html).len()), (1, 1));
+}
+
+fn report(sample: &mut SampleCluster, service: &str, flows: &[Flow]) {
+    sample.flows.insert(format!("{service}-sidecar-proxy"), flows.to_vec());
+}
+
+#[test]
+fn idle_call_differs_from_an_unreported_one_and_a_healthy_one_has_no_label() {
+    let mut sample = web_and_db();
+    let page = "fra1/topology?filter=web";
+    assert_call(&sample.html(page), "web → calls db", "Available", "Not reported");
+    report(&mut sample, "web", &[]);
+    assert_call(&sample.html(page), "web → calls db", "Available", "No recent calls");
+    report(&mut sample, "web", &[flow(Outbound, ["web", "DB"], &[])]);
+    let html = sample.html(page);
+    assert_call(&html, "web → calls db", "Available", "10 req/s 0% 12 ms Check call");
+    assert!(html.contains("10 req/s · 12 ms") && !html.contains("class=\"pill\""), "{html}");
+}
+
+#[test]
+fn call_that_only_the_traffic_shows_is_listed_for_tokens_that_read_both_ends() {
+    let mut sample = web_and_db();
+    mesh_service(&mut sample, "cron", "passing", &json!([]));
+    report(&mut sample, "db", &[flow(Inbound, ["cron", "db"], &[(Reason::Application, 100)])]);
+    let rules = format!(r#"{READ_NODES} service_prefix "db" {{ policy = "read" }}"#);
+    for page in ["fra1/topology", "fra1/services/db/topology"] {
+        assert_call(&sample.html(page), "cron → calls db", "Broken", "the application itself");
+        let html = sample.data_with_rules(page, &rules).html(&shell());
+        assert!(!html.contains("cron") && !html.contains("req/s"), "{html}");
+    }
+}
+
+#[test]
+fn failures_of_a_split_count_for_the_target_that_explains_them() {
+    let mut sample = web_and_db();
+    mesh_service(&mut sample, "next", "passing", &json!([]));
+    sample.write_config_entry(&json!({"Kind": "proxy-defaults", "Name": "global",
+        "Config": {"protocol": "http"}}));
+    sample.write_config_entry(&json!({"Kind": "service-splitter", "Name": "db",
+        "Splits": [{"Weight": 50}, {"Weight": 50, "Service": "next"}]}));
+    report(&mut sample, "web", &[flow(Outbound, ["web", "db"], &[(Reason::ErrorResponse, 50)])]);
+    report(&mut sample, "db", &[flow(Inbound, ["web", "db"], &[])]);
+    report(&mut sample, "next", &[]);
+    assert_call(&sample.html("fra1/topology"), "web → calls next", "Broken", "error response");
+    report(
+        &mut sample,
+        "next",
+        &[flow(Inbound, ["web", "next"], &[(Reason::RequestTimeout, 100)])],
+    );
+    let html = sample.html("fra1/topology");
+    assert_call(&html, "web → calls next", "Broken", "request timeout");
+    assert_call(&html, "web → calls db", "Available", " 0% ");
+}
+
+#[test]
+fn traffic_decides_if_the_peer_cannot_be_asked() {
+    let mut sample = shop();
+    for (failed, state) in [(0, "Available"), (100, "Broken")] {
+        report(
+            &mut sample,
+            "web",
+            &[flow(Outbound, ["web", "ams1/stock"], &[(Reason::Reset, failed)])],
+        );
+        assert_call(&sample.html("fra1/topology"), "web → calls stock in ams1", state, "10 req/s");
+    }
+}
+
+#[test]
+fn fault_of_many_local_calls_is_spelled_out_once() {
+    let mut sample = SampleCluster::empty();
+    mesh_service(&mut sample, "db", "critical", &json!([]));
+    for index in 0..40 {
+        mesh_service(&mut sample, &format!("app-{index}"), "passing", &json!([upstream("db", "")]));
+    }
+    let html = sample.html("fra1/topology");
+    assert_eq!(html.matches("class=\"edge\"").count(), 12);
+    assert_eq!((rows(&html).len(), html.matches("<summary>Down<").count()), (40, 39));
 }

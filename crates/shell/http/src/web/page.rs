@@ -13,6 +13,9 @@ use crate::{api::HttpApi, error::HttpError, response::reply::Reply};
 const OIDC_CALLBACK_PATH: &str = "oidc/callback";
 /// Path of the settings page, which has no datacenter in Consul's UI.
 const SETTINGS_PATH: &str = "settings";
+/// Header with the path of a trace's test request. A link or a form on another site cannot set it,
+/// and so cannot have a request sent to an application.
+const TEST_PATH_HEADER: &str = "x-consul-test-path";
 
 impl UiRequest {
     pub(super) async fn page_reply(&self) -> Reply {
@@ -54,9 +57,11 @@ impl UiRequest {
         page: Page,
         kind: ReportKind,
     ) -> Reply {
+        let test_path =
+            self.headers.get(TEST_PATH_HEADER).map(|it| String::from_utf8_lossy(it.as_bytes()));
         let (read, report) = tokio::join!(
             query_page(&self.api, caller, &page),
-            report::run(&self.api, caller, &page, kind),
+            report::run(&self.api, caller, &page, kind, test_path.as_deref()),
         );
         let now = report.checked_at;
         let (data, status) = match read {

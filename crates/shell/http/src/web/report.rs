@@ -2,7 +2,7 @@
 
 use model::{Caller, PeerName, ServiceName, Str, Tenancy, intention::Service};
 use server::ServerHealth;
-use troubleshoot::call::{CallRequest, Target};
+use troubleshoot::call::{CallRequest, Target, request::RequestPath};
 use ui::{
     Page,
     page::{CallDraft, PageKind},
@@ -12,10 +12,16 @@ use ui::{
 use crate::{api::HttpApi, error::HttpError, peering_doctor};
 
 /// Runs the checks. A failure to run them is part of the report.
-pub(super) async fn run(api: &HttpApi, caller: &Caller, page: &Page, kind: ReportKind) -> Report {
+pub(super) async fn run(
+    api: &HttpApi,
+    caller: &Caller,
+    page: &Page,
+    kind: ReportKind,
+    test_path: Option<&str>,
+) -> Report {
     let content = tokio::select! {
         biased;
-        content = Box::pin(check(api, caller, page, kind)) => content,
+        content = Box::pin(check(api, caller, page, kind, test_path)) => content,
         () = api.stopping() => Err(HttpError::shutting_down()),
     };
     Report {
@@ -30,6 +36,7 @@ async fn check(
     caller: &Caller,
     page: &Page,
     kind: ReportKind,
+    test_path: Option<&str>,
 ) -> Result<ReportContent, HttpError> {
     let (agent, tenancy) = (api.agent(), &page.location.tenancy);
     let peer: Str = match &page.topic {
@@ -68,7 +75,14 @@ async fn check(
             if !agent.startup_config().connect.enabled {
                 return Err(HttpError::internal("the mesh is disabled; set connect.enabled"));
             }
-            let request = call_request(tenancy, draft)?;
+            if test_path.is_some() && !draft.source_peer.is_empty() {
+                return Err(HttpError::bad_request(
+                    "the source is in a peer; send the test request from its cluster",
+                ));
+            }
+            let path = test_path.map(str::parse::<RequestPath>).transpose();
+            let path = path.map_err(|error| HttpError::bad_request(error.to_string()))?;
+            let request = CallRequest { path, ..call_request(tenancy, draft)? };
             let report = agent::troubleshoot_call(agent, caller, &request).await?;
             Ok(ReportContent::Findings(report.findings))
         }

@@ -1,4 +1,4 @@
-//! The calls of one service, and the calls that cross a peering.
+//! The calls of one service, and those of a namespace.
 
 use std::collections::BTreeMap;
 
@@ -41,9 +41,10 @@ impl ServiceTopology {
         }
         let links = Links::read(reader, &location.tenancy, &location.datacenter, Some(&service));
         let key = service.key();
-        let (mut inbound, outbound): (Vec<Link>, Vec<Link>) =
-            links.all.into_iter().partition(|link| link.destination.key() == key);
         let mut calls = Calls::new(reader, leader, partition, &location.datacenter);
+        let all = calls.with_observed(reader, &location.tenancy, links.all, &[key.clone()].into());
+        let (mut inbound, outbound): (Vec<Link>, Vec<Link>) =
+            all.into_iter().partition(|link| link.destination.key() == key);
         let party = calls.party(reader, &service);
         if service.peer.is_local() {
             let mut exports = export_consumers(reader, &location.tenancy);
@@ -70,10 +71,13 @@ impl ServiceTopology {
     }
 }
 
-/// The calls between the services of one namespace and all peers.
+/// The calls from and to the services of one namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerTopology {
+    /// The calls that cross a peering.
     pub calls: Vec<Call>,
+    #[serde(default)]
+    pub local_calls: Vec<Call>,
     /// Number of the namespace's services that are exported to each peer.
     pub exports: Vec<(PeerName, usize)>,
     pub mesh_gateways: Gateway,
@@ -90,20 +94,28 @@ impl PeerTopology {
             namespace_matches(&tenancy.namespace, &service.namespace)
                 || &*service.namespace == WILDCARD
         };
-        let crosses = |link: &Link| {
-            is_here(if link.source.peer.is_local() { &link.source } else { &link.destination })
+        let has_end_here = |link: &Link| {
+            [&link.source, &link.destination]
+                .into_iter()
+                .any(|end| end.peer.is_local() && is_here(end))
         };
-        let links = Links::read(reader, tenancy, &location.datacenter, None).all;
-        let mut resolver =
-            Calls::new(reader, leader, &location.tenancy.partition, &location.datacenter);
-        let calls =
-            links.into_iter().filter(crosses).map(|link| resolver.resolve(reader, link)).collect();
+        let Links { all, mut meshed, .. } =
+            Links::read(reader, tenancy, &location.datacenter, None);
+        meshed.retain(is_here);
+        let mut resolver = Calls::new(reader, leader, &tenancy.partition, &location.datacenter);
+        let links = resolver.with_observed(reader, tenancy, all, &meshed);
+        let (calls, local_calls) = links
+            .into_iter()
+            .filter(has_end_here)
+            .map(|link| resolver.resolve(reader, link))
+            .partition(|call| call.peer().is_some());
         let mut exports: BTreeMap<PeerName, usize> = BTreeMap::new();
         for peer in export_consumers(reader, tenancy).into_values().flatten() {
             *exports.entry(peer).or_default() += 1;
         }
         Self {
             calls,
+            local_calls,
             exports: exports.into_iter().collect(),
             mesh_gateways: resolver.mesh_gateways,
         }

@@ -39,8 +39,13 @@ pub(super) const fn state_badge(state: CallState) -> Badge {
 }
 
 pub(super) fn decision_badge(call: &Call, allows_by_default: bool) -> Badge {
-    if let Some(effect) = call.verdict.effect(allows_by_default) {
-        return effect_badge(effect);
+    let at_peer = call.peer_decision.as_ref().and_then(|it| it.effect);
+    if let Some(effect) = call.verdict.effect(allows_by_default).or(at_peer) {
+        let mut badge = effect_badge(effect);
+        if call.verdict == Verdict::DefaultPolicy {
+            badge.word = if allows_by_default { "Allow by default" } else { "Deny by default" };
+        }
+        return badge;
     }
     let word = match call.verdict {
         Verdict::NotInMesh => "Not in the mesh",

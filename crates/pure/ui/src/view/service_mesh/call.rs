@@ -1,11 +1,14 @@
 //! A call in words, and the table of calls that is the text equivalent of a graph.
 
+use std::collections::BTreeSet;
+
 use askama::{Template, filters::HtmlSafe};
 use model::Str;
 use troubleshoot::topology::{Call, CallContext, Origin, ServiceRef, evaluate};
 
 use super::{
-    badges::{AVAILABLE, decision_badge, rank, state_badge},
+    badges::{AVAILABLE, DEGRADED, decision_badge, rank, state_badge},
+    figures::Figures,
     party::{PartyLabel, prefix},
 };
 use crate::{
@@ -23,7 +26,7 @@ pub(super) struct CallRow {
     pub(super) source: PartyLabel,
     pub(super) destination: PartyLabel,
     pub(super) state: Badge,
-    /// The cause of `state` in at most two words.
+    /// The cause of `state` in at most two words; empty if nothing needs attention.
     pub(super) label: &'static str,
     pub(super) decision: Badge,
     pub(super) has_gateway: bool,
@@ -33,6 +36,12 @@ pub(super) struct CallRow {
     pub(super) path: String,
     /// Reasons for `state`, worst first.
     pub(super) note: String,
+    /// `true` if the table shows `label`, and `note` only on request.
+    pub(super) is_note_collapsed: bool,
+    pub(super) figures: Option<Figures>,
+    /// The reason why there are no figures.
+    pub(super) no_figures: &'static str,
+    pub(super) is_reported: bool,
     /// Selector of the call's metrics for `mesh.js`; empty if there can be none.
     pub(super) rate: String,
     /// URL of the check that follows the call; empty if it cannot run in this cluster.
@@ -55,7 +64,7 @@ impl CallRow {
             is_peering_degraded: peer.is_some_and(|peer| peer.is_degraded()),
         };
         let reasons = evaluate(call, &facts);
-        let allowed = if call.origin == Origin::Linked { "Linked" } else { "Allowed" };
+        let is_summary = from.is_wildcard() || to.is_wildcard() || call.origin == Origin::Linked;
         let is_named = from.is_in_catalog() && to.is_in_catalog();
         let is_measured = is_named && from.peer.is_local();
         let is_failover = matches!(call.origin, Origin::Failover(_));
@@ -67,8 +76,16 @@ impl CallRow {
         Self {
             id: element_id("call", &[names(from), names(to)].concat()),
             state: reasons.first().map_or(AVAILABLE, |reason| state_badge(reason.state)),
-            label: reasons.first().map_or(allowed, |reason| reason.label),
+            label: reasons.first().map_or("", |reason| reason.label),
             note: reasons.iter().map(|reason| reason.text.as_str()).collect::<Vec<_>>().join(" "),
+            is_note_collapsed: false,
+            figures: call.recent.as_ref().filter(|_| !is_summary).and_then(Figures::new),
+            no_figures: match &call.recent {
+                Some(recent) if recent.calls == 0 || !is_summary => "No recent calls",
+                _ if is_summary => "Counted per service",
+                _ => "Not reported",
+            },
+            is_reported: call.recent.is_some(),
             has_gateway: !call.gateways.is_empty(),
             via: match call.origin {
                 Origin::Failover(_) => "failover",
@@ -88,13 +105,13 @@ impl CallRow {
         }
     }
 
-    /// Returns the calls, worst first and otherwise in the order of their names.
+    /// Returns the calls, worst first, then those with traffic, then in the order of their names.
     pub(super) fn sorted<'c>(
         context: &RenderContext<'_>,
         calls: impl IntoIterator<Item = &'c Call>,
     ) -> Vec<Self> {
         let mut rows: Vec<Self> = calls.into_iter().map(|call| Self::new(context, call)).collect();
-        rows.sort_by_key(|row| rank(row.state));
+        rows.sort_by_key(|row| (rank(row.state), row.figures.is_none()));
         rows
     }
 
@@ -191,17 +208,26 @@ pub(super) struct CallTable {
 impl HtmlSafe for CallTable {}
 
 impl CallTable {
-    pub(super) fn new(context: &RenderContext<'_>, caption: String, rows: Vec<CallRow>) -> Self {
+    pub(super) fn new(
+        context: &RenderContext<'_>,
+        caption: String,
+        mut rows: Vec<CallRow>,
+    ) -> Self {
+        // Only a fault is spelled out, and only in the first row that it affects.
+        let mut shown = BTreeSet::new();
+        for row in rows.iter_mut().filter(|row| !row.note.is_empty()) {
+            row.is_note_collapsed =
+                rank(row.state) > rank(DEGRADED) || !shown.insert(row.note.clone());
+        }
         Self { caption, rows, has_rates: context.shell.metrics == FeatureState::On }
     }
 }
 
-/// The line that loads the rates and says where they come from, or why there are none.
+/// The line that says where the figures come from, and loads those of Prometheus.
 #[derive(Clone, Debug, Template)]
 #[template(path = "rates.html")]
 pub(super) struct RatesNote {
-    /// The configuration that would enable rates; empty if they are enabled.
-    setting: String,
+    has_prometheus: bool,
     script: String,
     datacenter: String,
 }
@@ -210,11 +236,8 @@ impl HtmlSafe for RatesNote {}
 
 impl RatesNote {
     pub(super) fn new(context: &RenderContext<'_>) -> Self {
-        let setting = match &context.shell.metrics {
-            FeatureState::On => String::new(),
-            FeatureState::Off { setting } => setting.to_string(),
-        };
+        let has_prometheus = context.shell.metrics == FeatureState::On;
         let datacenter = context.local_name().to_string();
-        Self { setting, script: context.asset("mesh.js"), datacenter }
+        Self { has_prometheus, script: context.asset("mesh.js"), datacenter }
     }
 }

@@ -5,7 +5,7 @@
 //! card, so labels never overlap. The Content Security Policy forbids inline positions, so this
 //! module repeats the vertical layout of `graph.css` to aim the edges. Lengths are in CSS pixels.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use askama::{Template, filters::HtmlSafe};
 use troubleshoot::topology::Presence;
@@ -45,6 +45,7 @@ const LEGEND: [Badge; 5] = [AVAILABLE, UNKNOWN, BLOCKED, DEGRADED, BROKEN];
 #[derive(Clone, Debug, Template)]
 #[template(path = "graph.html")]
 pub(super) struct Graph<'a> {
+    id: &'static str,
     label: String,
     middle: Cluster,
     hubs: Vec<Hub<'a>>,
@@ -183,7 +184,21 @@ impl<'a> Graph<'a> {
     ) -> Self {
         let mut sides = [Side::new(context, inbound, false), Side::new(context, outbound, true)];
         let hubs = arrange(&mut sides, focus);
-        Self { label, middle, hubs, sides, legend: LEGEND }
+        Self { id: "graph", label, middle, hubs, sides, legend: LEGEND }
+    }
+
+    /// Draws the calls within the local cluster. Those of services that no drawn call reaches
+    /// start in the left column, and the others in the middle one.
+    pub(super) fn local(context: &RenderContext<'_>, label: String, calls: &[&'a CallRow]) -> Self {
+        let called: BTreeSet<_> =
+            calls.iter().take(2 * MAX_EDGES).map(|call| call.destination.key()).collect();
+        let (onward, first): (Vec<&CallRow>, Vec<&CallRow>) =
+            calls.iter().partition(|call| called.contains(&call.source.key()));
+        let sides = [("Callers", &*first), ("Further upstreams", &*onward)];
+        Self {
+            id: "local-graph",
+            ..Self::new(context, label, Cluster::new(context, ""), None, sides)
+        }
     }
 }
 

@@ -23,6 +23,7 @@ pub(super) struct View<'a> {
     icons: &'static str,
     data: &'a Instance,
     mark: Badge,
+    has_stale_health: bool,
     service_url: String,
     node_url: String,
     cluster: ClusterLabel,
@@ -45,6 +46,7 @@ impl<'a> View<'a> {
         let peer = context.data.peer(peer_name);
         let is_stale = peer.is_some_and(|peer| peer.is_stale());
         let CheckServiceNode { node, service, .. } = &data.instance;
+        let has_stale_health = !is_stale && data.instance.is_health_stale();
         let checks = || data.sidecars.iter().chain([&data.instance]).flat_map(|it| &it.checks);
         let mut upstreams: Vec<(&str, CallRow)> = data
             .upstreams
@@ -59,7 +61,9 @@ impl<'a> View<'a> {
             context,
             icons: ICONS,
             data,
-            mark: Badge::health((!is_stale).then(|| Health::worst(checks()))),
+            mark: Badge::health((!is_stale).then(|| Health::worst(checks())))
+                .or_stale(has_stale_health),
+            has_stale_health,
             service_url: context.service_url(peer_name, &service.service),
             node_url: context.node_url(peer_name, &node.node),
             cluster: ClusterLabel::new(context, peer_name),

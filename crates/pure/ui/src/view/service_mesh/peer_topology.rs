@@ -1,5 +1,5 @@
-//! The topology across peers: a graph of the calls that cross a peering, and a summary of each
-//! peer. The filters narrow the graph and the table.
+//! The Topology page: a graph of the cluster's own calls, one of the calls that cross a peering,
+//! and a summary of each peer. The filters narrow the graphs and the table.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,8 @@ pub(super) struct View<'a> {
     bar: FilterBar,
     has_calls: bool,
     has_matches: bool,
-    graph: Safe<String>,
+    /// Each graph that has a call, with its title.
+    graphs: Vec<(String, Safe<String>)>,
     tiles: Vec<Tile<'a>>,
     rates: RatesNote,
     table: CallTable,
@@ -56,27 +57,38 @@ struct Tile<'a> {
 
 impl<'a> View<'a> {
     pub(super) fn new(context: &'a RenderContext<'a>, data: &'a PeerTopology) -> Self {
-        let mut rows = CallRow::sorted(context, &data.calls);
+        let mut rows = CallRow::sorted(context, data.calls.iter().chain(&data.local_calls));
         let tiles = tiles(context, data, &rows);
         let bar = filter(context, PATH, &mut rows).with_clusters(context, PATH);
-        let (outbound, inbound): (Vec<&CallRow>, Vec<&CallRow>) =
-            rows.iter().partition(|row| row.source.cluster.is_empty());
-        let subject = format!("Calls between {} and its peers", context.local_name());
-        let sides = [("Calls from peers", &*inbound), ("Calls to peers", &*outbound)];
-        let graph = Graph::new(context, subject.clone(), local_cluster(context, data), None, sides);
-        let graph = Safe(graph.to_string());
+        let name = context.local_name();
+        let (local, remote): (Vec<&CallRow>, Vec<&CallRow>) =
+            rows.iter().partition(|row| row.peer().is_empty());
+        let mut graphs = Vec::new();
+        if !local.is_empty() {
+            let graph = Graph::local(context, format!("Calls within {name}"), &local);
+            graphs.push((format!("Within {name}"), Safe(graph.to_string())));
+        }
+        if !remote.is_empty() {
+            let (outbound, inbound): (Vec<&CallRow>, Vec<&CallRow>) =
+                remote.iter().partition(|row| row.source.cluster.is_empty());
+            let subject = format!("Calls between {name} and its peers");
+            let sides = [("Calls from peers", &*inbound), ("Calls to peers", &*outbound)];
+            let graph = Graph::new(context, subject, local_cluster(context, data), None, sides);
+            graphs.push(("Across peerings".to_owned(), Safe(graph.to_string())));
+        }
         Self {
             context,
             icons: ICONS,
             bar,
-            has_calls: !data.calls.is_empty(),
+            has_calls: !data.calls.is_empty() || !data.local_calls.is_empty(),
             has_matches: !rows.is_empty(),
-            graph,
+            graphs,
             tiles,
             rates: RatesNote::new(context),
             footer: ListFooter::paginate(context, &mut rows),
-            table: CallTable::new(context, subject, rows),
-            commands: Commands::new(format!("consul peering list{}", context.partition_flag())),
+            table: CallTable::new(context, format!("Calls of {name}"), rows),
+            commands: Commands::new(format!("consul troubleshoot traffic{}", context.flags()))
+                .add_command(format!("consul peering list{}", context.partition_flag())),
         }
     }
 }

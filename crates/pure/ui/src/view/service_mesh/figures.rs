@@ -1,0 +1,71 @@
+//! The rate, errors and latency of a call, in words.
+
+use model::mesh::traffic::{FlowState, Latency};
+use troubleshoot::topology::RecentCalls;
+
+#[derive(Clone, Debug)]
+pub(super) struct Figures {
+    /// Such as `12 req/s`.
+    pub(super) rate: String,
+    /// The share of the calls that failed, such as `<1%`.
+    pub(super) errors: String,
+    pub(super) has_errors: bool,
+    /// The 95th percentile; empty if no call got far enough to have one.
+    pub(super) latency: String,
+    pub(super) percentiles: String,
+}
+
+impl Figures {
+    /// Returns `None` without recent calls.
+    pub(super) fn new(recent: &RecentCalls) -> Option<Self> {
+        let unit = if recent.is_http { "req" } else { "conn" };
+        let percentiles = |Latency { p50, p95, p99 }| {
+            format!("p50 {}, p95 {}, p99 {}", duration(p50), duration(p95), duration(p99))
+        };
+        (recent.state != FlowState::Idle).then(|| Self {
+            rate: format!("{} {unit}/s", number(f64::from(recent.calls_per_hour) / 3_600.0)),
+            errors: share(recent.failed, recent.calls),
+            has_errors: recent.failed > 0,
+            latency: recent.latency.map(|it| duration(it.p95)).unwrap_or_default(),
+            percentiles: recent.latency.map(percentiles).unwrap_or_default(),
+        })
+    }
+}
+
+fn number(value: f64) -> String {
+    match value {
+        ..0.1 => "<0.1".to_owned(),
+        ..9.95 => format!("{value:.1}"),
+        ..999.5 => format!("{value:.0}"),
+        _ => format!("{:.1}k", value / 1_000.0),
+    }
+}
+
+fn duration(microseconds: u32) -> String {
+    match f64::from(microseconds) / 1_000.0 {
+        milliseconds @ ..999.5 => format!("{} ms", number(milliseconds)),
+        milliseconds => format!("{} s", number(milliseconds / 1_000.0)),
+    }
+}
+
+fn share(failed: u64, calls: u64) -> String {
+    match failed.saturating_mul(100) / calls.max(failed).max(1) {
+        0 if failed > 0 => "<1%".to_owned(),
+        percent => format!("{percent}%"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounding_hides_no_call_and_no_failure() {
+        assert_eq!([0.02, 9.96, 1_260.0].map(number), ["<0.1", "10", "1.3k"]);
+        assert_eq!([400, 999_600].map(duration), ["0.4 ms", "1.0 s"]);
+        assert_eq!(
+            [0, 1, 999, 1_000].map(|failed| share(failed, 1_000)),
+            ["0%", "<1%", "99%", "100%"]
+        );
+    }
+}

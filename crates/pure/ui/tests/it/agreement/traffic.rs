@@ -1,0 +1,73 @@
+//! The trace and the topology reach the same verdict from the same recent calls, in both clusters.
+
+use std::time::Duration;
+
+use model::mesh::traffic::{
+    Direction::{Inbound, Outbound},
+    Flow,
+    Reason::{Application, ConnectFailed, ErrorResponse, Other, RequestTimeout},
+};
+use troubleshoot::call::{CallRequest, evidence::Evidence};
+
+use super::*;
+use crate::sample_mesh::flow;
+
+fn traced(subject: Subject, facts: Facts, outbound: Option<Flow>) -> Status {
+    let target = Target { peer: subject.peer.clone(), service: subject.destination.clone() };
+    let request = CallRequest::new(subject.source.service.clone(), target);
+    let findings = facts.findings(&subject);
+    let outbound = outbound.into_iter().map(|flow| (flow, String::new())).collect();
+    let evidence =
+        Evidence { outbound, destinations: vec![(subject, facts)], ..Evidence::default() };
+    Status::of(&evidence.conclude(&request, findings))
+}
+
+/// Returns the verdicts of the trace and the topology in the cluster that makes the calls.
+fn at_importer(exporter: &SampleCluster, sent: Flow) -> [Status; 2] {
+    let mut sample = caller_of(exporter);
+    let subject =
+        Subject::between(sent.key.source.as_ref().unwrap(), sent.key.destination.as_ref().unwrap());
+    let facts = Facts::from_reply(sample.peer_reply.as_ref().unwrap()).unwrap();
+    sample.flows.insert("web-sidecar-proxy".to_owned(), vec![sent.clone()]);
+    [traced(subject, facts, Some(sent)), topology(&sample, OUTBOUND, false)]
+}
+
+#[test]
+fn both_clusters_agree_on_calls_that_reach_the_destination() {
+    // The failures among 100 calls, the 4xx responses, the age in seconds, and the status.
+    for case @ (reason, failed, client_errors, age, status) in [
+        (Other, 0, 0, 0, Status::Ok),
+        (Other, 0, 90, 0, Warning),
+        (Other, 100, 0, 0, Broken),
+        (RequestTimeout, 2, 0, 0, Warning),
+        (RequestTimeout, 100, 0, 0, Broken),
+        (RequestTimeout, 100, 0, 30, Unknown),
+        (RequestTimeout, 100, 0, 60, Status::Ok),
+        (Application, 20, 0, 0, Warning),
+        (Application, 100, 0, 0, Broken),
+    ] {
+        let seen = |direction, ends, reason| {
+            let mut seen = flow(direction, ends, &[(reason, failed)]);
+            seen.last_call_age = Duration::from_secs(age);
+            seen.latest.client_errors = client_errors;
+            seen
+        };
+        let mut exporter = cluster(|_| {});
+        exporter.flows.insert("first".to_owned(), vec![seen(Inbound, ["ams1/app", "db"], reason)]);
+        let (subject, facts) = facts(&exporter, false);
+        let at_exporter = [traced(subject, facts, None), topology(&exporter, INBOUND, false)];
+        let sent = seen(Outbound, ["web", "ams1/api"], ErrorResponse);
+        assert_eq!([at_exporter, at_importer(&exporter, sent)], [[status; 2]; 2], "{case:?}");
+    }
+}
+
+#[test]
+fn both_let_the_calls_overrule_the_peers_prediction() {
+    let ends = ["web", "ams1/api"];
+    let unreachable = flow(Outbound, ends, &[(ConnectFailed, 100)]);
+    assert_eq!(at_importer(&cluster(|_| {}), unreachable), [Broken; 2]);
+    let denying = cluster(|it| it.write_config_entry(&intention("deny")));
+    assert_eq!(at_importer(&denying, flow(Outbound, ends, &[])), [Unknown; 2]);
+    let earlier = Flow { last_call_age: Duration::from_secs(15), ..flow(Outbound, ends, &[]) };
+    assert_eq!(at_importer(&denying, earlier), [Broken; 2]);
+}

@@ -1,0 +1,68 @@
+//! The topology and the trace, with real calls within a cluster and across a peering.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { findViolations } from "./audit.js";
+import { assertNoPageErrors, open } from "./browser.js";
+import { first, second } from "./cluster.js";
+import { expect } from "./expect.js";
+import { keepCalling, runService, stopWorkloads } from "./workload.js";
+
+/** @param {string} Kind @param {object} fields */
+const configure = (Kind, fields) => first.request("PUT", "/v1/config", { Kind, Name: "quotes", ...fields });
+
+test("both clusters' topologies follow the peer's decision and the real calls", async (t) => {
+  t.after(stopWorkloads);
+  const decide = (/** @type {string} */ Action) => configure("service-intentions", { Sources: [{ Name: "broker", Peer: second.name, Action }, { Name: "ticker", Action: "allow" }] });
+  await configure("service-defaults", { Protocol: "http" });
+  await configure("exported-services", { Name: "default", Services: [{ Name: "quotes", Consumers: [{ Peer: second.name }] }] });
+  await decide("deny");
+  let probes = 0;
+  await runService(first, "quotes", {
+    respond(request, response) {
+      if (request.url === "/probe?a=b") probes += 1;
+      response.statusCode = request.url === "/" ? 200 : 500;
+      setTimeout(() => response.end("ok"), 50);
+    },
+  });
+  await runService(first, "ticker", { upstreams: [{ DestinationName: "quotes" }] });
+  await runService(second, "broker", { upstreams: [{ DestinationName: "quotes", DestinationPeer: first.name }] });
+  const exporter = await open({ dark: true });
+  const importer = await open({ width: 360 });
+  await exporter.goto(first.page("topology?filter=quotes"));
+  await importer.goto(second.page("topology?filter=quotes"));
+  const graphs = [importer.locator("#graph"), exporter.locator("#graph"), exporter.locator("#local-graph")];
+  const allShow = async (/** @type {string} */ state, /** @type {RegExp} */ hasText) => {
+    for (const graph of graphs) await expect(graph.locator(`.edge[data-state="${state}"]`, { hasText })).isVisible();
+  };
+  await expect(importer.locator('.edge[data-state="Broken"]', { hasText: "Denied" })).isVisible();
+  await decide("allow");
+  await allShow("Available", /No recent calls/);
+  assert.equal(await exporter.locator(".edge .pill").count(), 0);
+
+  // Only the form sends a request to the application, and a link does not.
+  const trace = await open();
+  await trace.goto(first.page("call?source=ticker&destination=quotes&path=/probe%3Fa=b"));
+  await expect(trace.locator(".checked")).isVisible();
+  assert.equal(probes, 0);
+  await trace.getByLabel("Path of a test request").fill("/probe?a=b");
+  await trace.getByRole("button", { name: "Send GET request" }).click();
+  await expect(trace.locator(".findings").getByText(/\b500\b/).first()).isVisible();
+  assert.ok(probes > 0);
+  await trace.close();
+
+  keepCalling("ticker", "quotes");
+  keepCalling("broker", "quotes");
+  await expect(importer.locator(".edge", { hasText: /req\/s · \d+ ms/ })).isVisible();
+  await allShow("Available", /req\/s/);
+  await configure("service-defaults", { Protocol: "http", LocalRequestTimeoutMs: 5 });
+  await allShow("Broken", /Calls fail.*% errors/);
+  for (const page of [importer, exporter]) {
+    await expect(page.locator(".calls").getByText("request timeout").first()).isVisible();
+    assert.deepEqual(await findViolations(page), []);
+  }
+  await configure("service-defaults", { Protocol: "http" });
+  await allShow("Available", /req\/s/);
+  assertNoPageErrors();
+});
