@@ -1,8 +1,9 @@
 //! Describes the fault of one path, with its remedy.
 
-use model::{Tenancy, mesh::traffic::FlowEnd,
+use model::{
     PeerName, ServiceKind, Tenancy,
     intention::{Caller, Service},
+    mesh::traffic::FlowEnd,
     tenancy::DEFAULT,
 };
 use syntax::shell::quoted;
@@ -180,7 +181,9 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (String, String, String
             ("application.down".into(), format!("{application} fails its health check"))
         }
         Fault::Refused => ("application.refused".into(), format!("{application} is not listening")),
-        Fault::NodeAddressOnly => ("application.refused".into(), format!("{application} {AT_NODE}")),
+        Fault::NodeAddressOnly => {
+            ("application.refused".into(), format!("{application} {AT_NODE}"))
+        }
         Fault::WrongPort => (
             "application.port".into(),
             format!("{proxy}{on_node} forwards to a closed port that is not the instance's"),
