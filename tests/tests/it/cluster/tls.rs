@@ -106,6 +106,7 @@ fn auto_encrypt_outlasts_a_lost_quorum_and_the_replacement_of_all_servers() {
     dc.kill("dc1-s2");
     dc.launch("dc1-s1");
     read(&dc, "/v1/kv/key?stale");
+    assert!(!dc.agent("auto").process.log().contains("UnknownCA"));
 
     dc.kill("dc1-s1");
     fs::remove_dir_all(dc.data_dir("dc1-s1").join("raft")).unwrap();

@@ -14,7 +14,7 @@ use super::followed_cluster;
 use super::options::{client_options, server_options};
 use crate::{
     AgentTokens, LanPool, StartError, WanPool,
-    auto_encrypt::signer::Signer,
+    auto_encrypt::signer::{Signer, trust_stored_roots},
     net::{listeners::ClusterSockets, rpc::RpcListener},
     storage::cluster_secret::SecretFile,
     tls::rpc::RpcTls,
@@ -97,6 +97,10 @@ impl ClusterNode {
                 return Err(error.into());
             }
         };
+        // Client agents reconnect at once, and would take a rejection for a bad certificate.
+        if config.tls.auto_encrypt.issues_certificates {
+            trust_stored_roots(&server, &rpc_tls);
+        }
         let signer = Signer::new(&server, &config.tls.auto_encrypt);
         let handler = ReportService { next: Arc::new(signer), state: Arc::clone(&doctor) };
         // The largest write that the configuration permits must fit.

@@ -74,6 +74,15 @@ impl Signer {
     }
 }
 
+/// Trusts the roots in the local store. [`follow_roots`] reports a failure to read them.
+pub(crate) fn trust_stored_roots(server: &Server, tls: &RpcTls) {
+    let Ok(stored) = server.cached_result(&CaRootsGet) else { return };
+    let roots = stored.value().iter().flat_map(|it| &it.roots).map(|it| it.root_cert.clone());
+    if let Err(error) = tls.set_connect_roots(roots.collect()) {
+        tracing::error!("auto_encrypt: failed to trust the CA roots: {error}");
+    }
+}
+
 /// Keeps the RPC listener's trust in step with the roots of the Connect CA. Never returns.
 ///
 /// It reads the local store, so that client agents can connect while there is no leader.
@@ -96,10 +105,7 @@ pub(crate) async fn follow_roots(server: &Server, tls: RpcTls) {
                 return tracing::error!("auto_encrypt: failed to read the CA roots: {error}");
             }
         };
-        let roots = stored.value().iter().flat_map(|it| &it.roots).map(|it| it.root_cert.clone());
-        if let Err(error) = tls.set_connect_roots(roots.collect()) {
-            tracing::error!("auto_encrypt: failed to trust the CA roots: {error}");
-        }
+        trust_stored_roots(server, &tls);
         stored.changed().await;
     }
 }
