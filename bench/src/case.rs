@@ -70,6 +70,8 @@ pub enum Case {
     Cluster,
     /// Time from killing the leader to the next acknowledged write.
     Failover,
+    /// Duration of `consul doctor` with many client agents.
+    Doctor,
     /// Cost of many idle client agents to a server.
     Connections,
     /// CPU time of three servers that serve Consul's client agents.
@@ -79,7 +81,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 37] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -113,6 +115,7 @@ impl Case {
         Self::Local,
         Self::Cluster,
         Self::Failover,
+        Self::Doctor,
         Self::Connections,
         Self::ConsulClients,
         Self::ConsulQueries,
@@ -124,6 +127,7 @@ impl Case {
             self,
             Self::Cluster
                 | Self::Failover
+                | Self::Doctor
                 | Self::Connections
                 | Self::Subscribers
                 | Self::Local
@@ -172,6 +176,7 @@ impl Case {
             Self::Local => "local",
             Self::Cluster => "cluster",
             Self::Failover => "failover",
+            Self::Doctor => "doctor",
             Self::Connections => "connections",
             Self::ConsulClients => "consul-clients",
             Self::ConsulQueries => "consul-queries",

@@ -11,6 +11,7 @@ mod dataplanes;
 mod deltas;
 mod deploy;
 mod dns;
+mod doctor;
 mod entries;
 mod expiry;
 mod exports;
@@ -93,6 +94,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::Failover => failover::run(harness, target).await,
             Case::ConsulClients => Box::pin(consul_clients::run(harness, target)).await,
             Case::ConsulQueries => Box::pin(consul_queries::run(harness, target)).await,
+            Case::Doctor => Box::pin(doctor::run(harness, target)).await,
             Case::Connections => connections::run(harness, target).await,
         }
     });

@@ -477,6 +477,8 @@ pub const METRICS: &[Metric] = &[
         "killed leader to next acknowledged write, ms",
         Goal::AtMost(0.5),
     ),
+    metric(Case::Doctor, "all", "doctor with 1,000 agents, s", Goal::AtMostAbsolute(5.0)),
+    metric(Case::Doctor, "silent", "doctor, 100 of them silent, s", Goal::AtMostAbsolute(5.0)),
     metric(Case::Connections, "rss", "1,000 client connections, server memory, MB", Goal::None),
     metric(
         Case::Connections,

@@ -66,7 +66,8 @@ impl Warnings {
     pub(crate) fn udp_failures(&self, probe_interval: Duration) -> Vec<String> {
         let max_age = probe_interval.saturating_mul(UDP_FAILURE_PROBES);
         let failures = self.udp_failures.lock();
-        failures.iter().filter(|(at, _)| at.elapsed() < max_age).map(|it| it.1.clone()).collect()
+        let now = Instant::now();
+        failures.iter().filter(|(at, _)| now - *at < max_age).map(|it| it.1.clone()).collect()
     }
 
     pub(crate) fn refused_join(&self, source: SocketAddr, joiner: &Alive, reason: &Rejection) {

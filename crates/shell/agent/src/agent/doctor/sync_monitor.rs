@@ -49,8 +49,9 @@ pub(in crate::agent) async fn run(agent: &Agent) {
         };
         let grace = if is_disconnected || is_blocked { GRACE } else { SYNC_GRACE };
         let has_problem = is_disconnected || is_blocked || is_failing;
-        since = has_problem.then(|| since.unwrap_or_else(Instant::now));
-        let is_stale = since.is_some_and(|since| was_stale || since.elapsed() >= grace);
+        let now = Instant::now();
+        since = has_problem.then(|| since.unwrap_or(now));
+        let is_stale = since.is_some_and(|since| was_stale || now - since >= grace);
         if std::mem::replace(&mut was_stale, is_stale) != is_stale {
             agent.pool().set_stale(is_stale);
         }
