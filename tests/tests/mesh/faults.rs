@@ -13,6 +13,7 @@ mod disk;
 mod edges;
 mod fault;
 mod gateways;
+mod inbound;
 mod intentions;
 mod network;
 mod outbound;

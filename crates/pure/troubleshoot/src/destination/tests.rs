@@ -12,6 +12,7 @@ use model::{
     agent::ScopedId,
     intention::{Caller, Service},
     mesh::proxy_status::{ConfigState, ProxyStatus, ReportedStatus, WithdrawnProxy},
+    mesh::traffic::{Flow, Traffic},
     peering::StoredPeering,
 };
 use proptest::prelude::*;
@@ -25,13 +26,14 @@ use super::{disclosure::MAX_REPLY_BYTES, *};
 use crate::report::{Finding, Status};
 
 mod features;
+mod observed;
 
 const DENY: DefaultPolicy = DefaultPolicy::Implied(false);
 
 /// The cluster `east`, which runs `api` and calls its peer `west`.
-/// Every proxy has the same status.
+/// Every proxy has the same status, and the flows that are listed with its ID.
 #[derive(Default)]
-struct East(Store, Option<ProxyStatus>);
+struct East(Store, Option<ProxyStatus>, Vec<(&'static str, Flow)>);
 
 impl LeaderView for East {
     fn now(&self) -> Timestamp {
@@ -48,6 +50,11 @@ impl LeaderView for East {
 
     fn proxy_status(&self, _: &CheckServiceNode) -> Option<ReportedStatus> {
         self.report()
+    }
+
+    fn proxy_traffic(&self, proxy: &CheckServiceNode) -> Option<Traffic> {
+        let own = self.2.iter().filter(|(id, _)| **id == *proxy.service.id);
+        Some(Traffic { flows: own.map(|(_, flow)| flow.clone()).collect(), is_truncated: false })
     }
 
     fn withdrawn_proxies(&self, _: &str) -> Vec<(Str, ScopedId, ReportedStatus)> {
@@ -178,7 +185,8 @@ impl East {
         let name = QualifiedName::in_default_namespace;
         let inquiry = Inquiry { source: name("web"), destination: name("api"), is_passive: false };
         let inquiry = Inquiry::decode(&inquiry.encode()).unwrap();
-        let (facts, _) = inquiry.read(&self.0, self, ("default".into(), "west".into()), "dc1".into(), DENY);
+        let (facts, _) =
+            inquiry.read(&self.0, self, ("default".into(), "west".into()), "dc1".into(), DENY);
         String::from_utf8(facts.to_reply()).unwrap()
     }
 

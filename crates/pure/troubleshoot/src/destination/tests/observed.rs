@@ -1,0 +1,225 @@
+//! Tests the explanation of observed failures, and who may see and report which calls.
+
+use std::time::Duration;
+
+use model::mesh::traffic::{
+    Counts,
+    Direction::{self, Inbound, Outbound},
+    FlowEnd, FlowKey, LastError, Reason,
+};
+
+use super::*;
+use crate::{pairs::TrafficQuery, proxies::ProxyStatusQuery};
+
+/// Returns a flow of 4,321 failed calls. An end is `[PEER/]NAME`, or empty if it is unknown.
+fn flow(direction: Direction, source: &str, destination: &str, reason: Reason) -> Flow {
+    let end = |text: &str| {
+        let (peer, name) = text.split_once('/').unwrap_or(("", text));
+        (!text.is_empty()).then(|| FlowEnd::new(&peer.into(), "default", "default", name))
+    };
+    let counts = Counts { calls: 4_321, failures: [(reason, 4_321)].into() };
+    let age = Duration::ZERO;
+    Flow {
+        key: FlowKey { direction, source: end(source), destination: end(destination) },
+        is_http: true,
+        recent: counts.clone(),
+        period: Duration::from_secs(60),
+        latest: counts,
+        last_call_age: age,
+        latency: None,
+        last_error: Some(LastError {
+            reason,
+            age,
+            http_status: Some(503),
+            endpoint: "10.9.7.7:80".into(),
+            detail: "via 10.9.7.8".into(),
+        }),
+    }
+}
+
+impl East {
+    fn add_sidecar(&mut self, id: &str, service: &str, port: u16) {
+        let proxy = json!({"DestinationServiceName": service});
+        let name = format!("{service}-sidecar-proxy");
+        let row = json!({
+            "Kind": "connect-proxy", "ID": id, "Service": name, "Port": port, "Proxy": proxy,
+        });
+        self.register(&row, &[]);
+    }
+
+    fn explanation_for_peer(&mut self, reason: Reason) -> Finding {
+        self.2 = vec![("envoy-7", flow(Inbound, "west/web", "api", reason))];
+        let facts = Facts::from_reply(self.reply().as_bytes()).unwrap();
+        facts.explain(&subject("", "east"), 0, reason).unwrap()
+    }
+
+    fn pairs(&self, reader: &Reader<'_>) -> Vec<String> {
+        let query = TrafficQuery {
+            partition: "default".into(),
+            datacenter: "dc1".into(),
+            ..TrafficQuery::default()
+        };
+        let pairs = query.run(reader, self).pairs.into_iter();
+        pairs
+            .map(|it| {
+                format!(
+                    "{}>{} {} {}",
+                    it.source.unwrap_or_default(),
+                    it.destination.unwrap(),
+                    it.calls,
+                    it.reason.unwrap()
+                )
+            })
+            .collect()
+    }
+}
+
+#[test]
+fn names_the_setting_in_effect_and_its_entry() {
+    let mut east = East::healthy();
+    let config = json!({"local_request_timeout_ms": 9, "local_idle_timeout_ms": 7});
+    east.write(&json!({"Kind": "proxy-defaults", "Name": "global", "Config": config}));
+    east.write(&json!({
+        "Kind": "service-defaults", "Name": "api", "Protocol": "grpc", "LocalRequestTimeoutMs": 5,
+        "MaxInboundConnections": 2, "RateLimits": {"InstanceLevel": {"RequestsPerSecond": 3}},
+    }));
+    for (reason, text, kind) in [
+        (Reason::RequestTimeout, "LocalRequestTimeoutMs = 5", "service-defaults"),
+        (Reason::IdleTimeout, "Config.local_idle_timeout_ms = 7", "proxy-defaults"),
+        (Reason::Protocol, "Protocol = \"grpc\"", "service-defaults"),
+        (Reason::ConnectionLimit, "MaxInboundConnections = 2", "service-defaults"),
+        (Reason::RateLimited, "RequestsPerSecond = 3", "service-defaults"),
+    ] {
+        let finding = east.explanation_for_peer(reason);
+        assert!(finding.summary.contains(text) && finding.summary.contains(kind), "{finding:?}");
+        assert!(finding.commands[0].contains(kind), "{finding:?}");
+        assert_eq!(finding.actor, "east");
+    }
+}
+
+#[test]
+fn names_an_application_that_listens_only_on_the_nodes_address() {
+    let mut east = East::healthy();
+    let is_named = |it: &Finding| it.summary.contains("listens on the node's address");
+    assert!(!is_named(&east.explanation_for_peer(Reason::ConnectFailed)));
+    let mut alive = check("alive", "api-1", "passing");
+    alive["Output"] = json!("TCP connect 10.9.0.1:8080: Success");
+    east.application(&[alive]);
+    assert!(is_named(&east.explanation_for_peer(Reason::ConnectFailed)));
+
+    let mut facts = east.facts("");
+    let host = Host { node: "n1".into(), address: [10, 9, 0, 1].into() };
+    let address = facts.applications_on(&host)[0];
+    facts.record_dial(&host, address, false);
+    facts.record_listener_at_node_address(&host, address);
+    assert!(is_named(last(&facts.findings(&subject("", "")))));
+}
+
+#[test]
+fn peer_learns_only_about_its_own_calls() {
+    let mut east = East::healthy();
+    for source in ["web", "north/web", "west/batch"] {
+        east.2.push(("envoy-7", flow(Inbound, source, "api", Reason::Reset)));
+    }
+    east.2.push(("envoy-7", flow(Outbound, "api", "db", Reason::Reset)));
+    east.2.push(("envoy-7", flow(Inbound, "", "api", Reason::ConnectionLimit)));
+    let reply = east.reply();
+    assert!(reply.contains("connection-limit"), "{reply}");
+    assert!(!reply.contains("4321") && !reply.contains("reset"), "{reply}");
+
+    east.intentions(&json!([{"Name": "web", "Peer": "west", "Action": "deny"}]));
+    east.2.push(("envoy-7", flow(Inbound, "west/web", "api", Reason::Denied)));
+    let reply = east.reply();
+    assert!(reply.contains("4321") && !reply.contains("connection-limit"), "{reply}");
+    assert!(!reply.contains("10.9."), "{reply}");
+
+    let unrestricted = serde_json::to_string(&east.facts("west")).unwrap();
+    assert!(unrestricted.contains("10.9.7.8"));
+    assert!(
+        !format!("{:?}", Facts::from_reply(unrestricted.as_bytes()).unwrap()).contains("10.9.")
+    );
+}
+
+#[test]
+fn sidecar_cannot_report_the_calls_of_other_services() {
+    let mut east = East::healthy();
+    for (direction, source, destination) in [
+        (Outbound, "web", "db"),
+        (Inbound, "web", "db"),
+        (Outbound, "west/api", "db"),
+        (Outbound, "api", "db"),
+    ] {
+        east.2.push(("envoy-7", flow(direction, source, destination, Reason::Reset)));
+    }
+    assert_eq!(east.pairs(&Reader::new(&east.0)), ["api>db 4321 reset"]);
+}
+
+#[test]
+fn token_sees_no_service_or_address_that_it_may_not_read() {
+    let mut east = East::healthy();
+    for destination in ["api-db", "vault", "north/api"] {
+        east.2.push(("envoy-7", flow(Outbound, "api", destination, Reason::Reset)));
+    }
+    east.2.push(("envoy-7", flow(Inbound, "vault", "api", Reason::Reset)));
+    let rules = r#"service_prefix "api" { policy = "read" } node "n1" { policy = "read" }"#;
+    let authorizer = Authorizer::new(Rules::parse(rules).unwrap(), acl::DefaultPolicy::Deny);
+    let reader = Reader::with_authorizer(&east.0, &authorizer);
+    assert_eq!(east.pairs(&reader), ["api>api-db 4321 reset"]);
+    assert!(reader.filtered_by_acls());
+    let query = ProxyStatusQuery { tenancy: Tenancy::default(), service: Some("api".into()) };
+    for secret in ["vault", "north", "10.9.7"] {
+        assert!(format!("{:?}", query.run(&Reader::new(&east.0), &east)).contains(secret));
+        assert!(!format!("{:?}", query.run(&reader, &east)).contains(secret));
+    }
+}
+
+#[test]
+fn call_counts_once_under_the_name_that_the_caller_uses() {
+    let mut east = East::healthy();
+    east.add_sidecar("w", "web", 21_001);
+    east.write(&json!({"Kind": "service-resolver", "Name": "old", "Redirect": {"Service": "api"}}));
+    for name in ["api", "old"] {
+        east.2 = vec![
+            ("w", flow(Outbound, "web", name, Reason::ErrorResponse)),
+            ("envoy-7", flow(Inbound, "web", "api", Reason::Application)),
+        ];
+        assert_eq!(east.pairs(&Reader::new(&east.0)), [format!("web>{name} 4321 application")]);
+    }
+}
+
+#[test]
+fn gateways_dial_every_proxy_but_only_for_an_admitted_source() {
+    let mut east = East::healthy();
+    east.gateway("passing");
+    for port in 1..20 {
+        east.add_sidecar(&format!("p{port}"), "api", port);
+    }
+    let read = |east: &East| query("west").read_without_export_hints(&Reader::new(&east.0), east);
+    let (mut facts, dials) = read(&east);
+    assert_eq!((dials.nodes().len(), dials.addresses().len()), (1, 20));
+    let results = [vec![DialResult::Connected; 19], vec![DialResult::Timeout]].concat();
+    facts.record_reachability(dials.evaluate(&[results]));
+    assert!(last(&facts.findings(&subject("west", ""))).summary.contains("at 10.9.0.1:21000"));
+    let told = Facts::from_reply(&facts.to_reply()).unwrap().findings(&subject("", "east"));
+    assert!(last(&told).summary.ends_with("of api on node n1: the connection times out"));
+
+    east.intentions(&json!([{"Name": "web", "Peer": "west", "Action": "deny"}]));
+    assert!(read(&east).1.nodes().is_empty());
+}
+
+proptest! {
+    #[test]
+    fn any_numbers_in_a_reply_are_assessed_without_a_panic(
+        count in prop_oneof![Just(0), Just(u64::MAX), any::<u64>()],
+        seconds in prop_oneof![Just(0), Just(u64::MAX), 0..99_u64],
+    ) {
+        let mut east = East::healthy();
+        east.2 = vec![("envoy-7", flow(Inbound, "west/web", "api", Reason::Reset)); 9];
+        let reply = east.reply().replace("4321", &count.to_string());
+        let reply = reply.replace("\"secs\":0", &format!("\"secs\":{seconds}"));
+        let facts = Facts::from_reply(reply.as_bytes()).unwrap();
+        prop_assert_eq!(facts.flows().count(), 4);
+        let found = crate::traffic::assess(facts.flows());
+        prop_assert!(found.success().is_none_or(|share| share <= 1.0), "{}", found.summary());
+    }
+}
