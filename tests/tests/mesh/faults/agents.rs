@@ -169,7 +169,8 @@ fn agent_with_another_nodes_token_is_named_and_marked_stale_for_peers() {
 #[test]
 fn logged_failures_and_refused_joins_are_findings_until_they_end() {
     let scratch = Scratch::new("faults-logged").unwrap();
-    let mut dc = start_secured(&scratch).datacenter;
+    let mut cluster = start_secured(&scratch);
+    let dc = &mut cluster.datacenter;
     let sink = format!("127.0.0.1:{}", ports::free_port());
     let watch = r#"watches = [{ type = "nodes"  args = ["sh", "-c", "test -e ready", "hidden"] }]"#;
     let hcl =
