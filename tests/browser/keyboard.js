@@ -48,7 +48,7 @@ test("a peering can be established by keyboard", async () => {
   await tabTo(firstPage, firstPage.getByLabel("Token", { exact: true }));
   await firstPage.keyboard.insertText(token);
   await press(firstPage, firstPage.getByRole("button", { name: "Add peer" }));
-  await expect(firstPage.getByText("The clusters are connected")).isVisible();
+  await expect(firstPage.locator(".head").getByText("Active", { exact: true })).isVisible();
   await expect(row(secondPage, "cluster-01").getByText("Active")).isVisible();
   assertNoPageErrors();
 });

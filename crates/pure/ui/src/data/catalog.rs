@@ -8,7 +8,7 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use state::{Reader, ServiceQuery, query};
-use troubleshoot::topology::Health;
+use troubleshoot::topology::{Health, Sidecars};
 
 use super::ServiceRow;
 use crate::{
@@ -31,7 +31,7 @@ pub struct NodeRow {
     pub status: Health,
     /// Number of service instances.
     pub instances: usize,
-    /// Number of instances with a failing service or node check.
+    /// Number of instances that get no calls.
     pub failing_count: usize,
     /// Name of the worst node check, if it is failing.
     pub trouble: Option<Str>,
@@ -155,13 +155,15 @@ pub(super) fn nodes(reader: &Reader<'_>, page: &Page) -> Vec<NodeRow> {
         let nodes = reader.query(&query::NodeList { scope: scope.clone() });
         let mut counts: BTreeMap<NodeName, (usize, usize)> = BTreeMap::new();
         let mut servers = BTreeSet::new();
-        for instance in instances(reader, scope.clone(), namespace) {
+        let instances = instances(reader, scope.clone(), namespace);
+        let sidecars = Sidecars::from_instances(&instances);
+        for instance in &instances {
             if &*instance.service.id == "consul" {
                 servers.insert(instance.node.node.clone());
             }
             let (all, failing_count) = counts.entry(instance.node.node.clone()).or_default();
             *all += 1;
-            *failing_count += usize::from(Health::worst(&instance.checks).is_failing());
+            *failing_count += usize::from(!sidecars.is_healthy(instance));
         }
         let (namespace, state) = (namespace.clone(), "any".into());
         let mut worst: BTreeMap<NodeName, (Health, Str)> = BTreeMap::new();

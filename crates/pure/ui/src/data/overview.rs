@@ -21,6 +21,9 @@ pub struct Overview {
     pub imported_services: usize,
     #[serde(default)]
     pub imported_nodes: usize,
+    /// Number of nodes whose health is stale. `nodes` omits them.
+    #[serde(default)]
+    pub stale_nodes: usize,
 }
 
 impl Overview {
@@ -32,6 +35,9 @@ impl Overview {
             catalog::services(reader, &all).into_iter().partition(|row| row.peer.is_local());
         let (nodes, imported_nodes): (Vec<_>, Vec<_>) =
             catalog::nodes(reader, &all).into_iter().partition(|row| row.peer.is_local());
+        let (stale, nodes): (Vec<_>, Vec<_>) = nodes
+            .into_iter()
+            .partition(|row| row.has_stale_health && row.status != Health::Critical);
         let critical = services.iter().filter(|row| row.status == Health::Critical);
         Self {
             services: count(services.iter().map(|row| row.status)),
@@ -39,6 +45,7 @@ impl Overview {
             degraded_services: critical.filter(|row| row.healthy > 0).count(),
             imported_services: imported_services.len(),
             imported_nodes: imported_nodes.len(),
+            stale_nodes: stale.len(),
         }
     }
 }

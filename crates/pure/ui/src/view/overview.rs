@@ -65,6 +65,8 @@ impl<'a> View<'a> {
         *critical = critical.saturating_sub(overview.degraded_services);
         let mut services = by_health(&services);
         services.push((Badge::service(Health::Critical, true), overview.degraded_services));
+        let mut nodes = by_health(&overview.nodes);
+        nodes.push((Badge::health(None).or_stale(true), overview.stale_nodes));
         let tiles = vec![
             Tile {
                 imported: overview.imported_services,
@@ -72,7 +74,7 @@ impl<'a> View<'a> {
             },
             Tile {
                 imported: overview.imported_nodes,
-                ..tile(context, "Nodes", &["node:read"], by_health(&overview.nodes))
+                ..tile(context, "Nodes", &["node:read"], nodes)
             },
             tile(context, "Peers", &["peering:read"], peers.into_values().collect()),
         ];

@@ -129,5 +129,6 @@ fn health_that_an_agent_cannot_sync_is_stale() {
             "{page}"
         );
     }
+    assert!(sample.html("fra1/overview").contains("Stale</span> <b>1</b>"));
     assert!(row(&sample.html("fra1/nodes"), "n2").contains("Passing"));
 }

@@ -10,7 +10,7 @@ use super::{party::PartyLabel, split_form::SplitForm};
 use crate::{
     command::Commands,
     context::RenderContext,
-    data::{Route, Routing, Split, Target},
+    data::{Route, Routing, Split, SplitDraft, Target},
     page::ConfigPage,
     url::encode_segment,
     view::{ICONS, service_header::ServiceHeader},
@@ -86,6 +86,11 @@ impl<'a> View<'a> {
         let routes = data.routes.iter().enumerate().map(route).collect();
         let entry_url = |kind: &str| context.href(&ConfigPage::entry_path(kind, name));
         let api_path = context.api_path(&format!("/v1/discovery-chain/{escaped}"));
+        let write = |draft: &SplitDraft| {
+            let flags = format!("{} -cas -modify-index {}", context.flags(), draft.modify_index);
+            Commands::new(format!("consul config write{flags} splitter.json"))
+        };
+        let commands = data.split_draft.as_ref().map(write).unwrap_or_default();
         Self {
             context,
             icons: ICONS,
@@ -100,7 +105,7 @@ impl<'a> View<'a> {
             routes,
             resolvers,
             split_form: data.split_draft.as_ref().map(|it| SplitForm::new(context, name, it)),
-            commands: Commands::default().add_curl_get(context, &api_path),
+            commands: commands.add_curl_get(context, &api_path),
         }
     }
 }
