@@ -331,12 +331,12 @@ impl Store {
     }
 }
 
-impl Reader<'_> {
-    /// Returns `true` if the reader is unrestricted, or its permissions pass `check`.
-    pub fn is_allowed(&self, check: impl FnOnce(&Authorizer) -> bool) -> bool {
-        self.authorizer.is_none_or(check)
-    }
+/// Returns `true` if the reader is unrestricted, or its permissions pass `check`.
+pub fn is_allowed(reader: &Reader<'_>, check: impl FnOnce(&Authorizer) -> bool) -> bool {
+    reader.authorizer.is_none_or(check)
+}
 
+impl Reader<'_> {
     /// Runs a query with the reader's permissions, and records its dependencies in the reader.
     ///
     /// If permissions are missing, returns [`Rows::denied`] instead of an error, because the query

@@ -8,7 +8,11 @@ use model::{
     acl::{Access::Read, Names, Permission, Required, Resource},
     mesh::traffic::{Direction, FlowEnd, FlowKey, Traffic},
 };
-use state::{Reader, exports::terminating_gateways, query::LeaderView};
+use state::{
+    Reader,
+    exports::terminating_gateways,
+    query::{LeaderView, is_allowed},
+};
 
 /// Returns the recent calls of a proxy that the caller may read, or `None` if it does not report.
 /// A flow is listed if the caller may read both of its ends.
@@ -42,7 +46,7 @@ pub fn proxy_traffic(
 }
 
 pub fn may_read(reader: &Reader<'_>, FlowEnd { partition, service, peer }: &FlowEnd) -> bool {
-    reader.is_allowed(|acl| {
+    is_allowed(reader, |acl| {
         let scope = Scope { partition: partition.clone(), peer: peer.clone() };
         acl.can_read_service(&scope, &service.namespace, &service.name)
     })

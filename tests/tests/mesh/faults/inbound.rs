@@ -82,7 +82,7 @@ fn both_peers_name_the_faults_that_the_destination_observes() {
         }
     }
     east.register(ServiceSpec::new("plain", healthy.port).without_sidecar());
-    let ca_file = scratch.path().join("plain-ca.pem");
+    let ca_file = scratch.path("plain-ca.pem");
     let roots = east.get("/v1/connect/ca/roots");
     std::fs::write(&ca_file, roots["Roots"][0]["RootCert"].as_str().unwrap()).unwrap();
     let links = json!([{"Name": "plain", "CAFile": ca_file, "SNI": "plain.test"}]);

@@ -129,8 +129,14 @@ pub enum Finding {
     CallsUnchecked { services: Vec<Str>, reason: String },
     /// Proxies report that recent calls from one service to another failed. `is_broken` is `false`
     /// if few of them did, or none lately.
-    CallsFailed { source: Str, destination: Str, reason: String, advice: Vec<String>, is_broken: bool },
-    /// The peer says that it may reject the requests of local upstreams, such as those without a JWT.
+    CallsFailed {
+        source: Str,
+        destination: Str,
+        reason: String,
+        advice: Vec<String>,
+        is_broken: bool,
+    },
+    /// The peer may reject the requests of local upstreams, such as those without a JWT.
     CallsRestricted { services: Vec<Str>, reason: String },
     /// Local sidecars have upstreams for imported services that have no mesh endpoint.
     ImportsOutsideMesh { services: Vec<Str> },

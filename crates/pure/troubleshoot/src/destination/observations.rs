@@ -87,7 +87,11 @@ impl Observation {
         // the main reason, which would affect its own calls too, but not their number.
         let counts = |counts: &Counts| {
             let failures = flow.latest.main_reason().map(|reason| (reason, 1)).into_iter();
-            if is_own { counts.clone() } else { Counts { calls: 1, failures: failures.collect() } }
+            if is_own {
+                counts.clone()
+            } else {
+                Counts { calls: 1, failures: failures.collect(), ..Counts::default() }
+            }
         };
         let error = |error: &LastError| LastError {
             reason: error.reason,

@@ -1,11 +1,13 @@
 //! A peer's facts for queries, which cannot wait for an inquiry.
 
 use model::{
-    Tenancy,
+    Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
-    Str,
 };
-use state::{Reader, query::{LeaderView, PeeringGet}};
+use state::{
+    Reader,
+    query::{LeaderView, PeeringGet},
+};
 
 use super::{disclosure::Inquiry, facts::Facts, wording::Subject};
 use crate::observed::catalog_permissions;
@@ -13,14 +15,19 @@ use crate::observed::catalog_permissions;
 impl Inquiry {
     /// A reply names instances and nodes of the peer, so the token must be able to read imports.
     pub fn required_permissions(partition: &Str) -> Required {
-        let peering = Permission::unnamed(Resource::Peering, Read, &Tenancy::of_partition(partition));
+        let peering =
+            Permission::unnamed(Resource::Peering, Read, &Tenancy::of_partition(partition));
         Required::All(vec![peering, catalog_permissions(partition)])
     }
 }
 
 /// Returns the peer's recent reply about a call, which the server repeats while it is wanted.
-/// Returns `None` before the first reply, and if the peer cannot be asked or the caller may not ask.
-pub fn cached_peer_facts(reader: &Reader<'_>, leader: &dyn LeaderView, subject: &Subject) -> Option<Facts> {
+/// Returns `None` before the first reply, and if the peer cannot be asked or ACLs forbid it.
+pub fn cached_peer_facts(
+    reader: &Reader<'_>,
+    leader: &dyn LeaderView,
+    subject: &Subject,
+) -> Option<Facts> {
     let partition = subject.destination.tenancy.partition.clone();
     if reader.missing_permission(&Inquiry::required_permissions(&partition)).is_some() {
         return None;

@@ -17,7 +17,7 @@ fn flow(direction: Direction, source: &str, destination: &str, reason: Reason) -
         let (peer, name) = text.split_once('/').unwrap_or(("", text));
         (!text.is_empty()).then(|| FlowEnd::new(&peer.into(), "default", "default", name))
     };
-    let counts = Counts { calls: 4_321, failures: [(reason, 4_321)].into() };
+    let counts = Counts { calls: 4_321, failures: [(reason, 4_321)].into(), ..Counts::default() };
     let age = Duration::ZERO;
     Flow {
         key: FlowKey { direction, source: end(source), destination: end(destination) },

@@ -53,22 +53,40 @@ impl<K: Clone + Ord> Sent<K> {
 
     /// Returns the reports that are due, and records them as sent. The cluster is assumed to have
     /// `reporters` agents with as many proxies as this one.
-    pub(super) fn replace(&mut self, all: Vec<(K, ProxyStatus)>, reporters: usize, read: impl Fn(&K) -> Option<Traffic>) -> Vec<Report<K>> {
+    pub(super) fn replace(
+        &mut self,
+        all: Vec<(K, ProxyStatus)>,
+        reporters: usize,
+        read: impl Fn(&K) -> Option<Traffic>,
+    ) -> Vec<Report<K>> {
         let now = Instant::now();
-        let interval = times(REFRESH_PER_PROXY, reporters.saturating_mul(all.len())).clamp(MIN_REFRESH, MAX_REFRESH);
+        let interval = times(REFRESH_PER_PROXY, reporters.saturating_mul(all.len()))
+            .clamp(MIN_REFRESH, MAX_REFRESH);
         let has_new_states = std::mem::take(&mut self.has_new_states);
         let mut previous = std::mem::take(&mut self.entries);
         let mut due = Vec::new();
         for (id, mut status) in all {
             let last_acknowledged_at = status.last_acknowledged_at.take();
-            let current = previous.remove(&id).filter(|it| it.status == status && it.refresh_at.is_none_or(|at| now < at));
-            let traffic = (current.is_none() || has_new_states).then(|| read(&id)).flatten().map(Traffic::truncated);
-            let states: Option<Vec<_>> = traffic.as_ref().map(|it| it.flows.iter().map(|flow| (flow.state(), flow.latest.main_reason())).collect());
+            let current = previous
+                .remove(&id)
+                .filter(|it| it.status == status && it.refresh_at.is_none_or(|at| now < at));
+            let traffic = (current.is_none() || has_new_states)
+                .then(|| read(&id))
+                .flatten()
+                .map(Traffic::truncated);
+            let states: Option<Vec<_>> = traffic.as_ref().map(|it| {
+                it.flows.iter().map(|flow| (flow.state(), flow.latest.main_reason())).collect()
+            });
             let current = current.filter(|it| !has_new_states || it.states == states);
             let entry = current.unwrap_or_else(|| {
                 let worst = states.iter().flatten().map(|(state, _)| *state).max();
-                let limit = if worst > Some(FlowState::Degraded) { MAX_FAILING_REFRESH } else { interval };
-                due.push((id.clone(), ProxyStatus { last_acknowledged_at, ..status.clone() }, traffic));
+                let limit =
+                    if worst > Some(FlowState::Degraded) { MAX_FAILING_REFRESH } else { interval };
+                due.push((
+                    id.clone(),
+                    ProxyStatus { last_acknowledged_at, ..status.clone() },
+                    traffic,
+                ));
                 Entry { status, states, refresh_at: worst.map(|_| now + interval.min(limit)) }
             });
             self.entries.insert(id, entry);
@@ -106,7 +124,9 @@ pub(super) fn batches<K>(reports: Vec<Report<K>>) -> Vec<Vec<Report<K>>> {
         let added = report.2.as_ref().map_or(0, |it| it.flows.len());
         flows += added;
         match batches.last_mut() {
-            Some(last) if last.len() < ReportProxies::MAX_PROXIES && flows <= BATCH_FLOWS => last.push(report),
+            Some(last) if last.len() < ReportProxies::MAX_PROXIES && flows <= BATCH_FLOWS => {
+                last.push(report)
+            }
             _ => {
                 flows = added;
                 batches.push(vec![report]);
@@ -120,16 +140,25 @@ pub(super) fn batches<K>(reports: Vec<Report<K>>) -> Vec<Vec<Report<K>>> {
 mod tests {
     use std::future::{pending, ready};
 
-    use model::{Timestamp, mesh::traffic::{Counts, Direction, Flow, FlowKey}};
+    use model::{
+        Timestamp,
+        mesh::traffic::{Counts, Direction, Flow, FlowKey},
+    };
 
     use super::*;
 
     fn traffic(failed: u64) -> Traffic {
-        let latest = Counts { calls: 10, failures: [(Reason::Reset, failed)].into() };
+        let latest =
+            Counts { calls: 10, failures: [(Reason::Reset, failed)].into(), ..Counts::default() };
         let flow = Flow {
             key: FlowKey { direction: Direction::Inbound, source: None, destination: None },
-            is_http: true, recent: latest.clone(), period: MIN_REFRESH, latest,
-            last_call_age: Duration::ZERO, latency: None, last_error: None,
+            is_http: true,
+            recent: latest.clone(),
+            period: MIN_REFRESH,
+            latest,
+            last_call_age: Duration::ZERO,
+            latency: None,
+            last_error: None,
         };
         Traffic { flows: vec![flow; 200], is_truncated: false }
     }
@@ -141,7 +170,9 @@ mod tests {
             vec![("p", ProxyStatus { connected, last_acknowledged_at, ..ProxyStatus::default() })]
         };
         let mut sent = Sent::default();
-        let mut replace = |all| -> Vec<_> { sent.replace(all, 1, |_| None).into_iter().map(|it| (it.0, it.1)).collect() };
+        let mut replace = |all| -> Vec<_> {
+            sent.replace(all, 1, |_| None).into_iter().map(|it| (it.0, it.1)).collect()
+        };
         assert_eq!(replace(status(true, 1)), status(true, 1));
         assert!(replace(status(true, 2)).is_empty());
         assert_eq!(replace(status(false, 3)), status(false, 3));
@@ -153,7 +184,8 @@ mod tests {
     async fn a_large_cluster_reports_states_at_once_and_figures_slowly() {
         let mut sent = Sent::default();
         let report = |sent: &mut Sent<_>, traffic: Traffic| {
-            sent.replace(vec![("p", ProxyStatus::default())], 5_000, |_| Some(traffic.clone())).len()
+            sent.replace(vec![("p", ProxyStatus::default())], 5_000, |_| Some(traffic.clone()))
+                .len()
         };
         let start = Instant::now();
         assert_eq!(report(&mut sent, traffic(0)), 1);

@@ -29,7 +29,7 @@ use crate::{
 
 /// Maximum number of peerings diagnosed concurrently.
 const MAX_CONCURRENT_PROBES: usize = 32;
-/// Age up to which a peer's reply is reused, so that a script that polls leaves inquiries to traces.
+/// Age up to which a peer's reply is reused, so that polling leaves inquiries to traces.
 const MAX_REPLY_AGE: Duration = Duration::from_secs(2);
 
 /// A request to diagnose peerings.
@@ -121,7 +121,9 @@ async fn diagnose_peering(
 ) -> Diagnosis {
     let probe = probe_connection(peerings, row).await;
     let dials = match probe {
-        ConnectionProbe::Responsive => join(dial_imports(&peerings.replica, row), ask_peer(peerings, row)).await.0,
+        ConnectionProbe::Responsive => {
+            join(dial_imports(&peerings.replica, row), ask_peer(peerings, row)).await.0
+        }
         _ => Vec::new(),
     };
     let link = peerings.streams.record(&row.peering.id).and_then(|record| record.link);
@@ -159,7 +161,12 @@ async fn diagnose_peering(
 /// Updates the cached replies that the diagnosis reads.
 async fn ask_peer(peerings: &PeeringManager, row: &StoredPeering) {
     let replica = &peerings.replica;
-    let all = inquiries(&replica.store(), &*peerings.leader_view(), &row.peering, &replica.options().datacenter);
+    let all = inquiries(
+        &replica.store(),
+        &*peerings.leader_view(),
+        &row.peering,
+        &replica.options().datacenter,
+    );
     join_all(all.into_iter().map(|inquiry| async move {
         let key = (row.peering.id.clone(), inquiry.encode());
         if peerings.replies.get_within(&key.0, &key.1, MAX_REPLY_AGE).is_none() {
