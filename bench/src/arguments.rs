@@ -10,7 +10,7 @@ usage: cargo xtask bench NAME=PATH [NAME=PATH …] [--cases=kv,dns] [--rounds=5]
        cargo xtask profile CASE NAME=PATH [--seconds=3]";
 
 /// Reserved name that identifies a binary on the command line as Envoy rather than `consul`. Envoy
-/// runs only the `calls` and `gateways` cases.
+/// runs only the `calls`, `gateways` and `reporting` cases.
 pub const ENVOY_BINARY_NAME: &str = "envoy";
 
 /// Maximum `--seconds`, so that a typo cannot start a run that takes days.
@@ -85,10 +85,12 @@ fn parse_profile(args: &[String]) -> Result<BenchPlan, String> {
 fn parse_plan(args: &[String]) -> Result<BenchPlan, String> {
     let mut plan = BenchPlan {
         subjects: Vec::new(),
-        // One round of `slow-sync` takes minutes, so it runs only on request.
+        // One round of these takes minutes, so they run only on request.
         cases: Case::ALL
             .into_iter()
-            .filter(|case| ![Case::SlowSync, Case::ConsulClients].contains(case))
+            .filter(|case| {
+                ![Case::SlowSync, Case::Reports, Case::Doctor, Case::ConsulClients].contains(case)
+            })
             .collect(),
         rounds: 5,
         window: Duration::from_secs(3),

@@ -42,6 +42,12 @@ pub enum Case {
     Xds,
     /// Memory, idle CPU and start time with many proxies that have no agent.
     Dataplanes,
+    /// Cost of reporting calls to a proxy, and the time until a failing path shows.
+    Reporting,
+    /// Cost of the reports of 5,000 proxies to their server.
+    Reports,
+    /// Duration of `consul doctor` with 1,000 agents.
+    Doctor,
     /// Cost of single queries and writes with many instances.
     Growth,
     /// Cost of single queries and a restart with many keys.
@@ -81,7 +87,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 37] = [
+    pub const ALL: [Self; 40] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -101,6 +107,9 @@ impl Case {
         Self::Gateways,
         Self::Xds,
         Self::Dataplanes,
+        Self::Reporting,
+        Self::Reports,
+        Self::Doctor,
         Self::Growth,
         Self::Keys,
         Self::ConfigEntries,
@@ -126,6 +135,8 @@ impl Case {
         matches!(
             self,
             Self::Cluster
+                | Self::Reporting
+                | Self::Doctor
                 | Self::Failover
                 | Self::Doctor
                 | Self::Connections
@@ -162,6 +173,9 @@ impl Case {
             Self::Gateways => "gateways",
             Self::Xds => "xds",
             Self::Dataplanes => "dataplanes",
+            Self::Reporting => "reporting",
+            Self::Reports => "reports",
+            Self::Doctor => "doctor",
             Self::Growth => "growth",
             Self::Keys => "keys",
             Self::ConfigEntries => "entries",

@@ -12,6 +12,7 @@ mod deltas;
 mod deploy;
 mod dns;
 mod doctor;
+mod doctor;
 mod entries;
 mod expiry;
 mod exports;
@@ -30,6 +31,7 @@ mod peering;
 mod peers;
 mod readers;
 mod register;
+mod reporting;
 mod session;
 mod single_writer;
 mod snapshots;
@@ -76,6 +78,9 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::Gateways => gateways::run(harness, target).await,
             Case::Xds => xds::run(harness, target).await,
             Case::Dataplanes => Box::pin(dataplanes::run(harness, target)).await,
+            Case::Reporting => Box::pin(reporting::run(harness, target)).await,
+            Case::Reports => Box::pin(dataplanes::run_reports(harness, target)).await,
+            Case::Doctor => Box::pin(doctor::run(harness, target)).await,
             Case::Exports => exports::run(harness, target).await,
             Case::Growth => growth::run(harness, target).await,
             Case::Keys => keys::run(harness, target).await,

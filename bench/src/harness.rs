@@ -63,7 +63,11 @@ impl Target {
                     && !case.needs_large_import()
                     && !matches!(
                         case,
-                        Case::Gateways | Case::Xds | Case::Dataplanes | Case::ConsulQueries
+                        Case::Gateways
+                            | Case::Xds
+                            | Case::Dataplanes
+                            | Case::Reports
+                            | Case::ConsulQueries
                     )
             }
         }
@@ -87,6 +91,8 @@ pub struct Harness {
     profile_dir: RefCell<Option<PathBuf>>,
     /// The `consul` binary whose agents configure Envoy in the `gateways` case.
     pub(crate) control_plane: RefCell<Option<Target>>,
+    /// The Envoy that the `reporting` case measures with each `consul` binary.
+    pub(crate) envoy: RefCell<Option<PathBuf>>,
 }
 
 impl Harness {
@@ -115,6 +121,7 @@ impl Harness {
             servers_started: Cell::new(0),
             profile_dir: RefCell::new(None),
             control_plane: RefCell::new(None),
+            envoy: RefCell::new(None),
         })
     }
 
@@ -256,6 +263,22 @@ impl Harness {
         Ok(server)
     }
 
+    /// Defines a client agent that joins `server`.
+    pub(crate) fn define_client(
+        &self,
+        target: &Target,
+        server: &Server,
+        settings: &str,
+    ) -> Result<AgentSpec, String> {
+        let server = server.agent_spec()?;
+        Ok(AgentSpec {
+            role: Role::Client,
+            datacenter: server.datacenter.clone(),
+            join_ports: vec![server.serf_lan_port],
+            ..self.define_agent(target, settings)?
+        })
+    }
+
     /// Starts a client agent with additional `settings`, and waits until it can write to `server`.
     pub(crate) async fn start_client(
         &self,
@@ -263,13 +286,7 @@ impl Harness {
         server: &Server,
         settings: &str,
     ) -> Result<Server, String> {
-        let server = server.agent_spec()?;
-        let (_, mut client) = self.spawn_agent(AgentSpec {
-            role: Role::Client,
-            datacenter: server.datacenter.clone(),
-            join_ports: vec![server.serf_lan_port],
-            ..self.define_agent(target, settings)?
-        })?;
+        let (_, mut client) = self.spawn_agent(self.define_client(target, server, settings)?)?;
         client.wait_for_first_write().await?;
         self.attach_profiler(&mut client)?;
         Ok(client)

@@ -20,7 +20,7 @@ impl Metric {
     pub fn has_baseline(&self) -> bool {
         match self.case {
             Case::Expiry | Case::Tokens | Case::Gateways | Case::Xds | Case::Dataplanes => false,
-            Case::ConsulQueries => false,
+            Case::Reports | Case::ConsulQueries => false,
             Case::Peering => self.id == "change",
             Case::SidecarCalls => ["rate", "p99", "stream"].contains(&self.id),
             Case::Growth | Case::Keys | Case::ConfigEntries | Case::Exports | Case::Hub => false,
@@ -338,6 +338,14 @@ pub const METRICS: &[Metric] = &[
         Goal::AtMost(1.0 / 3.0),
     ),
     informational(Case::Dataplanes, "start_cpu", "1,000 dataplanes, CPU, ms per start"),
+    bounded(Case::Reporting, "cost", "reporting, built-in proxy, % of the rate", 2.0),
+    bounded(Case::Reporting, "delay", "failing path shows, built-in proxy, s", 10.0),
+    bounded(Case::Reporting, "envoy_cost", "reporting, Envoy, % of the rate", 2.0),
+    bounded(Case::Reporting, "envoy_delay", "failing path shows, Envoy, s", 10.0),
+    bounded(Case::Reports, "cpu", "reports of 5,000 proxies, % of a core", 5.0),
+    bounded(Case::Reports, "memory", "reports of 5,000 proxies, MB", 50.0),
+    bounded(Case::Doctor, "time", "doctor with 1,000 agents, s", 5.0),
+    bounded(Case::Doctor, "incomplete", "doctor with 1,000 agents, incomplete runs of 3", 0.0),
     scaling_metric(Case::Growth, "instance", "growth, add an exported instance, CPU, µs"),
     scaling_metric(Case::Growth, "critical", "growth, critical checks, CPU, µs"),
     scaling_metric(Case::Growth, "nodes", "growth, UI node list, CPU, µs"),

@@ -20,7 +20,10 @@ pub fn run(
         let binary = binary.map_err(|e| format!("{}: {e}", subject.binary.display()))?;
         let name = subject.name.clone();
         targets.push(match name.as_str() {
-            ENVOY_BINARY_NAME => Target::Envoy(name, binary),
+            ENVOY_BINARY_NAME => {
+                harness.envoy.replace(Some(binary.clone()));
+                Target::Envoy(name, binary)
+            }
             _ => Target::Consul(name, binary),
         });
     }

@@ -78,7 +78,10 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     }
 }
 
-async fn cpu_millis_per_second(server: &Server, duration: Duration) -> Result<f64, String> {
+pub(super) async fn cpu_millis_per_second(
+    server: &Server,
+    duration: Duration,
+) -> Result<f64, String> {
     let (before, start) = (usage::precise_cpu_time(server.pid())?, Instant::now());
     sleep(duration).await;
     let used = usage::precise_cpu_time(server.pid())?.saturating_sub(before);

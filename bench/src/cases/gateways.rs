@@ -105,11 +105,16 @@ async fn start_agent(harness: &Harness, target: &Target) -> Result<Server, Strin
     Ok(server)
 }
 
-async fn put(server: &Server, path: &str, body: Value) -> Result<(), String> {
+pub(super) async fn put(server: &Server, path: &str, body: Value) -> Result<(), String> {
     server.request_with_retry("PUT", path, &body.to_string()).await.map(drop)
 }
 
-async fn register(server: &Server, name: &str, port: u16, upstreams: Value) -> Result<(), String> {
+pub(super) async fn register(
+    server: &Server,
+    name: &str,
+    port: u16,
+    upstreams: Value,
+) -> Result<(), String> {
     // The default TCP check would delay the first call by up to ten seconds.
     let check = json!({"TTL": "1h", "Status": "passing"});
     let sidecar = json!({"Port": free_port(), "Check": check, "Proxy": {"Upstreams": upstreams}});
@@ -153,7 +158,7 @@ async fn configure(exporting: &Server, importing: &Server, port: u16) -> Result<
 
 /// Starts the built-in proxy, or Envoy if its binary is given. Both get the built-in proxy's
 /// default number of threads.
-fn start_proxy(
+pub(super) fn start_proxy(
     harness: &Harness,
     agent: &Server,
     flags: &[&str],

@@ -32,6 +32,7 @@ mod jwt;
 mod locality;
 mod namespaces;
 mod proxy_status;
+mod reasons;
 mod renderings;
 mod sidecar;
 mod tls;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::stream::poll_fn;
 use hyper::http::uri::PathAndQuery;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tonic::client::Grpc;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Streaming};
@@ -15,7 +15,9 @@ use wire::dataplane::{BOOTSTRAP_PARAMS, FEATURES, GetEnvoyBootstrapParamsRequest
 use wire::serverdiscovery::WATCH_SERVERS;
 use xds::ResourceType::{self, Cluster, Endpoints, Extension, Listener, Secret};
 use xds::proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse, Message};
+use xds::traffic::Log;
 
+use super::reporter::{find_key, report_calls};
 use crate::cases::xds::{PATH, envoy_node, request};
 
 pub(super) const UPSTREAMS: usize = 5;
@@ -28,7 +30,7 @@ const JWT: &str = "eyJhbGciOiJFUzI1NiIsInR5cCI6IkpXVCJ9.\
     eyJzdWIiOiJwb2QiLCJpYXQiOjEsIm5iZiI6MSwiZXhwIjo0MTAyNDQ0ODAwfQ.\
     -GZtx5vClSmdabigDtHVwSOTd2CcHleEXdDI1VKIXG5gI39_MhbLoJOq7zM-sWzOYgY6vibG1hXhMKvDcNMYtg";
 
-type Error = Box<dyn std::error::Error + Send + Sync>;
+pub(super) type Error = Box<dyn std::error::Error + Send + Sync>;
 
 pub(super) struct Pod {
     /// Also the name of its auth method.
@@ -41,6 +43,11 @@ pub(super) struct Dataplane {
     requests: mpsc::Sender<DeltaDiscoveryRequest>,
     responses: Streaming<DeltaDiscoveryResponse>,
     _servers: Streaming<()>,
+    port: u16,
+    /// The names of the filter chains of its upstreams.
+    chains: Vec<String>,
+    /// `None` while the server wants no reports.
+    report_key: watch::Sender<Option<String>>,
 }
 
 struct Connection {
@@ -72,7 +79,11 @@ impl Connection {
 
 impl Dataplane {
     /// Also returns the time from the login to a complete configuration.
-    pub(super) async fn start(port: u16, pod: Pod) -> Result<(Self, Duration), Error> {
+    pub(super) async fn start(
+        port: u16,
+        pod: Pod,
+        makes_calls: bool,
+    ) -> Result<(Self, Duration), Error> {
         let channel = Endpoint::from_shared(format!("http://127.0.0.1:{port}"))?.connect().await?;
         let mut connection = Connection { grpc: Grpc::new(channel), token: String::new() };
         let start = Instant::now();
@@ -93,30 +104,50 @@ impl Dataplane {
         connection.call::<_, ()>(BOOTSTRAP_PARAMS, parameters).await?;
 
         let mut node = envoy_node(&pod.proxy_id);
+        node.extensions = makes_calls.then_some(xds::NodeExtensions::ALL);
         node.metadata.get_or_insert_default().fields.insert("node_name".into(), pod.node.into());
         let (requests, mut receiver) = mpsc::channel(4);
         requests.send(DeltaDiscoveryRequest { node: Some(node), ..request(Cluster) }).await?;
         let stream = connection.prepare(poll_fn(move |cx| receiver.poll_recv(cx))).await?;
         let path = PathAndQuery::from_static(PATH);
         let response = connection.grpc.streaming(stream, path, ProstCodec::default()).await?;
-        let mut this = Self { requests, responses: response.into_inner(), _servers: servers };
+        let mut this = Self {
+            requests,
+            responses: response.into_inner(),
+            _servers: servers,
+            port,
+            chains: Vec::new(),
+            report_key: watch::Sender::default(),
+        };
         this.fetch_configuration().await?;
         Ok((this, start.elapsed()))
     }
 
-    /// Acknowledges responses until the stream fails.
+    /// Acknowledges responses and reports calls until the stream fails.
     pub(super) async fn follow(mut self) -> Error {
-        loop {
-            if let Err(error) = self.next().await {
-                return error;
+        let chains = std::mem::take(&mut self.chains);
+        let reporting = Box::pin(report_calls(self.port, chains, self.report_key.subscribe()));
+        let following = async {
+            loop {
+                if let Err(error) = self.next().await {
+                    return error;
+                }
             }
+        };
+        tokio::select! {
+            error = following => error,
+            Err(error) = reporting => error,
         }
     }
 
     async fn fetch_configuration(&mut self) -> Result<(), Error> {
         let mut content = Vec::new();
         let mut clusters = self.receive(Cluster, UPSTREAMS + 1, &mut content).await?;
-        clusters.remove("local_app");
+        clusters.retain(|name| name.starts_with("db-"));
+        let services = clusters.iter().filter_map(|name| name.split_once(".internal."));
+        self.chains = services
+            .map(|(name, _)| format!("upstream.{}", name.replacen('.', ".default.", 1)))
+            .collect();
         self.fetch(Endpoints, clusters, &mut content).await?;
         self.requests.send(request(Listener)).await?;
         self.receive(Listener, UPSTREAMS + 1, &mut content).await?;
@@ -172,6 +203,11 @@ impl Dataplane {
     async fn next(&mut self) -> Result<DeltaDiscoveryResponse, Error> {
         let response = self.responses.message().await?.ok_or("the stream has ended")?;
         let kind = ResourceType::from_type_url(&response.type_url).ok_or("unknown type")?;
+        if let Some(cluster) = response.resources.iter().find(|it| it.name == Log::Calls.cluster())
+        {
+            self.report_key
+                .send_replace(cluster.resource.as_ref().and_then(|it| find_key(&it.value)));
+        }
         let response_nonce = response.nonce.clone();
         self.requests.send(DeltaDiscoveryRequest { response_nonce, ..request(kind) }).await?;
         Ok(response)

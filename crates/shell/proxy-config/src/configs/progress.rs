@@ -40,7 +40,7 @@ pub(super) struct Progress {
     drain_end: Option<(Instant, Timestamp)>,
     sent: u64,
     applied: u64,
-    pub(super) plan: Option<Arc<Plan>>,
+    plan: Option<Arc<Plan>>,
     errors: BTreeMap<EndpointsQuery, UpstreamError>,
     leaves: BTreeMap<Identity, LeafValidity>,
 }

@@ -1,11 +1,6 @@
 //! Collects the calls that proxies report. Callers authorize the reports.
 
-use std::sync::Arc;
-
-use mesh::{
-    plan::Plan,
-    traffic::{Batch, Report},
-};
+use mesh::traffic::{Batch, Report};
 use model::{agent::ScopedId, mesh::traffic::Traffic};
 
 use super::{
@@ -16,11 +11,6 @@ use super::{
 };
 
 impl ProxyConfigs {
-    /// Returns the plan that a proxy was last sent; `None` unless it is connected.
-    pub fn sent_plan(&self, source: &ProxySource) -> Option<Arc<Plan>> {
-        self.board_of(source).and_then(|(board, key)| board.plan(&key))
-    }
-
     /// Adds an Envoy's calls. Even without any, the proxy counts as reporting until its stream
     /// ends. Returns `false` if it has no stream.
     pub fn record_traffic(&self, source: &ProxySource, batches: Vec<Batch>) -> bool {

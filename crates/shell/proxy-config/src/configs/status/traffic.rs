@@ -1,8 +1,8 @@
 //! The window of recent calls in each proxy's record. It outlasts the proxy's streams.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use mesh::{plan::Plan, traffic::Report};
+use mesh::traffic::Report;
 use model::mesh::traffic::Traffic;
 use tokio::time::Instant;
 
@@ -25,10 +25,6 @@ impl Reporter {
 }
 
 impl StatusBoard {
-    pub(crate) fn plan(&self, proxy: &ProxyKey) -> Option<Arc<Plan>> {
-        self.records.lock().by_proxy.get(proxy)?.streams.last_key_value()?.1.plan.clone()
-    }
-
     /// Returns `false` unless the proxy has a stream with `ack_key`. Envoy's streams have no key.
     pub(crate) fn record_traffic(
         &self,
