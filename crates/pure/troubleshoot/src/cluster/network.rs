@@ -42,7 +42,7 @@ pub(super) fn link_finding(probes: &[Probe]) -> Option<Finding> {
 pub(super) fn tolerance(probes: &[Probe], working: &[&str], voters: usize) -> usize {
     let probe = |id: &str| probes.iter().find(|probe| probe.node_id == id);
     let is_cut = |a: &str, b: &str| {
-        probe(a).zip(probe(b)).is_some_and(|(a, b)| error(a, b).or(error(b, a)).is_some())
+        probe(a).zip(probe(b)).is_some_and(|(a, b)| error(a, b).or_else(|| error(b, a)).is_some())
     };
     if working.len() > MAX_VOTERS {
         let connected = working.iter().filter(|a| !working.iter().any(|b| is_cut(a, b)));
