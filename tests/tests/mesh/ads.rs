@@ -29,6 +29,8 @@ use crate::{call, tls_client};
 
 const PATH: &str =
     "/envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources";
+/// The version with which a client declares the extensions for reporting its calls.
+const REPORTING_MINOR: u32 = 99;
 
 struct Client {
     requests: mpsc::Sender<DeltaDiscoveryRequest>,
@@ -86,6 +88,7 @@ impl Client {
             id: id.into(),
             user_agent_name: "envoy".into(),
             user_agent_build_version: Some(BuildVersion { version }),
+            extensions: (minor_number == REPORTING_MINOR).then_some(xds::NodeExtensions::ALL),
             ..Node::default()
         };
         let (requests, receiver) = mpsc::channel(64);
@@ -425,4 +428,34 @@ fn central_configuration_is_not_merged_if_the_agent_disables_it() {
     let client = Client::resume(connect(&address), &web.proxy_id, &[], 40, request(Listener));
     let listeners = client.unwrap().find(Listener, "public_listener").resources;
     assert_eq!(listeners[0].name, format!("public_listener:127.0.0.1:{}", web.public_port));
+}
+
+#[test]
+fn an_envoy_that_cannot_report_gets_its_listeners_and_is_not_idle() {
+    let scratch = Scratch::new("ads").unwrap();
+    let cluster = ClusterSpec::new("dc").start(&scratch);
+    let address = format!("http://127.0.0.1:{}", cluster.agent().spec.grpc_port.unwrap());
+    let reports = |response: &DeltaDiscoveryResponse| {
+        let listener = response.resources[0].resource.as_ref().unwrap();
+        String::from_utf8_lossy(&listener.value).contains("consul_report")
+    };
+    for (name, minor, error) in [
+        ("minimal", 40, None),
+        ("unreachable", REPORTING_MINOR, None),
+        ("rejecting", REPORTING_MINOR, Some("Not supported field in StreamInfo: ROUTE_NAME")),
+    ] {
+        let service = cluster.register(ServiceSpec::client(name));
+        let mut client = Client::open(connect(&address), &service.proxy_id, "", minor).unwrap();
+        let clusters = client.find(Cluster, "local_app");
+        client.answer(clusters, None);
+        client.send(request(Listener));
+        let listeners = client.find(Listener, "public_listener");
+        assert_eq!(reports(&listeners), minor == REPORTING_MINOR);
+        client.answer(listeners, error);
+        assert!(error.is_none() || !reports(&client.find(Listener, "public_listener")));
+        let path = format!("/v1/connect/proxy-status?service={name}");
+        let proxies =
+            cluster.wait_for(&path, |it| it[0]["LastReport"]["LastAcknowledgedAt"].is_string());
+        assert_eq!(proxies[0]["Traffic"], Value::Null, "{name}");
+    }
 }

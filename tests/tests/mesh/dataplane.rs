@@ -19,6 +19,7 @@ use wire::{
     dns::QUERY,
     serverdiscovery::WATCH_SERVERS,
 };
+use xds::traffic::EXPORT_PATH;
 
 use self::{
     issuer::{AUTH_METHOD, Issuer, claims},
@@ -149,6 +150,13 @@ fn only_a_valid_login_gets_and_keeps_a_configuration() {
     let mut workloads = Workloads::start(&servers);
     wait_for_log(&workloads.web.client, "db.service.consul. RCodeSuccess, 1 answers");
     workloads.db.server(&servers);
+    // The client relays only xDS, so Envoy reports to the server itself. No token replaces its key.
+    mesh::wait_eq("the call is reported", true, || {
+        call::tcp(workloads.upstream)?;
+        let proxies = servers.get("/v1/connect/proxy-status?service=db");
+        Ok(proxies[0]["Traffic"].to_string().contains("web\""))
+    });
+    assert!(servers.probe(0, MANAGEMENT_TOKEN, &[EXPORT_PATH]).starts_with("Unauthenticated"));
     let token = format!("/v1/acl/token/{}", workloads.db.accessor());
     assert_eq!(
         servers.get(&token)["Description"],
@@ -236,7 +244,9 @@ fn check_peering_certificate(servers: &Servers) {
         servers.scratch.write("mesh-ca.pem", root).unwrap();
         Ok(format!("-server-name=server.dc1.peering.{}", roots["TrustDomain"].as_str().unwrap()))
     });
-    for method in [LOGIN, LOGOUT, FEATURES, WATCH_SERVERS, BOOTSTRAP_PARAMS, QUERY, XDS] {
+    for method in
+        [LOGIN, LOGOUT, FEATURES, WATCH_SERVERS, BOOTSTRAP_PARAMS, QUERY, XDS, EXPORT_PATH]
+    {
         let status = servers.probe(0, MANAGEMENT_TOKEN, &["-ca=mesh-ca.pem", &name, method]);
         assert!(status.starts_with("FailedPrecondition"), "{method}: {status}");
         assert!(status.contains("not served with the peering certificate"), "{method}: {status}");

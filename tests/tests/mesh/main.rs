@@ -23,6 +23,7 @@ mod default_intention;
 mod differential;
 mod ecosystem;
 mod edge;
+mod envoy_reports;
 mod extensions;
 mod faults;
 mod gateways;

@@ -1,4 +1,4 @@
-//! Envoy's reports of its calls. `docs/internals/xds.md` gives the reasons for the design.
+//! Envoy's reports of its calls. `docs/internals/envoy-reports.md` explains the design.
 //!
 //! Each filter chain has two OpenTelemetry access logs, one of all calls and one of those that may
 //! have failed. Their configuration is constant, because a change would drain connections. All that

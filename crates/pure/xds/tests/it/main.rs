@@ -6,4 +6,5 @@ mod invalid_input;
 mod names;
 mod rbac;
 mod revocations;
+mod traffic;
 mod updates;
