@@ -30,7 +30,8 @@ pub(super) async fn send(
 ) -> Exchange {
     let started = Instant::now();
     let host = entrance.and_then(|it| it.host.clone()).unwrap_or_else(|| address.to_string());
-    let is_http2 = entrance.is_some_and(|it| matches!(it.protocol, Protocol::Http2 | Protocol::Grpc));
+    let is_http2 =
+        entrance.is_some_and(|it| matches!(it.protocol, Protocol::Http2 | Protocol::Grpc));
     let exchange = async {
         let socket = connect_routable((&*address.address, address.port)).await;
         let socket = socket.map_err(|error| format!("no connection: {error}"))?;
@@ -47,7 +48,12 @@ pub(super) async fn send(
     };
     let result = timeout(TIMEOUT, exchange).await;
     let result = result.unwrap_or_else(|_| Err(format!("no response within {TIMEOUT:?}")));
-    Exchange { path: path.clone(), address, result, elapsed: started.elapsed() }
+    Exchange {
+        path: path.clone(),
+        address,
+        result,
+        elapsed: Instant::now().duration_since(started),
+    }
 }
 
 /// Accepts any certificate: the listener is on this machine, and its clients' roots are not known.
