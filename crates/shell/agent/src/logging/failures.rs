@@ -47,7 +47,7 @@ impl LoggedFailures {
             };
         }
         let code = annotations.code.as_deref();
-        let subject = annotations.subject.as_deref().unwrap_or(metadata.name());
+        let subject = annotations.subject.as_deref().unwrap_or_else(|| metadata.name());
         self.log.lock().record(Logged { target, code, subject, text: &text }, self.epoch.elapsed());
     }
 
