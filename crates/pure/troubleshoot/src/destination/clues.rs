@@ -89,7 +89,12 @@ impl Setting {
 
 impl Clue {
     /// The caller may read `proxy` and `service`, and therefore their config entries.
-    pub(super) fn read(reader: &Reader<'_>, proxy: &Proxy, service: &Service, reason: Reason) -> Option<Self> {
+    pub(super) fn read(
+        reader: &Reader<'_>,
+        proxy: &Proxy,
+        service: &Service,
+        reason: Reason,
+    ) -> Option<Self> {
         let defaults = reader.service_defaults(&service.tenancy, &service.name);
         let config = Config { reader, proxy, service, defaults };
         let is_sidecar = proxy.kind == PathKind::Sidecar;
@@ -98,12 +103,22 @@ impl Clue {
             Reason::Protocol | Reason::InvalidRequest => Some(config.protocol()),
             Reason::Reset => config.gateway_tls().or_else(|| Some(config.protocol())),
             Reason::JwtRejected | Reason::Denied => config.jwt(),
-            Reason::Tls | Reason::ConnectTimeout | Reason::NoRoute | Reason::Other if !is_sidecar => config.gateway_tls(),
+            Reason::Tls | Reason::ConnectTimeout | Reason::NoRoute | Reason::Other
+                if !is_sidecar =>
+            {
+                config.gateway_tls()
+            }
             _ if !is_sidecar => None,
-            Reason::RequestTimeout => Some(config.number(Setting::RequestTimeout, |it| it.local_request_timeout_ms)),
-            Reason::ConnectTimeout => Some(config.number(Setting::ConnectTimeout, |it| it.local_connect_timeout_ms)),
+            Reason::RequestTimeout => {
+                Some(config.number(Setting::RequestTimeout, |it| it.local_request_timeout_ms))
+            }
+            Reason::ConnectTimeout => {
+                Some(config.number(Setting::ConnectTimeout, |it| it.local_connect_timeout_ms))
+            }
             Reason::IdleTimeout => Some(config.number(Setting::IdleTimeout, |_| 0)),
-            Reason::ConnectionLimit => Some(config.number(Setting::MaxConnections, |it| it.max_inbound_connections)),
+            Reason::ConnectionLimit => {
+                Some(config.number(Setting::MaxConnections, |it| it.max_inbound_connections))
+            }
             Reason::RateLimited => config.rate_limits().or_else(|| config.extensions()),
             Reason::Extension | Reason::Other => config.extensions(),
             Reason::ConnectFailed => config.address(),
@@ -134,17 +149,20 @@ impl Config<'_, '_> {
         let global = self.reader.proxy_defaults(&self.service.tenancy.partition);
         let global = global.and_then(|it| it.config.as_ref()?.get(key).cloned());
         let central = (in_defaults.map(|it| (Origin::ServiceDefaults, it)))
-            .or(global.map(|it| (Origin::ProxyDefaults, it)))
+            .or_else(|| global.map(|it| (Origin::ProxyDefaults, it)))
             .unwrap_or_default();
         // An agent may have merged the central value into the registration.
         match self.proxy.row.service.proxy.config.get(key) {
-            Some(own) if *own != central.1 && self.proxy.kind == PathKind::Sidecar => (Origin::Registration, own.clone()),
+            Some(own) if *own != central.1 && self.proxy.kind == PathKind::Sidecar => {
+                (Origin::Registration, own.clone())
+            }
             _ => central,
         }
     }
 
     fn number(&self, setting: Setting, field: fn(&ServiceDefaults) -> i64) -> Clue {
-        let (origin, value) = self.lookup(setting, self.defaults.map(field).filter(|it| *it > 0).map(Value::from));
+        let (origin, value) =
+            self.lookup(setting, self.defaults.map(field).filter(|it| *it > 0).map(Value::from));
         let number = value.as_u64().or_else(|| value.as_str()?.parse().ok());
         Clue { setting, origin, number, evidence: None }
     }
@@ -161,7 +179,12 @@ impl Config<'_, '_> {
     fn rate_limits(&self) -> Option<Clue> {
         let limits = &self.defaults?.rate_limits.as_ref()?.instance_level;
         let number = u64::try_from(limits.requests_per_second).ok().filter(|it| *it > 0);
-        Some(Clue { setting: Setting::RateLimits, origin: Origin::ServiceDefaults, number, evidence: None })
+        Some(Clue {
+            setting: Setting::RateLimits,
+            origin: Origin::ServiceDefaults,
+            number,
+            evidence: None,
+        })
     }
 
     fn extensions(&self) -> Option<Clue> {
@@ -180,7 +203,8 @@ impl Config<'_, '_> {
     fn address(&self) -> Option<Clue> {
         let port = self.proxy.row.service.proxy.local_service_port;
         if let Some(registered) = self.proxy.other_registered_port {
-            let text = format!("local_service_port is {port}, and the instance's port is {registered}.");
+            let text =
+                format!("local_service_port is {port}, and the instance's port is {registered}.");
             return Some(Clue::noting(Setting::OtherPort, text));
         }
         // The check of an application that has just stopped also passes, so this is only likely.
@@ -194,10 +218,12 @@ impl Config<'_, '_> {
             return None;
         }
         let gateway = &self.proxy.row.service;
-        let tenancy = Tenancy { partition: gateway.partition.clone(), namespace: gateway.namespace.clone() };
+        let tenancy =
+            Tenancy { partition: gateway.partition.clone(), namespace: gateway.namespace.clone() };
         let entry: &TerminatingGateway = self.reader.entry_as(&tenancy, &gateway.service)?;
         let links = entry.services.iter().filter(|link| {
-            let namespace = if link.namespace.is_empty() { &tenancy.namespace } else { &link.namespace };
+            let namespace =
+                if link.namespace.is_empty() { &tenancy.namespace } else { &link.namespace };
             *namespace == self.service.tenancy.namespace
                 && (link.name.is_wildcard() || link.name.matches(&self.service.name))
         });
@@ -218,7 +244,8 @@ impl Config<'_, '_> {
         let rules = rules_for(self.reader, self.service);
         let of_entry = rules.iter().find_map(|rule| rule.jwt.as_ref().map(mesh::jwt::describe));
         let mut permissions = rules.iter().flat_map(|rule| &rule.source.permissions);
-        let jwt = of_entry.or_else(|| permissions.find_map(|it| it.jwt.as_ref().map(mesh::jwt::describe)))?;
+        let jwt = of_entry
+            .or_else(|| permissions.find_map(|it| it.jwt.as_ref().map(mesh::jwt::describe)))?;
         Some(Clue::noting(Setting::Other, format!("An intention for {name} requires {jwt}.")))
     }
 }

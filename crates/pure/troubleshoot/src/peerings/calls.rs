@@ -36,10 +36,16 @@ struct Crossing {
 }
 
 /// Returns the inquiries whose replies the diagnosis reads through [`LeaderView::peer_reply`].
-pub fn inquiries(store: &Store, leader: &dyn LeaderView, peering: &Peering, datacenter: &Str) -> Vec<Inquiry> {
+pub fn inquiries(
+    store: &Store,
+    leader: &dyn LeaderView,
+    peering: &Peering,
+    datacenter: &Str,
+) -> Vec<Inquiry> {
     let reader = Reader::new(store);
     let flows = PairFlows::read(&reader, leader, &peering.partition, datacenter);
-    let outgoing = crossings(&reader, &flows, peering).into_iter().filter(|it| !it.subject.peer.is_local());
+    let outgoing =
+        crossings(&reader, &flows, peering).into_iter().filter(|it| !it.subject.peer.is_local());
     outgoing.take(MAX_INQUIRIES).map(|it| Inquiry::about(&it.subject, true)).collect()
 }
 
@@ -47,12 +53,19 @@ pub fn inquiries(store: &Store, leader: &dyn LeaderView, peering: &Peering, data
 fn crossings(reader: &Reader<'_>, flows: &PairFlows, peering: &Peering) -> Vec<Crossing> {
     let Peering { partition, name: peer, .. } = peering;
     let mut pairs: BTreeSet<Pair> = flows.pairs().cloned().collect();
-    for sidecar in reader.query(&InstancesOfKind { scope: Scope::local(partition), kind: ServiceKind::ConnectProxy }) {
+    for sidecar in reader
+        .query(&InstancesOfKind { scope: Scope::local(partition), kind: ServiceKind::ConnectProxy })
+    {
         let row = &sidecar.service;
         for upstream in row.proxy.upstreams.iter().filter(|it| it.destination_peer.matches(peer)) {
             let namespace = &upstream.destination_namespace;
             let namespace = if namespace.is_empty() { &row.namespace } else { namespace };
-            let source = FlowEnd::new(&PeerName::local(), partition, &row.namespace, &row.proxy.destination_service_name);
+            let source = FlowEnd::new(
+                &PeerName::local(),
+                partition,
+                &row.namespace,
+                &row.proxy.destination_service_name,
+            );
             let destination = FlowEnd::new(peer, partition, namespace, &upstream.destination_name);
             pairs.insert((Some(folded(&source)), Some(folded(&destination))));
         }
@@ -72,7 +85,11 @@ fn crossings(reader: &Reader<'_>, flows: &PairFlows, peering: &Peering) -> Vec<C
 }
 
 /// Adds the findings, and returns a line about the calls if the peering is used by the mesh.
-pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, found: &mut Findings) -> Option<String> {
+pub(super) fn add_findings(
+    reader: &Reader<'_>,
+    input: &DiagnosisInput<'_>,
+    found: &mut Findings,
+) -> Option<String> {
     let peering = &input.row.peering;
     let flows = PairFlows::read(reader, input.leader, &peering.partition, &input.local_name.into());
     let all = crossings(reader, &flows, peering);
@@ -81,10 +98,13 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
     for crossing in &all {
         let subject = &crossing.subject;
         let facts = if subject.peer.is_local() {
-            (crossing.assessment.cause.is_some() && failing < MAX_FINDINGS).then(|| local_facts(reader, input, subject))
+            (crossing.assessment.cause.is_some() && failing < MAX_FINDINGS)
+                .then(|| local_facts(reader, input, subject))
         } else {
             outgoing += 1;
-            (outgoing <= MAX_INQUIRIES).then(|| cached_peer_facts(reader, input.leader, subject)).flatten()
+            (outgoing <= MAX_INQUIRIES)
+                .then(|| cached_peer_facts(reader, input.leader, subject))
+                .flatten()
         };
         if let Some((finding, is_broken)) = crossing.failure(&flows, facts.as_ref()) {
             failing += 1;
@@ -97,16 +117,25 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
     }
     let exports = reader.exports(&peering.partition).to_peer(&peering.name);
     let exports = exports.into_iter().filter(|it| is_mesh_service(reader, &peering.partition, it));
-    let exports = exports.map(|service| folded(&FlowEnd { partition: peering.partition.clone(), service, peer: PeerName::local() }));
+    let exports = exports.map(|service| {
+        folded(&FlowEnd { partition: peering.partition.clone(), service, peer: PeerName::local() })
+    });
     let mut involved: BTreeSet<FlowEnd> = exports.collect();
-    found.inconclusive.extend(involved.iter().filter_map(|it| unattributed_failure(&flows, it)).take(MAX_FINDINGS.saturating_sub(failing)));
+    found.inconclusive.extend(
+        involved
+            .iter()
+            .filter_map(|it| unattributed_failure(&flows, it))
+            .take(MAX_FINDINGS.saturating_sub(failing)),
+    );
     involved.extend(all.iter().filter_map(|it| it.pair.0.clone()));
     let active = all.iter().filter(|it| it.assessment.state != FlowState::Idle).count();
     let silent = flows.unreported.iter().filter(|it| involved.contains(&folded(it))).count();
     let mut line = match (active, silent) {
         (0, 0) => "No recent calls through the mesh.".to_owned(),
         (0, _) => "No recent calls are reported.".to_owned(),
-        _ => format!("Pairs of services with recent calls: {active}, of which {failing} have failures."),
+        _ => format!(
+            "Pairs of services with recent calls: {active}, of which {failing} have failures."
+        ),
     };
     if silent > 0 {
         line += &format!(" Proxies that do not report their calls: {silent}.");
@@ -120,7 +149,8 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
 fn local_facts(reader: &Reader<'_>, input: &DiagnosisInput<'_>, subject: &Subject) -> Facts {
     let Subject { source, destination, .. } = subject.clone();
     let default = DefaultPolicy::Explicit(input.default_allow);
-    DestinationQuery { source, destination, datacenter: input.local_name.into(), default }.run(reader, input.leader)
+    DestinationQuery { source, destination, datacenter: input.local_name.into(), default }
+        .run(reader, input.leader)
 }
 
 impl Crossing {
@@ -128,12 +158,13 @@ impl Crossing {
         // The facts come first, so that a cause's position is also one among their flows.
         let remote: Vec<_> = facts.into_iter().flat_map(Facts::flows).collect();
         let repeats_facts = self.subject.peer.is_local() && !remote.is_empty();
-        let found = assess(remote.into_iter().chain(flows.of(&self.pair).filter(|_| !repeats_facts)));
+        let found =
+            assess(remote.into_iter().chain(flows.of(&self.pair).filter(|_| !repeats_facts)));
         let cause = found.cause.filter(|_| found.status() != Status::Ok)?;
         let explanation = facts.and_then(|facts| {
             let predicted = facts.findings(&self.subject).into_iter().find(|it| it.is_broken());
             let observed = facts.explain(&self.subject, cause.flow, cause.reason);
-            predicted.or(observed.filter(|_| cause.hop != Hop::Source))
+            predicted.or_else(|| observed.filter(|_| cause.hop != Hop::Source))
         });
         let advice = explanation.into_iter().flat_map(|it| {
             let cluster = if it.actor.is_empty() { "this cluster" } else { &it.actor };
@@ -163,6 +194,11 @@ fn unattributed_failure(flows: &PairFlows, export: &FlowEnd) -> Option<Finding> 
 /// Reports a rule of the peer whose effect only a call would show.
 fn restriction(facts: &Facts, subject: &Subject) -> Option<Finding> {
     let mut hops = facts.findings(subject).into_iter();
-    let hop = hops.find(|it| matches!(&*it.code, "intention.jwt" | "extension.inbound" | "listener.closed"))?;
-    Some(Finding::CallsRestricted { services: vec![subject.destination.name.clone().into()], reason: hop.summary })
+    let hop = hops.find(|it| {
+        matches!(&*it.code, "intention.jwt" | "extension.inbound" | "listener.closed")
+    })?;
+    Some(Finding::CallsRestricted {
+        services: vec![subject.destination.name.clone().into()],
+        reason: hop.summary,
+    })
 }
