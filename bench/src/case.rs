@@ -46,8 +46,6 @@ pub enum Case {
     Reporting,
     /// Cost of the reports of 5,000 proxies to their server.
     Reports,
-    /// Duration of `consul doctor` with 1,000 agents.
-    Doctor,
     /// Cost of single queries and writes with many instances.
     Growth,
     /// Cost of single queries and a restart with many keys.
@@ -87,7 +85,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 40] = [
+    pub const ALL: [Self; 39] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -109,7 +107,6 @@ impl Case {
         Self::Dataplanes,
         Self::Reporting,
         Self::Reports,
-        Self::Doctor,
         Self::Growth,
         Self::Keys,
         Self::ConfigEntries,
@@ -136,7 +133,6 @@ impl Case {
             self,
             Self::Cluster
                 | Self::Reporting
-                | Self::Doctor
                 | Self::Failover
                 | Self::Doctor
                 | Self::Connections
@@ -175,7 +171,6 @@ impl Case {
             Self::Dataplanes => "dataplanes",
             Self::Reporting => "reporting",
             Self::Reports => "reports",
-            Self::Doctor => "doctor",
             Self::Growth => "growth",
             Self::Keys => "keys",
             Self::ConfigEntries => "entries",

@@ -12,7 +12,6 @@ mod deltas;
 mod deploy;
 mod dns;
 mod doctor;
-mod doctor;
 mod entries;
 mod expiry;
 mod exports;
@@ -80,7 +79,6 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::Dataplanes => Box::pin(dataplanes::run(harness, target)).await,
             Case::Reporting => Box::pin(reporting::run(harness, target)).await,
             Case::Reports => Box::pin(dataplanes::run_reports(harness, target)).await,
-            Case::Doctor => Box::pin(doctor::run(harness, target)).await,
             Case::Exports => exports::run(harness, target).await,
             Case::Growth => growth::run(harness, target).await,
             Case::Keys => keys::run(harness, target).await,

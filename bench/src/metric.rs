@@ -344,8 +344,6 @@ pub const METRICS: &[Metric] = &[
     bounded(Case::Reporting, "envoy_delay", "failing path shows, Envoy, s", 10.0),
     bounded(Case::Reports, "cpu", "reports of 5,000 proxies, % of a core", 5.0),
     bounded(Case::Reports, "memory", "reports of 5,000 proxies, MB", 50.0),
-    bounded(Case::Doctor, "time", "doctor with 1,000 agents, s", 5.0),
-    bounded(Case::Doctor, "incomplete", "doctor with 1,000 agents, incomplete runs of 3", 0.0),
     scaling_metric(Case::Growth, "instance", "growth, add an exported instance, CPU, µs"),
     scaling_metric(Case::Growth, "critical", "growth, critical checks, CPU, µs"),
     scaling_metric(Case::Growth, "nodes", "growth, UI node list, CPU, µs"),

@@ -1,60 +1,163 @@
-//! Measures `consul doctor` on one of 1,000 real client agents, which need about 6 GB of memory.
+//! Measures `consul doctor` on a client agent in a pool of 1,000 more.
+//!
+//! Those agents are synthetic. Each acknowledges probes and gives a report on a gossip port of its
+//! own, but keeps no list of members. Gossip is not encrypted, so no keys are queried. The case
+//! reports nothing for Consul.
 
-use std::time::Instant;
+use std::cell::Cell;
+use std::io;
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant, SystemTime};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
-use product_tests::agent::consul_command;
-use serde_json::Value;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use gossip::codec::{Cipher, Envelope, Framer, Message, PushPull, StreamMessage};
+use gossip::{Config, Pool};
+use model::member::{CLIENT_ROLE, IMPLEMENTATION, tag};
+use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
 use super::Measurements;
-use crate::catalog::row_count;
+use crate::cluster::Cluster;
 use crate::harness::{Harness, Target};
-use crate::meter::wait_until;
-use crate::server::Server;
 
-const AGENTS: usize = 1_000;
-const SMOKE_TEST_AGENTS: usize = 10;
-const CONCURRENT_STARTS: usize = 4;
-const RUNS: usize = 3;
-/// At the default intervals, the gossip of that many agents would saturate one machine.
-const SETTINGS: &str = r#"gossip_lan {
-  probe_interval = "60s"
-  probe_timeout = "20s"
-  gossip_interval = "30s"
-  retransmit_mult = 1
-}"#;
+const AGENTS: u32 = 1_000;
+const SMOKE_TEST_AGENTS: u32 = 50;
+/// Time that an agent takes to report, which includes the round trips of a real network.
+const REPORT_DELAY: Duration = Duration::from_millis(20);
+const PLAIN: Envelope<NoCipher> = Envelope::new(None);
+
+#[derive(Debug)]
+enum NoCipher {}
+
+impl Cipher for NoCipher {
+    fn seal(&self, _: Vec<u8>, _: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn open(&self, _: &[u8], _: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+}
+
+#[derive(Default)]
+struct Fleet {
+    reports: Cell<u32>,
+    /// Makes every tenth agent leave its requests unanswered.
+    has_silent_agents: Cell<bool>,
+}
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
-    let count = if harness.is_smoke_test() { SMOKE_TEST_AGENTS } else { AGENTS };
-    let server = harness.start_empty(target, SETTINGS).await?;
-    if !server.is_proconsul() {
+    let cluster = Cluster::start(harness, target).await?;
+    let client = &cluster.client;
+    let members = client.request_json("GET", "/v1/agent/members", "").await?.json;
+    if members[0]["Tags"][tag::IMPLEMENTATION] != IMPLEMENTATION {
         return Ok(Vec::new());
     }
-    let start = || Box::pin(harness.start_client(target, &server, SETTINGS));
-    let starts = stream::iter(1..count).map(|_| start()).buffer_unordered(CONCURRENT_STARTS);
-    let _others: Vec<Server> = starts.try_collect().await?;
-    // The last agent learns of all others when it joins.
-    let asked = start().await?;
-    wait_until("all agents are healthy", async || {
-        let checks = server.request_json("GET", "/v1/health/state/passing", "").await?;
-        Ok(row_count(&checks.json) > count)
-    })
-    .await?;
-
-    let mut slowest = 0.0_f64;
-    let mut incomplete = 0.0;
-    for _ in 0..RUNS {
-        let mut command = consul_command(&asked.agent_spec()?.binary);
-        command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", asked.ports.http));
-        let started_at = Instant::now();
-        let output =
-            command.args(["doctor", "-format=json"]).output().map_err(|e| e.to_string())?;
-        slowest = slowest.max(started_at.elapsed().as_secs_f64());
-        let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-        let findings = report["Findings"].as_array().filter(|_| report["Leader"].is_string());
-        let findings = findings.ok_or_else(|| format!("doctor failed: {output:?}"))?;
-        // The command has a deadline, so its duration alone proves nothing.
-        incomplete += f64::from(findings.iter().any(|it| it["Code"] == "agent.not-checked"));
+    let datacenter = members[0]["Tags"][tag::DATACENTER].as_str().unwrap_or_default();
+    let count = if harness.is_smoke_test() { SMOKE_TEST_AGENTS } else { AGENTS };
+    let fleet = Fleet::default();
+    let mut agents = FuturesUnordered::new();
+    let mut state =
+        PushPull { join: false, sender: None, nodes: Vec::new(), serf_state: Vec::new() };
+    for number in 0..count {
+        let (tcp, udp) = bind().await.map_err(|e| e.to_string())?;
+        let id = format!("00000000-0000-4000-8000-{number:012}");
+        let tags = [
+            (tag::ROLE, CLIENT_ROLE),
+            (tag::IMPLEMENTATION, IMPLEMENTATION),
+            (tag::DATACENTER, datacenter),
+            (tag::NODE_ID, &id),
+        ];
+        let tags = tags.map(|(name, value)| (name.into(), value.into())).into();
+        let address = tcp.local_addr().map_err(|e| e.to_string())?;
+        let config = Config::new(format!("synthetic-{number}").into(), address, tags);
+        let pool = Pool::new(config, 0, Duration::ZERO).map_err(|e| e.to_string())?;
+        state.nodes.extend(pool.local_state(false).nodes);
+        agents.push(serve(&fleet, number, tcp, udp));
     }
-    Ok(vec![("time", slowest), ("incomplete", incomplete)])
+    let measure = async {
+        for member in members.as_array().into_iter().flatten() {
+            announce(&format!("127.0.0.1:{}", member["Port"]), &state)
+                .await
+                .map_err(|e| e.to_string())?;
+        }
+        // Agents publish new members after a short delay.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let mut measured = Vec::new();
+        for (name, expected) in [("all", count), ("silent", count - count / 10)] {
+            fleet.has_silent_agents.set(expected < count);
+            let start = Instant::now();
+            let report = client.request_json("GET", "/v1/operator/doctor", "").await?.json;
+            measured.push((name, Instant::now().duration_since(start).as_secs_f64()));
+            let has_unchecked = report.to_string().contains("agent.not-checked");
+            if fleet.reports.take() != expected || has_unchecked != (expected < count) {
+                return Err(format!("the diagnosis did not cover {expected} agents: {report}"));
+            }
+        }
+        Ok(measured)
+    };
+    tokio::select! {
+        measured = measure => measured,
+        Some(Err(error)) = agents.next() => Err(format!("a synthetic agent failed: {error}")),
+    }
+}
+
+async fn bind() -> io::Result<(TcpListener, UdpSocket)> {
+    loop {
+        let tcp = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        match UdpSocket::bind(tcp.local_addr()?).await {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
+            udp => return Ok((tcp, udp?)),
+        }
+    }
+}
+
+async fn announce(address: &str, state: &PushPull) -> io::Result<()> {
+    let mut socket = TcpStream::connect(address).await?;
+    socket.write_all(&StreamMessage::PushPull(state.clone()).encode()).await?;
+    socket.read_to_end(&mut Vec::new()).await.map(drop)
+}
+
+async fn serve(fleet: &Fleet, number: u32, tcp: TcpListener, udp: UdpSocket) -> io::Result<()> {
+    let mut packet = vec![0; 2_048];
+    let mut unanswered = Vec::new();
+    loop {
+        tokio::select! {
+            received = udp.recv_from(&mut packet) => {
+                let (len, source) = received?;
+                let payload = PLAIN.open_packet(&packet[..len]).unwrap_or_default();
+                for part in Message::split(&payload).unwrap_or_default() {
+                    if let Ok(Message::Ping(ping)) = Message::decode(part) {
+                        let ack = Message::Ack { sequence: ping.sequence, payload: Vec::new() };
+                        udp.send_to(&ack.encode(), source).await?;
+                    }
+                }
+            }
+            accepted = tcp.accept() => {
+                let (socket, _) = accepted?;
+                if fleet.has_silent_agents.get() && number.is_multiple_of(10) {
+                    unanswered.push(socket);
+                } else {
+                    report(fleet, socket).await;
+                }
+            }
+        }
+    }
+}
+
+/// Responds to a request for a report, and ignores any other exchange.
+async fn report(fleet: &Fleet, mut socket: TcpStream) -> Option<()> {
+    let mut bytes = Vec::new();
+    let mut framer = Framer::default();
+    while !framer.is_complete(&bytes).ok()? {
+        socket.read_buf(&mut bytes).await.ok().filter(|len| *len > 0)?;
+    }
+    let StreamMessage::User(request) = PLAIN.open_stream(&bytes, true).ok()? else { return None };
+    tokio::time::sleep(REPORT_DELAY).await;
+    let clock = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).ok()?;
+    let report = json!({"Ok": {"release": "synthetic", "clock_ms": clock.as_millis()}}).to_string();
+    let response = StreamMessage::User([request.get(..1)?, report.as_bytes()].concat());
+    fleet.reports.set(fleet.reports.get() + 1);
+    socket.write_all(&response.encode()).await.ok()
 }
