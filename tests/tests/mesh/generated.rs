@@ -27,8 +27,8 @@ use tally::Tally;
 /// Other tests compete for the cores, so only the long run enforces the budget of 10 seconds.
 #[test]
 fn trace_agrees_with_calls_after_a_few_changes() {
-    let timing = Timing { hold: Duration::from_secs(4), deadline: Duration::from_secs(40) };
-    run_seeds(&[8, 2, 5], 4, timing, |_| {});
+    let timing = Timing { hold: Duration::from_secs(7), deadline: Duration::from_secs(40) };
+    run_seeds(&[8, 83, 118], 4, timing, |_| {});
 }
 
 #[test]

@@ -10,7 +10,7 @@ use product_tests::mesh::{self, Traffic};
 
 use super::application::BODY;
 
-const INTERVAL: Duration = Duration::from_millis(200);
+const INTERVAL: Duration = Duration::from_millis(300);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]

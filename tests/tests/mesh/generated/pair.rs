@@ -154,11 +154,11 @@ impl Pair {
                 let previous = self.document(target);
                 let active = self.active.clone();
                 self.active.retain(|change| change.target != *target);
-                if self.document(target) != previous {
-                    if let Err(error) = self.write(target, &previous) {
-                        self.active = active;
-                        result = Err(error);
-                    }
+                if self.document(target) != previous
+                    && let Err(error) = self.write(target, &previous)
+                {
+                    self.active = active;
+                    result = Err(error);
                 }
             }
             result
