@@ -14,11 +14,10 @@ use crate::backend::{HttpBackend, TcpBackend, listen};
 use crate::call;
 
 /// Each service with its finding, and a text that both clusters must print.
-const FAULTS: [(&str, &str, &str); 9] = [
+const FAULTS: [(&str, &str, &str); 8] = [
     ("slow", "inbound.timeout", "LocalRequestTimeoutMs = 5 in the service-defaults of slow"),
     ("lines", "inbound.protocol", "Protocol = \"grpc\""),
     ("full", "inbound.limit", "MaxInboundConnections = 1"),
-    ("limited", "inbound.rate-limit", "RequestsPerSecond = 1"),
     ("guarded", "inbound.extension", "EnvoyExtensions"),
     ("signed", "inbound.jwt", "JWT"),
     ("buggy", "inbound.application", "the application itself"),
@@ -31,7 +30,6 @@ fn configure(east: &MeshCluster, name: &str) {
     let mut defaults = match name {
         "slow" => json!({"LocalRequestTimeoutMs": 5}),
         "full" => json!({"MaxInboundConnections": 1}),
-        "limited" => json!({"RateLimits": {"InstanceLevel": {"RequestsPerSecond": 1}}}),
         "guarded" => json!({"EnvoyExtensions": [
             {"Name": "builtin/ext-authz", "Arguments": {"Config": {"HttpService": target}}},
         ]}),

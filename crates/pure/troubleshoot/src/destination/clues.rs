@@ -32,7 +32,6 @@ pub(super) enum Setting {
     ConnectTimeout,
     IdleTimeout,
     MaxConnections,
-    RateLimits,
     Extensions,
     Tcp,
     Http,
@@ -69,7 +68,6 @@ impl Setting {
             Self::ConnectTimeout => ("local_connect_timeout_ms", "LocalConnectTimeoutMs"),
             Self::IdleTimeout => ("local_idle_timeout_ms", ""),
             Self::MaxConnections => ("max_inbound_connections", "MaxInboundConnections"),
-            Self::RateLimits => ("", "RateLimits"),
             Self::Extensions => ("", "EnvoyExtensions"),
             Self::Tcp | Self::Http | Self::Http2 | Self::Grpc => ("protocol", "Protocol"),
             Self::NodeAddress | Self::OtherPort | Self::GatewayTls | Self::Other => ("", ""),
@@ -119,8 +117,7 @@ impl Clue {
             Reason::ConnectionLimit => {
                 Some(config.number(Setting::MaxConnections, |it| it.max_inbound_connections))
             }
-            Reason::RateLimited => config.rate_limits().or_else(|| config.extensions()),
-            Reason::Extension | Reason::Other => config.extensions(),
+            Reason::RateLimited | Reason::Extension | Reason::Other => config.extensions(),
             Reason::ConnectFailed => config.address(),
             _ => None,
         }
@@ -174,17 +171,6 @@ impl Config<'_, '_> {
         let mut known = [Setting::Http, Setting::Http2, Setting::Grpc].into_iter();
         let setting = known.find(|it| it.protocol() == name.as_deref()).unwrap_or(Setting::Tcp);
         Clue { setting, origin, ..Clue::default() }
-    }
-
-    fn rate_limits(&self) -> Option<Clue> {
-        let limits = &self.defaults?.rate_limits.as_ref()?.instance_level;
-        let number = u64::try_from(limits.requests_per_second).ok().filter(|it| *it > 0);
-        Some(Clue {
-            setting: Setting::RateLimits,
-            origin: Origin::ServiceDefaults,
-            number,
-            evidence: None,
-        })
     }
 
     fn extensions(&self) -> Option<Clue> {

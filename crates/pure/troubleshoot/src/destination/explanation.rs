@@ -17,17 +17,33 @@ impl Facts {
     pub fn explain(&self, subject: &Subject, index: usize, reason: Reason) -> Option<Finding> {
         let seen = self.observations.listed.get(index)?;
         let destination = &subject.destination;
-        let own = QualifiedName { namespace: destination.tenancy.namespace.clone(), name: destination.name.clone() };
+        let own = QualifiedName {
+            namespace: destination.tenancy.namespace.clone(),
+            name: destination.name.clone(),
+        };
         let name = if seen.is_destination { Some(&own) } else { seen.service.as_ref() };
-        let service = name.map_or_else(|| format!("a target of {}", qualified(destination)), ToString::to_string);
-        let on_node = if seen.node.is_empty() { String::new() } else { format!(" on node {}", seen.node) };
+        let service = name
+            .map_or_else(|| format!("a target of {}", qualified(destination)), ToString::to_string);
+        let on_node =
+            if seen.node.is_empty() { String::new() } else { format!(" on node {}", seen.node) };
         let (proxy, next) = match seen.kind {
-            PathKind::MeshGateway => (format!("the mesh gateway{on_node}"), format!("a proxy of {service}")),
-            PathKind::TerminatingGateway => (format!("the terminating gateway{on_node}"), service.clone()),
+            PathKind::MeshGateway => {
+                (format!("the mesh gateway{on_node}"), format!("a proxy of {service}"))
+            }
+            PathKind::TerminatingGateway => {
+                (format!("the terminating gateway{on_node}"), service.clone())
+            }
             _ => (format!("the sidecar of {service}{on_node}"), "the application".to_owned()),
         };
         let clue = seen.clues.get(&reason).cloned().unwrap_or_default();
-        let failure = Failure { kind: seen.kind, reason, setting: clue.setting, proxy, next, service: &service };
+        let failure = Failure {
+            kind: seen.kind,
+            reason,
+            setting: clue.setting,
+            proxy,
+            next,
+            service: &service,
+        };
         let (code, mut summary) = failure.describe();
         let setting = describe_setting(&clue, &service);
         // A reset has other likely causes, so its summary must not blame the protocol.
@@ -42,11 +58,14 @@ impl Facts {
             let status = error.http_status.map(|status| format!("status {status}"));
             let texts = [&error.endpoint, &error.detail].into_iter().filter(|it| !it.is_empty());
             let parts: Vec<_> = status.into_iter().chain(texts.map(ToString::to_string)).collect();
-            details.extend((!parts.is_empty()).then(|| format!("Last error: {}", parts.join(", "))));
+            details
+                .extend((!parts.is_empty()).then(|| format!("Last error: {}", parts.join(", "))));
         }
         if reason == Reason::Denied {
             let targets = self.targets.iter().filter(|it| it.name == seen.service);
-            details.extend(targets.flat_map(|it| &it.access).take(1).flat_map(|it| it.evidence.clone()));
+            details.extend(
+                targets.flat_map(|it| &it.access).take(1).flat_map(|it| it.evidence.clone()),
+            );
         }
         details.push(failure.advise().to_owned());
         details.extend(self.pointer_to_details(subject));
@@ -55,7 +74,12 @@ impl Facts {
     }
 
     /// Returns the command that prints the config entry to correct.
-    fn read_command(&self, reason: Reason, origin: Origin, service: Option<&QualifiedName>) -> Option<String> {
+    fn read_command(
+        &self,
+        reason: Reason,
+        origin: Origin,
+        service: Option<&QualifiedName>,
+    ) -> Option<String> {
         let global = QualifiedName::in_default_namespace("global");
         let (kind, entry) = match origin {
             _ if self.partition.is_empty() => return None,
@@ -84,7 +108,6 @@ fn describe_setting(clue: &Clue, service: &str) -> Option<String> {
     };
     let value = match (clue.setting.protocol(), clue.number) {
         (Some(protocol), _) => format!(" = \"{protocol}\""),
-        (_, Some(rate)) if clue.setting == Setting::RateLimits => format!(" with RequestsPerSecond = {rate}"),
         (_, Some(number)) => format!(" = {number}"),
         (None, None) => String::new(),
     };
@@ -111,28 +134,76 @@ impl Failure<'_> {
     fn describe(&self) -> (&'static str, String) {
         let Self { proxy, next, service, .. } = self;
         match self.reason {
-            _ if self.setting == Setting::GatewayTls => ("inbound.tls", format!("{proxy} uses TLS for {next} because of its CAFile, and that fails")),
-            _ if self.setting == Setting::NodeAddress => ("inbound.connect", format!("{proxy} cannot connect: the application {AT_NODE}")),
+            _ if self.setting == Setting::GatewayTls => (
+                "inbound.tls",
+                format!("{proxy} uses TLS for {next} because of its CAFile, and that fails"),
+            ),
+            _ if self.setting == Setting::NodeAddress => {
+                ("inbound.connect", format!("{proxy} cannot connect: the application {AT_NODE}"))
+            }
             Reason::NoRoute => ("inbound.no-route", format!("{proxy} has no route for the calls")),
-            Reason::NoHealthyEndpoint => ("inbound.no-endpoint", format!("{proxy} has no healthy endpoint for {service}")),
-            Reason::ConnectFailed => ("inbound.connect", format!("{proxy} cannot connect to {next}")),
-            Reason::ConnectTimeout => ("inbound.connect", format!("{proxy} reaches its connect timeout before {next} accepts")),
+            Reason::NoHealthyEndpoint => {
+                ("inbound.no-endpoint", format!("{proxy} has no healthy endpoint for {service}"))
+            }
+            Reason::ConnectFailed => {
+                ("inbound.connect", format!("{proxy} cannot connect to {next}"))
+            }
+            Reason::ConnectTimeout => (
+                "inbound.connect",
+                format!("{proxy} reaches its connect timeout before {next} accepts"),
+            ),
             Reason::Tls => ("inbound.tls", format!("{proxy} fails its TLS handshake with {next}")),
-            Reason::CallerTls => ("inbound.caller-tls", format!("callers fail their TLS handshake with {proxy}")),
-            Reason::Reset => ("inbound.reset", format!("{next} closes the connections from {proxy} without a response")),
-            Reason::Protocol => ("inbound.protocol", format!("{proxy} uses a protocol that {next} does not speak")),
-            Reason::InvalidRequest => ("inbound.invalid-request", format!("{proxy} rejects the requests as malformed or too large")),
-            Reason::RequestTimeout => ("inbound.timeout", format!("{proxy} reaches its request timeout before {next} responds")),
-            Reason::IdleTimeout => ("inbound.timeout", format!("{proxy} ends the calls at its idle timeout")),
-            Reason::Canceled => ("inbound.slow", format!("callers give up while {proxy} waits for {next}")),
-            Reason::ConnectionLimit => ("inbound.limit", format!("{proxy} is at its connection limit, and closes new connections")),
-            Reason::UpstreamLimit => ("inbound.limit", format!("{proxy} is at its limit of concurrent calls to {next}")),
-            Reason::RateLimited => ("inbound.rate-limit", format!("{proxy} rejects requests above its rate limit")),
-            Reason::Denied => ("inbound.denied", format!("{proxy} denies the calls by its intentions")),
-            Reason::JwtRejected => ("inbound.jwt", format!("{proxy} rejects requests without a JWT that it can verify")),
-            Reason::Extension => ("inbound.extension", format!("an Envoy extension of {proxy} rejects the calls")),
-            Reason::Application => ("inbound.application", format!("the application itself responds with errors; {proxy} delivers the calls")),
-            Reason::ErrorResponse => ("inbound.failed", format!("{proxy} receives error responses from {next}")),
+            Reason::CallerTls => {
+                ("inbound.caller-tls", format!("callers fail their TLS handshake with {proxy}"))
+            }
+            Reason::Reset => (
+                "inbound.reset",
+                format!("{next} closes the connections from {proxy} without a response"),
+            ),
+            Reason::Protocol => {
+                ("inbound.protocol", format!("{proxy} uses a protocol that {next} does not speak"))
+            }
+            Reason::InvalidRequest => (
+                "inbound.invalid-request",
+                format!("{proxy} rejects the requests as malformed or too large"),
+            ),
+            Reason::RequestTimeout => (
+                "inbound.timeout",
+                format!("{proxy} reaches its request timeout before {next} responds"),
+            ),
+            Reason::IdleTimeout => {
+                ("inbound.timeout", format!("{proxy} ends the calls at its idle timeout"))
+            }
+            Reason::Canceled => {
+                ("inbound.slow", format!("callers give up while {proxy} waits for {next}"))
+            }
+            Reason::ConnectionLimit => (
+                "inbound.limit",
+                format!("{proxy} is at its connection limit, and closes new connections"),
+            ),
+            Reason::UpstreamLimit => {
+                ("inbound.limit", format!("{proxy} is at its limit of concurrent calls to {next}"))
+            }
+            Reason::RateLimited => {
+                ("inbound.rate-limit", format!("{proxy} rejects requests above its rate limit"))
+            }
+            Reason::Denied => {
+                ("inbound.denied", format!("{proxy} denies the calls by its intentions"))
+            }
+            Reason::JwtRejected => (
+                "inbound.jwt",
+                format!("{proxy} rejects requests without a JWT that it can verify"),
+            ),
+            Reason::Extension => {
+                ("inbound.extension", format!("an Envoy extension of {proxy} rejects the calls"))
+            }
+            Reason::Application => (
+                "inbound.application",
+                format!("the application itself responds with errors; {proxy} delivers the calls"),
+            ),
+            Reason::ErrorResponse => {
+                ("inbound.failed", format!("{proxy} receives error responses from {next}"))
+            }
             Reason::Other => ("inbound.failed", format!("the calls fail at {proxy}")),
         }
     }
@@ -146,7 +217,9 @@ impl Failure<'_> {
                  service's CA, that SNI is in its certificate, and whether it needs a CertFile."
             }
             (.., Setting::NodeAddress) => AT_NODE_ADVICE,
-            (.., Setting::OtherPort) => "Correct local_service_port, and register the service again.",
+            (.., Setting::OtherPort) => {
+                "Correct local_service_port, and register the service again."
+            }
             (Protocol | Reset, _, Setting::Http2 | Setting::Grpc) => {
                 "That protocol needs HTTP/2 without TLS. Set it to \"http\" for an HTTP/1.1 \
                  application, or to \"tcp\" for any other. If it is right, see the application's log."

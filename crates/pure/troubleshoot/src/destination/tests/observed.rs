@@ -81,14 +81,13 @@ fn names_the_setting_in_effect_and_its_entry() {
     east.write(&json!({"Kind": "proxy-defaults", "Name": "global", "Config": config}));
     east.write(&json!({
         "Kind": "service-defaults", "Name": "api", "Protocol": "grpc", "LocalRequestTimeoutMs": 5,
-        "MaxInboundConnections": 2, "RateLimits": {"InstanceLevel": {"RequestsPerSecond": 3}},
+        "MaxInboundConnections": 2,
     }));
     for (reason, text, kind) in [
         (Reason::RequestTimeout, "LocalRequestTimeoutMs = 5", "service-defaults"),
         (Reason::IdleTimeout, "Config.local_idle_timeout_ms = 7", "proxy-defaults"),
         (Reason::Protocol, "Protocol = \"grpc\"", "service-defaults"),
         (Reason::ConnectionLimit, "MaxInboundConnections = 2", "service-defaults"),
-        (Reason::RateLimited, "RequestsPerSecond = 3", "service-defaults"),
     ] {
         let finding = east.explanation_for_peer(reason);
         assert!(finding.summary.contains(text) && finding.summary.contains(kind), "{finding:?}");
