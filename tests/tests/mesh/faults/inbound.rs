@@ -2,7 +2,7 @@
 //!
 //! Each fault has its own service in `east`, so that none has to be reversed.
 
-use std::{net::TcpStream, time::Duration};
+use std::time::Duration;
 
 use product_tests::mesh::{self, ClusterSpec, GatewaySpec, MeshCluster, Proxy, ServiceSpec};
 use product_tests::scratch::Scratch;
@@ -31,7 +31,8 @@ fn configure(east: &MeshCluster, name: &str) {
         "slow" => json!({"LocalRequestTimeoutMs": 5}),
         "full" => json!({"MaxInboundConnections": 1}),
         "guarded" => json!({"EnvoyExtensions": [
-            {"Name": "builtin/ext-authz", "Arguments": {"Config": {"HttpService": target}}},
+            {"Name": "builtin/ext-authz", "Required": true,
+             "Arguments": {"Config": {"HttpService": target}}},
         ]}),
         _ => json!({}),
     };
@@ -39,10 +40,13 @@ fn configure(east: &MeshCluster, name: &str) {
     defaults["Name"] = json!(name);
     defaults["Protocol"] = json!(if name == "lines" { "grpc" } else { "http" });
     east.write_config(&defaults);
-    let sources = json!([{"Name": "web", "Peer": "west", "Action": "allow"}]);
+    let sources = json!([
+        {"Name": "web", "Peer": "west", "Action": "allow"}, {"Name": "holder", "Action": "allow"},
+    ]);
     let mut intentions = json!({"Kind": "service-intentions", "Name": name, "Sources": sources});
     if name == "signed" {
-        let keys = json!({"Remote": {"URI": format!("http://127.0.0.1:{}/", ports::free_port())}});
+        let uri = format!("http://127.0.0.1:{}/", ports::free_port());
+        let keys = json!({"Remote": {"URI": uri, "RequestTimeoutMs": 900}});
         east.write_config(&json!({"Kind": "jwt-provider", "Name": "idp", "JSONWebKeySet": keys}));
         intentions["JWT"] = json!({"Providers": [{"Name": "idp"}]});
     }
@@ -61,7 +65,6 @@ fn both_peers_name_the_faults_that_the_destination_observes() {
     let silent = listen(ports::free_port());
     let mut proxies = vec![east.start_gateway(&GatewaySpec::mesh(), Proxy::BuiltIn)];
     let mut web = ServiceSpec::client("web");
-    let mut full_port = 0;
     for (name, ..) in FAULTS {
         configure(&east, name);
         web = web.peer_upstream(name, "east");
@@ -75,9 +78,6 @@ fn both_peers_name_the_faults_that_the_destination_observes() {
         };
         let service = east.register(ServiceSpec::new(name, port));
         proxies.push(east.start_sidecar(&service, proxy));
-        if name == "full" {
-            full_port = service.public_port;
-        }
     }
     east.register(ServiceSpec::new("plain", healthy.port).without_sidecar());
     let ca_file = scratch.path("plain-ca.pem");
@@ -97,9 +97,12 @@ fn both_peers_name_the_faults_that_the_destination_observes() {
     wait(&|| expect_output(west.agent(), "peering doctor -name=east", Some(0), &idle));
     wait(&|| expect_output(east.agent(), "peering doctor -name=west", Some(0), &idle));
 
+    // This caller's pooled connection is the only one that `full` accepts.
+    let holder = east.register(ServiceSpec::client("holder").upstream("full"));
+    proxies.push(east.start_sidecar(&holder, Proxy::BuiltIn));
+    call::wait_for_http(holder.upstream("full"), "/", "healthy");
     east.request("PUT", "/v1/catalog/register", &unreachable_sidecar());
     let make_calls = || {
-        let _held = TcpStream::connect(("127.0.0.1", full_port));
         for (name, ..) in FAULTS.iter().cycle().take(3 * FAULTS.len()) {
             drop(call::http_within(Duration::from_secs(2), web.upstream(name), "/"));
         }

@@ -62,7 +62,8 @@ impl Report {
     /// Appends the details and steps of `other`, skipping duplicates.
     fn merge(mut self, other: Self) -> Self {
         for detail in other.details {
-            if !self.details.contains(&detail) {
+            // An indented line belongs to the one before it.
+            if detail.starts_with("  ") || !self.details.contains(&detail) {
                 self.details.push(detail);
             }
         }
@@ -83,8 +84,11 @@ pub(super) fn render(verdict: Verdict, found: &Findings, context: &ReportContext
     let mut report = match verdict {
         Verdict::Ok => {
             let mut healthy = services::render_healthy(context);
-            for finding in inconclusive {
-                healthy.summary += &format!("; {}", render_finding(finding, context).summary);
+            let mut summaries: Vec<_> =
+                inconclusive.iter().map(|it| render_finding(it, context).summary).collect();
+            summaries.dedup();
+            for summary in summaries {
+                healthy.summary += &format!("; {summary}");
             }
             reports.fold(healthy, Report::merge)
         }
@@ -124,7 +128,8 @@ fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
         | Finding::ImportsUncallable { .. }
         | Finding::CallsDegraded { .. }
         | Finding::CallsUnchecked { .. }
-| Finding::CallsFailed { .. } | Finding::CallsRestricted { .. }
+        | Finding::CallsFailed { .. }
+        | Finding::CallsRestricted { .. }
         | Finding::ImportsOutsideMesh { .. }
         | Finding::UpstreamsNotImported { .. }
         | Finding::ChainsBypassed { .. }

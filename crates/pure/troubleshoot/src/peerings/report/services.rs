@@ -113,12 +113,12 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
         }
         Finding::CallsFailed { source, destination, reason, advice, is_broken } => {
             let outcome = if *is_broken { "fail" } else { "have had failures" };
-            let report = Report::new(format!("calls from {source} to {destination} {outcome}"))
+            let report = Report::new(format!("recent calls {outcome}"))
                 .with_detail(format!("{source} to {destination}: {reason}."));
             let flag = partition_flag(context.store, context.partition);
             let names = quote_arguments(&[source, destination]);
             let command = format!("consul troubleshoot call{flag} {names}");
-            advice.iter().fold(report, Report::with_detail).with_step("To trace them:", command, "")
+            advice.iter().map(|line| format!("  {line}")).fold(report, Report::with_detail).with_step("To trace them:", command, "")
         }
         Finding::CallsRestricted { services, reason } => {
             let names = join_names(services.iter().map(|name| &**name));
