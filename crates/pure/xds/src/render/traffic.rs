@@ -175,7 +175,8 @@ fn header(name: &str, pattern: Option<MatchPattern>, invert_match: bool) -> Acce
 fn connection_logs(format: Format) -> [AccessLog; 2] {
     // Of the periodic entries, only the first passes.
     let duration_filter = compare(Op::Le, OPEN_CONNECTION_MILLIS * 3 / 2);
-    let is_new = AccessLogFilter { duration_filter, ..Default::default() };
+    let is_due =
+        any(vec![not_periodic(), AccessLogFilter { duration_filter, ..Default::default() }]);
     let (has_bytes, has_failed) = if format.has_caller {
         let is_denied = cel("connection.termination_details!=''");
         ("connection.mtls&&request.size+response.size>0", any(vec![flags(&[]), is_denied]))
@@ -183,7 +184,7 @@ fn connection_logs(format: Format) -> [AccessLog; 2] {
         ("request.size+response.size>0", flags(&[]))
     };
     [
-        log(Kind::Connection(Log::Calls), format, all(vec![is_new, cel(has_bytes)])),
+        log(Kind::Connection(Log::Calls), format, all(vec![is_due, cel(has_bytes)])),
         log(Kind::Connection(Log::Failures), format, all(vec![not_periodic(), has_failed])),
     ]
 }

@@ -9,7 +9,7 @@ use mesh::{
     plan::{Direction, DownstreamTls, FilterChain, Forwarding, Plan, ProxyKind},
     traffic::{Batch, caller},
 };
-use model::{Str, mesh::traffic::Reason};
+use model::Str;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
 use super::{
@@ -99,10 +99,12 @@ impl Decoder {
         let reason = match entry.outcome(reaches_application, group.connect_timeout) {
             Some(Outcome::Succeeded) => None,
             Some(Outcome::Failed(reason)) => Some(reason),
-            Some(Outcome::Unanswered) if name.is_some_and(|it| self.answering.contains(it)) => {
-                Some(Reason::Reset)
+            Some(Outcome::Unanswered(reason))
+                if name.is_some_and(|it| self.answering.contains(it)) =>
+            {
+                Some(reason)
             }
-            Some(Outcome::Unanswered) | None => return,
+            Some(Outcome::Unanswered(_)) | None => return,
         };
         let error = reason.map(|reason| entry.error(reason));
         let weight = weight.saturating_mul(scale);

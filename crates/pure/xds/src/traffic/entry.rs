@@ -138,8 +138,9 @@ pub(super) struct Entry<'a> {
 pub(super) enum Outcome {
     Succeeded,
     Failed(Reason),
-    /// A connection that ended without a response. Envoy does not log which side closed it.
-    Unanswered,
+    /// A connection that ended without a response. Envoy does not log which side closed it, so
+    /// the reason follows from its duration.
+    Unanswered(Reason),
 }
 
 impl<'a> Entry<'a> {
@@ -188,13 +189,12 @@ impl<'a> Entry<'a> {
             (kind, _) if kind.log() == Log::Failures => failure.map(Outcome::Failed),
             (_, Some(_)) => None,
             (Kind::Request(_), None) => Some(Outcome::Succeeded),
-            _ if !is_first => None,
-            _ if self.has_response => Some(Outcome::Succeeded),
+            _ if self.has_response => is_first.then_some(Outcome::Succeeded),
             // With TLS 1.3, the next hop rejects a certificate after the handshake.
             _ if self.has_tls_error() => Some(Outcome::Failed(Reason::Tls)),
-            _ if !self.has_request => None,
-            _ if self.is_open => Some(Outcome::Succeeded),
-            _ => Some(Outcome::Unanswered),
+            _ if !self.has_request || self.is_open => None,
+            _ if is_first => Some(Outcome::Unanswered(Reason::Reset)),
+            _ => Some(Outcome::Unanswered(Reason::Canceled)),
         }
     }
 
