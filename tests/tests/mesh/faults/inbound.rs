@@ -46,8 +46,10 @@ fn configure(east: &MeshCluster, name: &str) {
     let mut intentions = json!({"Kind": "service-intentions", "Name": name, "Sources": sources});
     if name == "signed" {
         let uri = format!("http://127.0.0.1:{}/", ports::free_port());
-        let keys = json!({"Remote": {"URI": uri, "RequestTimeoutMs": 900}});
-        east.write_config(&json!({"Kind": "jwt-provider", "Name": "idp", "JSONWebKeySet": keys}));
+        let keys = json!({"Remote": {"URI": uri}});
+        east.write_config(&json!({
+            "Kind": "jwt-provider", "Name": "idp", "Issuer": "idp", "JSONWebKeySet": keys,
+        }));
         intentions["JWT"] = json!({"Providers": [{"Name": "idp"}]});
     }
     east.write_config(&intentions);

@@ -1,9 +1,7 @@
 //! Finds the setting behind the reason for which a destination's proxy failed calls.
 
-use mesh::rules_for;
 use model::{
     Tenancy,
-    acl::{Access::Read, Permission, Resource},
     config_entry::{Entries, ServiceDefaults, TerminatingGateway},
     intention::Service,
     mesh::traffic::Reason,
@@ -100,7 +98,6 @@ impl Clue {
             _ if proxy.kind == PathKind::MeshGateway => None,
             Reason::Protocol | Reason::InvalidRequest => Some(config.protocol()),
             Reason::Reset => config.gateway_tls().or_else(|| Some(config.protocol())),
-            Reason::JwtRejected | Reason::Denied => config.jwt(),
             Reason::Tls | Reason::ConnectTimeout | Reason::NoRoute | Reason::Other
                 if !is_sidecar =>
             {
@@ -219,19 +216,5 @@ impl Config<'_, '_> {
             gateway.service, link.ca_file, link.sni, link.cert_file, link.name
         );
         (!link.ca_file.is_empty()).then(|| Clue::noting(Setting::GatewayTls, text))
-    }
-
-    fn jwt(&self) -> Option<Clue> {
-        let Service { name, tenancy } = self.service;
-        let required = Permission::named(Resource::Intention, Read, tenancy, name.as_shared());
-        if self.reader.missing_permission(&required).is_some() {
-            return None;
-        }
-        let rules = rules_for(self.reader, self.service);
-        let of_entry = rules.iter().find_map(|rule| rule.jwt.as_ref().map(mesh::jwt::describe));
-        let mut permissions = rules.iter().flat_map(|rule| &rule.source.permissions);
-        let jwt = of_entry
-            .or_else(|| permissions.find_map(|it| it.jwt.as_ref().map(mesh::jwt::describe)))?;
-        Some(Clue::noting(Setting::Other, format!("An intention for {name} requires {jwt}.")))
     }
 }

@@ -36,6 +36,15 @@ impl Facts {
             _ => (format!("the sidecar of {service}{on_node}"), "the application".to_owned()),
         };
         let clue = seen.clues.get(&reason).cloned().unwrap_or_default();
+        let last_error = seen.flow.last_error.as_ref().filter(|it| it.reason == reason);
+        let target = self
+            .targets
+            .iter()
+            .find(|it| it.name == seen.service && it.is_destination == seen.is_destination);
+        let access = target.and_then(|it| it.access.as_ref());
+        // Envoy enforces a JWT rule as a part of the intentions, and so reports a denial.
+        let lacks_jwt = reason == Reason::Denied && access.is_some_and(|it| it.needs_jwt);
+        let reason = if lacks_jwt { Reason::JwtRejected } else { reason };
         let failure = Failure {
             kind: seen.kind,
             reason,
@@ -54,18 +63,15 @@ impl Facts {
             setting => details.extend(setting.map(|it| format!("{it}."))),
         }
         details.extend(clue.evidence.clone());
-        if let Some(error) = seen.flow.last_error.as_ref().filter(|it| it.reason == reason) {
+        if let Some(error) = last_error {
             let status = error.http_status.map(|status| format!("status {status}"));
             let texts = [&error.endpoint, &error.detail].into_iter().filter(|it| !it.is_empty());
             let parts: Vec<_> = status.into_iter().chain(texts.map(ToString::to_string)).collect();
             details
                 .extend((!parts.is_empty()).then(|| format!("Last error: {}", parts.join(", "))));
         }
-        if reason == Reason::Denied {
-            let targets = self.targets.iter().filter(|it| it.name == seen.service);
-            details.extend(
-                targets.flat_map(|it| &it.access).take(1).flat_map(|it| it.evidence.clone()),
-            );
+        if matches!(reason, Reason::Denied | Reason::JwtRejected) {
+            details.extend(access.into_iter().flat_map(|it| it.evidence.clone()));
         }
         details.push(failure.advise().to_owned());
         details.extend(self.pointer_to_details(subject));
@@ -295,13 +301,13 @@ const fn advise_at_any_proxy(reason: Reason) -> &'static str {
         Reason::UpstreamLimit => "See why calls take long, or add instances of the proxy.",
         Reason::RateLimited => "Raise or remove the limit, add instances, or call less often.",
         Reason::Denied => {
-            "Allow the calls in the service-intentions entry, or send the JWT that it requires. \
+            "Allow the calls in the service-intentions entry. \
              `consul intention explain` tests one request."
         }
         Reason::JwtRejected => {
             "Send a JWT with the jwt-provider's issuer and audience, or remove JWT from the \
              service-intentions entry. If the JWT is valid, check that the proxy can fetch the \
-             provider's JSONWebKeySet."
+             provider's JSONWebKeySet, and that the entry's claims and permissions match."
         }
         Reason::Extension => {
             "Check that the extension's authorization server runs and allows the calls, or that \
