@@ -72,6 +72,7 @@ impl Warnings {
 
     pub(crate) fn refused_join(&self, source: SocketAddr, joiner: &Alive, reason: &Rejection) {
         let Alive { name, address, .. } = joiner;
+        let source = source.ip();
         let fix = match reason {
             Rejection::WrongDatacenter { .. } => "; correct its datacenter or its retry_join",
             Rejection::IdInUse { .. } => " Delete node-id in the data_dir of the copy",

@@ -128,11 +128,31 @@ impl FailureLog {
     }
 }
 
-/// Removes the failures that another of the `findings` explains.
+/// Removes the failures that another of the `findings` explains, and those that several agents
+/// report alike, as when all servers refuse one join.
 pub(super) fn drop_consequences(findings: &mut Vec<Finding>) {
     for kind in kinds::KINDS {
         if kind.is_explained_by(findings) {
             findings.retain(|finding| finding.code != kind.code);
         }
     }
+    let mut distinct: Vec<Finding> = Vec::new();
+    for finding in findings.drain(..) {
+        let is_logged = kinds::KINDS.iter().any(|kind| kind.code == finding.code);
+        let is_alike = |other: &&mut Finding| {
+            is_logged
+                && other.code == finding.code
+                && messages(&finding).all(|line| messages(other).any(|it| it == line))
+        };
+        match distinct.iter_mut().find(is_alike) {
+            Some(first) => first.details.push(format!("Likewise, {}.", finding.summary)),
+            None => distinct.push(finding),
+        }
+    }
+    *findings = distinct;
+}
+
+/// Returns the details without the ages of the quoted messages.
+fn messages(finding: &Finding) -> impl Iterator<Item = &str> {
+    finding.details.iter().map(|line| line.split_once(" ago: ").map_or(&**line, |(_, text)| text))
 }

@@ -14,6 +14,11 @@ fn error<'a>(from: &'a Probe, to: &Probe) -> Option<&'a String> {
     from.report()?.unreachable_servers.get(&to.node_id)
 }
 
+/// Returns `true` if `to` responds to the diagnosis, but `from` cannot connect to it.
+pub(super) fn is_blocked(from: &Probe, to: &Probe) -> bool {
+    !to.is_unreachable() && error(from, to).is_some()
+}
+
 /// Reports the running servers that cannot connect to each other.
 pub(super) fn link_finding(probes: &[Probe]) -> Option<Finding> {
     let mut names = BTreeSet::new();

@@ -150,6 +150,11 @@ fn assess_configuration(
         }
         let is_working = findings.iter().all(|finding| finding.status == Status::Unknown)
             && probe.raft().is_none_or(|raft| raft.can_write);
+        if network::is_blocked(reference.source, probe) && leader.is_some() {
+            // `server.link` has the cause of the lag.
+            findings.retain(|finding| finding.code != "server.lagging");
+            blocked.push(server.name.as_str());
+        }
         voters += usize::from(server.is_voter);
         if server.is_voter && !is_working {
             failing.push(server.name.as_str());
@@ -180,7 +185,7 @@ fn assess_configuration(
     } else if leader.is_none() {
         quorum.findings.insert(0, no_leader(voters, &failing));
     } else if tolerance == 0 && voters > 1 {
-        quorum.findings.push(no_tolerance(voters, &failing));
+        quorum.findings.push(no_tolerance(voters, &failing, &blocked));
     }
     quorum
 }
@@ -339,11 +344,13 @@ fn no_leader(voters: usize, failing: &[&str]) -> Finding {
     )
 }
 
-fn no_tolerance(voters: usize, failing: &[&str]) -> Finding {
+fn no_tolerance(voters: usize, failing: &[&str], blocked: &[&str]) -> Finding {
     let working = voters.saturating_sub(failing.len());
     let summary = format!("the failure tolerance is 0: {working} of {voters} voters work");
     let remedy = match failing {
-        _ if failure_tolerance(voters, working) > 0 => {
+        _ if failure_tolerance(voters, working) > 0
+            || failing.iter().any(|it| blocked.contains(it)) =>
+        {
             "Restore the connections between the servers before you restart one.".to_owned()
         }
         [] => "Add a server: three voters tolerate one failure.".to_owned(),

@@ -72,7 +72,11 @@ pub(super) fn add_stale_agents(findings: &mut Vec<Finding>, stale: &[String], ag
     ];
     let mut unexplained = Vec::new();
     for name in stale {
-        let report = agents.iter().find(|probe| probe.name == *name).and_then(Probe::report);
+        let probe = agents.iter().find(|probe| probe.name == *name);
+        if probe.is_some_and(|it| it.address.is_some() && it.is_unreachable()) {
+            continue;
+        }
+        let report = probe.and_then(Probe::report);
         let mut own = report.into_iter().flat_map(|report| &report.findings);
         let Some(cause) = own.find(|finding| causes.contains(&finding.code.as_str())) else {
             unexplained.push(name);
@@ -80,6 +84,8 @@ pub(super) fn add_stale_agents(findings: &mut Vec<Finding>, stale: &[String], ag
         };
         if let Some(finding) = findings.iter_mut().find(|it| it.summary == cause.summary) {
             finding.details.push("Until then, its health in the catalog is marked stale.".into());
+        } else if cause.code == "failure.sync" {
+            unexplained.push(name);
         }
     }
     if let Some(mut finding) = stale_health(&unexplained) {

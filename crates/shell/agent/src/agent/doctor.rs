@@ -39,6 +39,8 @@ pub(super) use remote::ReportService;
 const MAX_ELECTION_WAIT: Duration = Duration::from_secs(30);
 /// Time in which a new agent is expected to find a leader.
 const STARTUP_WAIT: Duration = Duration::from_secs(5);
+/// Wait for the caller's token on an agent that is known to reach no server.
+const DISCONNECTED_WAIT: Duration = Duration::from_millis(1_500);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The state that diagnoses share.
@@ -128,7 +130,12 @@ async fn attempt(
     allow_cached: bool,
 ) -> Result<(ClusterReport, bool), RpcError> {
     let name = agent.local().node().node.to_string();
-    agent.cluster().prepare(caller).await;
+    let prepare = agent.cluster().prepare(caller);
+    if admission_errors(agent).connection.is_none() {
+        prepare.await;
+    } else if tokio::time::timeout(DISCONNECTED_WAIT, prepare).await.is_err() {
+        return Ok((cluster::unverified(&name, Outage::NoServers), false));
+    }
     let identity = match agent.cluster().identify(caller) {
         Err(RpcError::TokenNotFound { is_bootstrapped: false }) if !has_leader(agent).await => {
             return Ok((cluster::unverified(&name, Outage::NeverFormed), false));

@@ -135,14 +135,15 @@ async fn sync_forever(local: &Local, catalog: &impl Catalog) {
         let result = sync_once(local, catalog, &mut progress, is_full).await;
         drop(in_progress);
         control.is_failing.send_replace(result.is_err());
+        *control.error.lock() = match &result {
+            Err(SyncError::Transient(error)) => Some(error.clone()),
+            _ => None,
+        };
         let retry_at =
             |attempts| Instant::now() + control.scale(backoff_delay(attempts, rand::random()));
         match result {
             Ok(version) => {
                 control.synced.send_replace(version);
-                *control.error.lock() = None;
-                let is_denied = progress.rejected.iter().any(|it| it.author == Author::Agent);
-                control.is_node_denied.store(is_denied, std::sync::atomic::Ordering::Relaxed);
                 failures = 0;
                 if progress.is_blocked {
                     // The token or its policy may be about to be created.
@@ -158,7 +159,6 @@ async fn sync_forever(local: &Local, catalog: &impl Catalog) {
                 progress.warn(format!(
                     "failed to sync local services and checks to the catalog; will retry: {error}"
                 ));
-                *control.error.lock() = Some(error);
                 next_full_sync = retry_at(failures);
                 failures = failures.saturating_add(1);
                 sleep(BACKOFF.initial).await;

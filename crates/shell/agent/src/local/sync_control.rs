@@ -1,7 +1,7 @@
 //! The progress of anti-entropy, and the means to schedule, await and stop it.
 
 use std::{
-    sync::atomic::{AtomicBool, AtomicUsize, Ordering},
+    sync::atomic::{AtomicUsize, Ordering},
     time::Duration,
 };
 
@@ -42,8 +42,6 @@ pub struct SyncControl {
     pub(super) is_failing: watch::Sender<bool>,
     /// The error of the last sync.
     pub(super) error: parking_lot::Mutex<Option<String>>,
-    /// `true` if ACLs denied the write of the node in the last complete sync.
-    pub(super) is_node_denied: AtomicBool,
     /// Held during each sync.
     pub(super) in_progress: Mutex<()>,
     pub(super) stopped: CancellationToken,
@@ -95,10 +93,6 @@ impl SyncControl {
 
     pub(crate) fn is_failing(&self) -> bool {
         self.error.lock().is_some()
-    }
-
-    pub(crate) fn is_node_denied(&self) -> bool {
-        self.is_node_denied.load(Ordering::Relaxed)
     }
 
     /// Returns the rows that the last sync could not write or remove.

@@ -51,6 +51,8 @@ struct Reconciler<'a> {
     written: BTreeMap<Str, Registration>,
     /// Time at which each absent node was first missed, by partition and name.
     absent_since: BTreeMap<(Str, NodeName), Instant>,
+    /// The members that the last comparison could not register.
+    conflicts: BTreeSet<Str>,
     log: KeyedLogThrottle,
 }
 
@@ -67,6 +69,7 @@ pub(crate) async fn reconcile_members(
         known: BTreeSet::new(),
         written: BTreeMap::new(),
         absent_since: BTreeMap::new(),
+        conflicts: BTreeSet::new(),
         log: KeyedLogThrottle::default(),
     };
     loop {
@@ -104,6 +107,11 @@ impl Reconciler<'_> {
             known: &self.known,
             changed_servers: &changed_servers,
         });
+        let conflicts: BTreeSet<Str> = plan.conflicts.iter().map(|it| it.0.clone()).collect();
+        for member in self.conflicts.difference(&conflicts) {
+            tracing::info!(target: "recovered", code = "failure.membership", subject = %member);
+        }
+        self.conflicts = conflicts;
         for (member, conflict) in &plan.conflicts {
             if self.log.is_due(member, rt::now()) {
                 tracing::warn!(doctor.code = "failure.membership", doctor.subject = %member, %member, "failed to register a member: {conflict}");

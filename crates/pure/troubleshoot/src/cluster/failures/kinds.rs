@@ -73,7 +73,7 @@ pub(super) const KINDS: &[Kind] = &[
         code: "failure.sync",
         rule: Rule::UntilRecovered,
         modules: &[],
-        causes: OUTAGE,
+        causes: &["quorum.no-leader", "quorum.no-servers", "server.link", "server.cannot-write"],
         summary: "cannot sync its services and checks to the catalog",
         remedy: "Fix the cause that the message gives. The agent retries by itself.",
     },
@@ -81,7 +81,7 @@ pub(super) const KINDS: &[Kind] = &[
         code: "failure.join",
         rule: Rule::UntilRecovered,
         modules: &[],
-        causes: &["quorum.no-servers"],
+        causes: OUTAGE,
         summary: "cannot join the addresses in its retry_join",
         remedy: "Fix the cause that the message gives, or correct retry_join and restart the \
                  agent.",

@@ -56,3 +56,13 @@ fn flood_of_one_kind_is_bounded_and_displaces_no_other() {
     assert_eq!(codes(&log, 90), ["join.refused", "failure.audit"]);
     assert_eq!(codes(&log, 91), ["failure.audit"]);
 }
+
+#[test]
+fn one_refused_join_is_one_finding() {
+    let log = logged("serf", Some("join.refused"), &[0]);
+    let mut findings = log.findings("s1", Duration::ZERO);
+    findings.extend(log.findings("s2", Duration::from_secs(3)));
+    drop_consequences(&mut findings);
+    assert_eq!(findings.len(), 1);
+    assert!(findings[0].details.last().unwrap().starts_with("Likewise, s2 refuses"));
+}

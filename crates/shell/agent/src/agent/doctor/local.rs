@@ -313,7 +313,7 @@ fn configuration(
     }
 }
 
-fn is_node_denied(agent: &Agent) -> bool {
+pub(super) fn is_node_denied(agent: &Agent) -> bool {
     let node = agent.local().node();
     let tenancy = Tenancy::of_partition(&node.partition);
     let required =

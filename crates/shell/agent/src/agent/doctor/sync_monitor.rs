@@ -12,6 +12,7 @@ use troubleshoot::cluster::sync::Effect;
 use crate::Agent;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(3);
 const TEST_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Time for which a problem must last. Each change of the tag is gossiped and committed.
 const GRACE: Duration = Duration::from_secs(2);
@@ -29,7 +30,7 @@ pub(in crate::agent) async fn run(agent: &Agent) {
     let mut had_leader = false;
     // A lone agent runs no timer.
     while members.wait_for(|members| members.len() > 1 || was_stale).await.is_ok() {
-        sleep(INTERVAL).await;
+        sleep(if was_stale && !was_connected { RECONNECT_INTERVAL } else { INTERVAL }).await;
         let is_disconnected = test_connection(agent).await;
         let has_leader = agent.cluster().known_status().leader.is_some();
         let is_connected = has_leader && !is_disconnected;
@@ -39,8 +40,8 @@ pub(in crate::agent) async fn run(agent: &Agent) {
         was_connected = is_connected;
         had_leader |= has_leader;
         let rows = control.blocked_rows();
-        let is_blocked =
-            control.is_node_denied() || rows.iter().any(|row| row.effect == Effect::FalselyHealthy);
+        let is_blocked = !is_disconnected && is_token_unusable(agent).await
+            || rows.iter().any(|row| row.effect == Effect::FalselyHealthy || row.kind == "node");
         // Without a leader every client agent fails, and no mark could be written.
         let is_failing = if agent.server().is_some() {
             control.is_failing() || !has_leader && had_leader
@@ -65,6 +66,18 @@ pub(in crate::agent) async fn run(agent: &Agent) {
             }
         }
     }
+}
+
+/// Returns `true` if a client agent may not write its node. Syncs show that only after a change.
+async fn is_token_unusable(agent: &Agent) -> bool {
+    if agent.server().is_some() || !agent.cluster().acls_enabled() {
+        return false;
+    }
+    let caller = agent.agent_tokens().agent_caller();
+    // This asks a server only when the cached token has expired.
+    let _ = timeout(TEST_TIMEOUT, agent.cluster().prepare(&caller)).await;
+    matches!(agent.cluster().identify(&caller), Err(server::RpcError::TokenNotFound { .. }))
+        || super::local::is_node_denied(agent)
 }
 
 /// Returns `true`, and records the error, if this client agent cannot connect to any server
