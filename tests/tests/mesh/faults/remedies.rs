@@ -1,11 +1,12 @@
 //! Proxies that run, but with the wrong token or with a configuration that they reject.
 
-use product_tests::mesh::Proxy;
+use product_tests::mesh::{self, GatewaySpec, Proxy};
 use product_tests::scratch::Scratch;
 use serde_json::json;
 
 use super::caller::printed_token;
 use super::fault::{Fault, plant_each};
+use super::report::expect_output;
 use super::system::Side::{Caller, Destination};
 use super::system::{Side, System};
 
@@ -71,6 +72,13 @@ fn remedies_for_envoy_follow_from_the_cause() {
     let mut system = System::peered(&scratch, Proxy::Envoy);
     system.add_gateways();
     plant_each(&mut system, &[sidecar_tokens, gateway_tokens, rejections]);
+
+    let east = system.cluster(Destination);
+    let spec = GatewaySpec { rules: String::new(), ..GatewaySpec::mesh().id("unverified") };
+    let _gateway = east.start_gateway(&spec, Proxy::BuiltIn);
+    mesh::wait("a gateway that is not in use is explained too", || {
+        expect_output(east.agent(), "peering doctor", None, &[MESH, FOR_GATEWAY])
+    });
 }
 
 #[test]

@@ -83,9 +83,15 @@ impl Found {
         };
         let last = status.last_rejection.iter().map(|rejection| &rejection.message);
         let message = status.problem.iter().chain(last).find(names_listener)?;
-        let summary = format!("the sidecar cannot listen on {address}");
-        let advice = Cause::of_rejection(message).advice();
-        Some(Finding::broken("upstream.rejected", summary).detail(message.as_str()).detail(advice))
+        let cause = Cause::of_rejection(message);
+        // Envoy does not start without its access log, so it has rejected a later change.
+        let finding = if cause == Cause::AccessLogPath {
+            let summary = format!("the sidecar's listener on {address} is outdated or missing");
+            Finding::unknown("upstream.rejected", summary)
+        } else {
+            Finding::broken("upstream.rejected", format!("the sidecar cannot listen on {address}"))
+        };
+        Some(finding.detail(message.as_str()).detail(cause.advice()))
     }
 }
 

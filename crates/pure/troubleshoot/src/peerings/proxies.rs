@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use model::{
-    CheckServiceNode, CheckStatus, QualifiedName, Str,
+    CheckServiceNode, CheckStatus, QualifiedName, Scope, ServiceKind, Str,
     peering::{FailingCheck, Finding, UnhealthyInstance, UnhealthyService},
 };
 use peering::Export;
 use state::{
     Reader,
     exports::{is_mesh_service, terminating_gateways},
-    query::LeaderView,
+    query::{InstancesOfKind, LeaderView},
 };
 
 use super::{
@@ -72,6 +72,16 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
     }
     if uses_gateways {
         unhealthy.add(&gateways, input.leader);
+        // A gateway that registered itself without a mesh rule is not among those in use.
+        let scope = Scope::local(partition);
+        let mut denied = reader.query(&InstancesOfKind { scope, kind: ServiceKind::MeshGateway });
+        denied.retain(|it| {
+            let status = input.leader.proxy_status(it);
+            status.and_then(|it| Cause::of(&it.status)) == Some(Cause::MeshPermission)
+        });
+        let was_problem = unhealthy.is_problem;
+        unhealthy.add(&denied, input.leader);
+        unhealthy.is_problem = was_problem;
     }
     let service = |(name, instances): (Str, BTreeMap<_, _>)| UnhealthyService {
         name,
