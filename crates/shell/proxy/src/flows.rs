@@ -15,8 +15,10 @@ use mesh::traffic::{Batch, Report};
 use model::mesh::traffic::{FlowKey, LastError, Reason, Traffic};
 use parking_lot::Mutex;
 
-/// Maximum number of flows that have a connection or an unreported call.
+/// Maximum number of flows in memory.
 const MAX_TRACKED: usize = 16_384;
+/// Number of reports for which an unused flow keeps what it has learned about its next hop.
+const MAX_IDLE_REPORTS: u64 = 600;
 /// Number of reports with new requests and no response, from which the next hop counts as hung.
 /// One long request, such as a blocking query, never reaches it.
 const STALLED_REPORTS: u64 = 5;
@@ -39,6 +41,11 @@ pub(crate) struct Flows {
 #[derive(Debug)]
 pub(crate) struct FlowStats {
     pub(crate) reaches_application: bool,
+    /// Set once a connection has had a response, so that the lack of one is a failure.
+    pub(crate) responds: AtomicBool,
+    /// Set if the last response came before the caller had sent anything.
+    pub(crate) greets: AtomicBool,
+    idle_reports: AtomicU64,
     /// Requests that have begun since the last call ended.
     waiting: AtomicU64,
     unreported: Mutex<Unreported>,
@@ -92,8 +99,8 @@ impl Flows {
         self.tracked.lock().retain(|_, flow| {
             // Read this first, so that a call that ends meanwhile is not lost.
             let is_in_use = Arc::strong_count(flow) > 1;
-            batches.extend(flow.take());
-            is_in_use
+            batches.extend(flow.take().inspect(|_| flow.idle_reports.store(0, Relaxed)));
+            is_in_use || flow.idle_reports.fetch_add(1, Relaxed) < MAX_IDLE_REPORTS
         });
         let is_truncated =
             self.is_truncated.swap(false, Relaxed) || batches.len() > Traffic::MAX_FLOWS;
@@ -110,6 +117,9 @@ impl FlowStats {
             Unreported { batch, waiting: 0, stalled_reports: 0, max_latency: Duration::ZERO };
         Arc::new(Self {
             reaches_application: spec.reaches_application,
+            responds: AtomicBool::new(false),
+            greets: AtomicBool::new(false),
+            idle_reports: AtomicU64::new(0),
             waiting: AtomicU64::new(0),
             unreported: Mutex::new(unreported),
         })

@@ -4,7 +4,13 @@
 //! next hop only afterwards. The first byte of a response decides instead. Without one, the order
 //! in which the ends close tells a failure from a protocol that needs no response.
 
-use std::{fmt::Display, pin::Pin, sync::Arc, task::Context, time::Duration};
+use std::{
+    fmt::Display,
+    pin::Pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    task::Context,
+    time::Duration,
+};
 
 use mesh::ApplicationAddress;
 use model::mesh::traffic::{LastError, Reason};
@@ -40,6 +46,12 @@ struct Undecided {
     close_timer: Option<Pin<Box<Sleep>>>,
 }
 
+impl Undecided {
+    fn age(&self) -> Duration {
+        Instant::now().duration_since(self.started_at)
+    }
+}
+
 impl TcpCall {
     pub(crate) fn connected(
         flow: Option<Arc<FlowStats>>,
@@ -61,33 +73,42 @@ impl TcpCall {
     pub(crate) fn observe(&mut self, cx: &mut Context<'_>, caller: End, next_hop: End) {
         let Some(call) = &mut self.0 else { return };
         let had_closed = std::mem::replace(&mut call.caller, caller).has_closed;
-        if next_hop.has_sent || next_hop.has_closed && caller.has_closed && caller.has_sent {
+        if next_hop.has_sent {
+            call.flow.responds.store(true, Relaxed);
+            call.flow.greets.store(!caller.has_sent, Relaxed);
             call.flow.record(Some(call.latency), None);
             self.0 = None;
-        } else if caller.has_closed && !caller.has_sent {
-            // A health check or a probe.
+            return;
+        }
+        if caller.has_closed && !had_closed && call.age() >= MIN_WAIT {
+            call.close_timer = Some(Box::pin(sleep(CLOSE_TIMEOUT)));
+        }
+        if caller.has_closed && !caller.has_sent {
+            self.cancel();
+        } else if caller.has_closed && next_hop.has_closed && !call.flow.responds.load(Relaxed) {
+            // The protocol may have no responses, so this proves neither success nor failure.
             self.0 = None;
-        } else if next_hop.has_closed {
-            self.fail(Reason::Reset, "the next hop closed the connection without a response");
-        } else if caller.has_closed {
-            if !had_closed && Instant::now().duration_since(call.started_at) >= MIN_WAIT {
-                call.close_timer = Some(Box::pin(sleep(CLOSE_TIMEOUT)));
-            }
-            if call.close_timer.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
+        } else if let Some(timer) = &mut call.close_timer {
+            if next_hop.has_closed || timer.as_mut().poll(cx).is_ready() {
                 self.cancel();
             }
+        } else if next_hop.has_closed {
+            self.fail(Reason::Reset, "the next hop closed the connection without a response");
         }
     }
 
     /// Notes that the caller has gone.
     pub(crate) fn cancel(&mut self) {
-        self.0.take_if(|call| !call.caller.has_sent);
+        // A silent caller is a health check or a probe, unless it has awaited a greeting.
+        let has_waited =
+            |call: &Undecided| call.flow.greets.load(Relaxed) && call.age() >= MIN_WAIT;
+        self.0.take_if(|call| !call.caller.has_sent && !has_waited(call));
         self.fail(Reason::Canceled, "the caller closed the connection before any response");
     }
 
     pub(crate) fn fail(&mut self, reason: Reason, detail: impl Display) {
         let Some(call) = self.0.take() else { return };
-        if call.caller.has_sent || Instant::now().duration_since(call.started_at) < UNUSED_AGE {
+        if call.caller.has_sent || call.flow.greets.load(Relaxed) || call.age() < UNUSED_AGE {
             let endpoint = call.endpoint.to_string().into();
             call.flow.record(None, Some(LastError { endpoint, ..failure(reason, detail) }));
         }

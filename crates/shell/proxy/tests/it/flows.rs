@@ -39,12 +39,25 @@ async fn open_connection_counts_once_at_its_first_response() {
     drop(server);
     client.rest().await;
     assert_eq!(proxy.counters.take_calls().unwrap().batches, []);
+
+    // The flow is now known to have a greeting, so its absence is a failure.
+    let mut client = proxy.client().await;
+    let _hung = proxy.server().await;
+    timeout(Duration::from_millis(300), client.has_data()).await.unwrap_err();
+    drop(client);
+    assert_eq!(next_call(&proxy).await, Some(Reason::Canceled));
+
+    let mut client = proxy.client().await;
+    client.send("query\n").await;
+    client.half_close().await;
+    proxy.server().await.rest().await;
+    assert!(next_call(&proxy).await.is_some());
 }
 
 #[tokio::test]
 async fn connection_without_response_is_classified_by_the_order_of_closing() {
     let proxy = HttpProxy::start(use_tcp).await;
-    // A health check is no call, and a message that needs no response is a successful one.
+    // Neither a health check nor a message that may need no response is counted.
     for message in ["", "event\n"] {
         let mut client = proxy.client().await;
         client.send(message).await;
@@ -52,7 +65,7 @@ async fn connection_without_response_is_classified_by_the_order_of_closing() {
         proxy.server().await.rest().await;
         client.rest().await;
     }
-    assert_eq!(next_call(&proxy).await, None);
+    assert_eq!(proxy.counters.take_calls().unwrap().batches, []);
 
     let mut client = proxy.client().await;
     client.send("query\n").await;
