@@ -13,7 +13,8 @@ use super::{
     settings::Settings,
     trail::{CLOSED, CallRequest},
 };
-use crate::{destination::{Facts, Subject},
+use crate::{
+    destination::{Facts, Subject},
     report::{Finding, Status},
     traffic::{Assessment, Cause, Hop, assess},
 };
@@ -123,7 +124,9 @@ impl Evidence {
         }
         let mut verdict = match seen.cause {
             Some(cause) => self.failure(request, &seen, cause, &findings),
-            None => self.client_errors(&seen).unwrap_or_else(|| self.without_failure(request, &seen)),
+            None => {
+                self.client_errors(&seen).unwrap_or_else(|| self.without_failure(request, &seen))
+            }
         };
         if let Some(cause) = seen.cause.filter(|_| is_explained) {
             findings.retain(|finding| {
@@ -165,7 +168,7 @@ impl Evidence {
         // A call that does not reach the source's proxy leaves no evidence.
         let is_observable = !matches!(hop_of(broken), "source" | "proxy" | "upstream" | "dns");
         let has_failed = self.exchange.as_ref().is_some_and(Exchange::has_failed);
-if seen.is_succeeding_now() && is_observable && !has_failed {
+        if seen.is_succeeding_now() && is_observable && !has_failed {
             broken.status = Status::Unknown;
             broken.details.push(
                 "The latest calls succeeded all the same. They may precede the fault, or use open \
@@ -173,9 +176,7 @@ if seen.is_succeeding_now() && is_observable && !has_failed {
                     .to_owned(),
             );
         } else if seen.state == FlowState::Failing {
-            let failed = seen.latest.failed();
-            let calls = seen.latest.calls;
-            broken.details.push(format!("{failed} of the latest {calls} calls failed."));
+            broken.details.extend(count_failures(seen));
         }
         broken.details.extend(self.exchange.iter().map(|sent| format!("{sent}.")));
     }
@@ -190,6 +191,7 @@ if seen.is_succeeding_now() && is_observable && !has_failed {
         let mut finding = Finding::new(seen.status(), "traffic.failing", seen.summary());
         if let Some(found) = self.explain_inbound(cause.flow, cause.reason) {
             finding = Finding { status: finding.status, ..found };
+            finding.details.splice(..0, count_failures(seen));
         } else if cause.hop == Hop::Source || cause.reason == Reason::Application {
             finding.details.extend(self.last_error(cause));
             finding = reasons::explain(finding, cause.reason, &self.settings);
@@ -250,13 +252,17 @@ if seen.is_succeeding_now() && is_observable && !has_failed {
             let latency = latency.map(|it| format!(", p95 {it:.1?}")).unwrap_or_default();
             Finding::ok("traffic", format!("{} ({:.1}/s{latency})", seen.summary(), seen.rate))
         };
-        if let failed @ 1.. = seen.recent.failed() {
+        if let Some(reason) = seen.recent.main_reason() {
+            let failed = seen.recent.failed();
             let calls = seen.recent.calls;
-            finding = finding.detail(format!("{failed} of the last minute's {calls} calls failed."));
+            finding = finding
+                .detail(format!("{failed} of the last minute's {calls} calls failed ({reason})."));
         }
         let listener = self.listener.iter().filter(|_| !seen.is_now() && self.exchange.is_none());
         finding.details.extend(listener.map(|address| {
-            format!("If the source is calling now, its calls miss the proxy: it must use {address}.")
+            format!(
+                "If the source is calling now, its calls miss the proxy: it must use {address}."
+            )
         }));
         finding
     }
@@ -273,12 +279,18 @@ if seen.is_succeeding_now() && is_observable && !has_failed {
         );
         let details = self.settings.find(REWRITE_KEYS);
         let (status, advice) = if details.is_empty() {
-            (Status::Warning, "The mesh delivers them. Check their paths and credentials, and that \
-                the destination's port is that of the right application.")
+            (
+                Status::Warning,
+                "The mesh delivers them. Check their paths and credentials, and that \
+                the destination's port is that of the right application.",
+            )
         } else {
             (Status::Unknown, REWRITE_ADVICE)
         };
-        Some(Finding { details, ..Finding::new(status, "traffic.client-errors", summary) }.detail(advice))
+        Some(
+            Finding { details, ..Finding::new(status, "traffic.client-errors", summary) }
+                .detail(advice),
+        )
     }
 
     fn unreported(&self) -> Option<Finding> {
@@ -304,4 +316,9 @@ if seen.is_succeeding_now() && is_observable && !has_failed {
 /// Returns `true` if `cause` is only what the source's proxy sees of a failure behind it.
 fn is_effect(cause: Cause) -> bool {
     cause.hop == Hop::Source && matches!(cause.reason, Reason::ErrorResponse | Reason::Reset)
+}
+
+fn count_failures(seen: &Assessment) -> Option<String> {
+    let failed = seen.latest.failed();
+    (failed > 0).then(|| format!("{failed} of the latest {} calls failed.", seen.latest.calls))
 }
