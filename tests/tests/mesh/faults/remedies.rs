@@ -77,7 +77,7 @@ fn remedies_for_envoy_follow_from_the_cause() {
     let spec = GatewaySpec { rules: String::new(), ..GatewaySpec::mesh().id("unverified") };
     let _gateway = east.start_gateway(&spec, Proxy::BuiltIn);
     mesh::wait("a gateway that is not in use is explained too", || {
-        expect_output(east.agent(), "peering doctor", None, &[MESH, FOR_GATEWAY])
+        expect_output(east.agent(), "peering doctor", Some(0), &[MESH, FOR_GATEWAY])
     });
 }
 
