@@ -29,7 +29,7 @@ test("the topology follows an intention and a sidecar's health live", async () =
   await registerInMesh(first, "inventory", { Status: "critical" });
   await expect(callTo(page, "inventory").getByText("No instance of inventory is healthy.")).isVisible();
   await seedMesh(first);
-  await expect(callTo(page, "inventory").getByText("1 of 1 healthy")).isVisible();
+  await expect(page.locator(".node", { hasText: "inventory" }).getByText("1 of 1")).isVisible();
   assertNoPageErrors();
 });
 

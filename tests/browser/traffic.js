@@ -57,7 +57,7 @@ test("both clusters' topologies follow the peer's decision and the real calls", 
   await expect(importer.locator(".edge", { hasText: /req\/s · \d+ ms/ })).isVisible();
   await allShow("Available", /req\/s/);
   await configure("service-defaults", { Protocol: "http", LocalRequestTimeoutMs: 5 });
-  await allShow("Broken", /Calls fail.*% errors/);
+  await allShow("Broken", /Calls fail.*% fail/);
   for (const page of [importer, exporter]) {
     await expect(page.locator(".calls").getByText("request timeout").first()).isVisible();
     assert.deepEqual(await findViolations(page), []);

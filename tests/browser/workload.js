@@ -17,13 +17,20 @@ process.on("exit", stopWorkloads);
 /** The local port of each upstream, by `SOURCE DESTINATION`. @type {Map<string, number>} */
 const upstreamPorts = new Map();
 
-/** Calls an upstream ten times per second, until the workloads stop. @param {string} source @param {string} destination */
+/** Calls an upstream up to twice a second, until the workloads stop. @param {string} source @param {string} destination */
 export function keepCalling(source, destination) {
   const port = upstreamPorts.get(`${source} ${destination}`);
   if (!port) throw new Error(`${source} has no upstream ${destination}`);
-  // The pages show the outcome of the calls.
-  const call = () => get({ host: "127.0.0.1", port, agent: false }, (response) => response.resume()).on("error", () => {});
-  const timer = setInterval(call, 100);
+  let isWaiting = false;
+  const call = () => {
+    // Overlapping calls would overload a slow machine.
+    if (isWaiting) return;
+    isWaiting = true;
+    const request = get({ host: "127.0.0.1", port, agent: false }, (response) => response.resume());
+    // The pages show the outcome.
+    request.on("error", () => {}).on("close", () => (isWaiting = false));
+  };
+  const timer = setInterval(call, 500);
   stops.push(() => clearInterval(timer));
 }
 

@@ -98,7 +98,13 @@ impl FindingList {
     /// Lists every hop of a call in the order of its path.
     pub(super) fn call(context: &RenderContext<'_>, hops: &[Finding]) -> Self {
         let status = if hops.is_empty() { Status::Unknown } else { Status::of(hops) };
+        let has_calls = hops.iter().any(|hop| match &*hop.code {
+            "traffic.idle" | "traffic.unreported" => false,
+            code => ["traffic", "request", "inbound"].iter().any(|it| code.starts_with(it)),
+        });
         let headline = match status {
+            Status::Ok if has_calls => "Yes. Every hop works, and real calls succeed.",
+            Status::Warning if has_calls => "Yes, with warnings.",
             Status::Ok => "Yes. Every hop works. The application's responses are not checked.",
             Status::Warning => "Yes, with warnings. The application's responses are not checked.",
             Status::Broken => "No. The call fails at the broken hop below.",

@@ -3,6 +3,7 @@
 use model::{
     Timestamp,
     mesh::proxy_status::{ConfigState, LastRejection, ProxyStatus, WithdrawnProxy},
+    mesh::traffic::{Direction, Reason},
 };
 use serde_json::json;
 use ui::{FeatureState, PageData, Shell};
@@ -10,7 +11,7 @@ use ui::{FeatureState, PageData, Shell};
 use super::{
     escaping::{assert_every_string_is_escaped, find_injections},
     sample::{SampleCluster, shell},
-    sample_mesh::{mesh_service, register, running, shop, upstream},
+    sample_mesh::{flow, mesh_service, register, running, shop, upstream},
     text::{row, rows},
 };
 
@@ -36,6 +37,8 @@ fn shop_with_faulty_proxies() -> SampleCluster {
     let disconnected = ProxyStatus { state, connected: false, last_rejection, ..running() };
     sample.proxies.insert("web-sidecar-proxy".to_owned(), disconnected);
     sample.proxies.remove("admin-sidecar-proxy");
+    let failing = flow(Direction::Outbound, ["web", "api"], &[(Reason::Reset, 100)]);
+    sample.flows.insert("web-sidecar-proxy".to_owned(), vec![failing]);
     sample
 }
 

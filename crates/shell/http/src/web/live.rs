@@ -13,7 +13,10 @@ use hyper::body::Frame;
 use model::{Caller, acl::ANONYMOUS_ACCESSOR};
 use server::Identity;
 use tokio::time::{Instant, sleep_until};
-use ui::{Page, Shell, UserIdentity, heartbeat_event, page::PageKind};
+use ui::{
+    Page, Shell, UserIdentity, heartbeat_event,
+    page::{MeshPage, PageKind},
+};
 
 use super::{UiRequest, page, visitor::UiCaller};
 use crate::{
@@ -31,6 +34,10 @@ use crate::{
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum interval between updates. The first change after an idle period is sent immediately.
 const MIN_UPDATE_INTERVAL: Duration = Duration::from_millis(100);
+/// Ratio of the pause after an update to the time that it took, so that a large page does not
+/// occupy a core.
+const PAUSE_FACTOR: u32 = 3;
+const MAX_UPDATE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// State of one client's update stream.
 struct Subscription {
@@ -153,6 +160,7 @@ impl Subscription {
         // unknown token ends the stream.
         self.api.agent().cluster().prepare(&self.caller).await;
         let identity = self.api.agent().cluster().identify(&self.caller).ok()?;
+        let started_at = Instant::now();
         let read = page::query_page(&self.api, &self.caller, &self.page).await.ok()?;
         let view = self.api.views().get_or_create(&self.view_key, &read.result);
         let parts = view.parts(&self.shell);
@@ -162,7 +170,10 @@ impl Subscription {
         };
         let events = changed.into_iter().map(ui::Part::to_event).collect();
         self.last_sent = Some((view, identity));
-        self.next_update = Instant::now() + MIN_UPDATE_INTERVAL;
+        // The Topology page evaluates every call of the cluster.
+        let is_costly = self.page.topic == PageKind::Mesh(MeshPage::Topology);
+        let pause = if is_costly { started_at.elapsed() * PAUSE_FACTOR } else { Duration::ZERO };
+        self.next_update = Instant::now() + pause.clamp(MIN_UPDATE_INTERVAL, MAX_UPDATE_INTERVAL);
         Some(events)
     }
 }

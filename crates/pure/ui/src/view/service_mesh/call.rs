@@ -213,11 +213,11 @@ impl CallTable {
         caption: String,
         mut rows: Vec<CallRow>,
     ) -> Self {
-        // Only a fault is spelled out, and only in the first row that it affects.
+        // A note is spelled out once, and only for a fault or if its label names no cause.
         let mut shown = BTreeSet::new();
         for row in rows.iter_mut().filter(|row| !row.note.is_empty()) {
-            row.is_note_collapsed =
-                rank(row.state) > rank(DEGRADED) || !shown.insert(row.note.clone());
+            let label_suffices = rank(row.state) > rank(DEGRADED) && row.label != row.state.word;
+            row.is_note_collapsed = label_suffices || !shown.insert(row.note.clone());
         }
         Self { caption, rows, has_rates: context.shell.metrics == FeatureState::On }
     }
