@@ -122,10 +122,10 @@ pub(super) fn destinations() -> Vec<Fault> {
         })
         .broken(Destination, "intention.missing", &["no intention allows web to call api"])
         .fixed_by("consul intention create"),
-        Fault::new("the application closes every connection", close_every_connection).unknown(
+        Fault::new("the application closes every connection", close_every_connection).broken(
             Destination,
-            "destination.closed",
-            &["closes the connection", "intentions allow the call", "logs of the application"],
+            "inbound.reset",
+            &["closes the connections", "application's log"],
         ),
     ]
 }

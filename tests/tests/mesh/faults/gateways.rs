@@ -83,7 +83,7 @@ pub(super) fn behind() -> Vec<Fault> {
             &["sidecar of api", "is down", "consul connect"],
         ),
         Fault::new("the gateway cannot reach the sidecar", |it| it.misdirect(ports::free_port()))
-            .broken(Destination, "reach.no-handshake", &["cannot reach the next hop"])
+            .broken(Destination, "gateway.cannot-reach", &["cannot reach the proxy of api"])
             .peering_doctor(Caller, &["api: no TLS handshake", "cannot reach the sidecar"]),
     ]
 }
@@ -96,16 +96,13 @@ pub(super) fn http() -> Vec<Fault> {
             export_http(system);
             system.misdirect(ports::free_port());
         })
-        .unknown(
-            Destination,
-            "gateway.not-relayed",
-            &["status 503", "Open the sidecar's port"],
-        ),
+        .broken(Destination, "gateway.cannot-reach", &["status 503", "Allow connections"]),
         Fault::new("the sidecar behind an HTTP gateway is frozen", |system| {
             export_http(system);
             system.freeze(Hop::Sidecar(Destination));
         })
-        .unknown(Destination, "gateway.not-relayed", &["OPTIONS /", "is frozen"]),
+        // The agent notices first if the sidecar has yet to acknowledge a change.
+        .broken(Destination, "inbound.slow|sidecar.unresponsive", &["frozen"]),
         Fault::new("the exporter's resolver redirects to a missing service", |system| {
             // The chain of a TCP export may not have other targets.
             system.use_http(&["api", "gone"]);

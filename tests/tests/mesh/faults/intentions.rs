@@ -56,7 +56,7 @@ pub(super) fn l7() -> Vec<Fault> {
         Fault::new("an L7 intention allows only another path", |system| {
             set_permission(system, &json!({"Action": "allow", "HTTP": {"PathPrefix": "/health"}}));
         })
-        .unknown(Destination, "intention.l7", &["decides each request", "intention explain"])
+        .broken(Destination, "inbound.denied", &["denies the calls", "intention explain"])
         .explained(&["path prefix /health", "Any other request is denied"]),
         Fault::new("an intention requires a JWT", |system| {
             let provider = json!({

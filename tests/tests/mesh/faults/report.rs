@@ -14,6 +14,7 @@ pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// A finding that a command must report.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Expected {
+    /// Alternatives are separated by `|`.
     pub(super) code: &'static str,
     pub(super) status: &'static str,
     /// Parts of the summary or the details.
@@ -75,7 +76,7 @@ impl Report {
         };
         let is_expected = |finding: &&Value| {
             let prose = prose(finding).join("\n");
-            finding["Code"] == expected.code
+            expected.code.split('|').any(|code| finding["Code"] == code)
                 && finding["Status"] == expected.status
                 && expected.texts.iter().all(|text| prose.contains(text))
         };

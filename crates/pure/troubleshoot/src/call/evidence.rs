@@ -22,7 +22,8 @@ use crate::{
 /// Age of the last failure beyond which a probe that succeeds suggests a repair.
 const REPAIR_AGE: Duration = Duration::from_secs(5);
 /// Findings that name a possible cause, each with the reasons that confirm it.
-const SUSPICIONS: [(&str, &[Reason]); 8] = [
+const SUSPICIONS: [(&str, &[Reason]); 9] = [
+    ("intention.l7", &[]),
     (CLOSED, &[]),
     ("gateway.not-relayed", &[]),
     ("upstream.short-timeout", &[]),

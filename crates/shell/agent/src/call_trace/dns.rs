@@ -4,14 +4,19 @@ use std::{io, net::SocketAddr};
 
 use ::dns::{DomainName, RecordData, RecordType, codec};
 use futures_util::future::join_all;
-use tokio::{net::UdpSocket, time::timeout};
 use model::CheckServiceNode;
 use server::RpcError;
+use tokio::{net::UdpSocket, time::timeout};
 use troubleshoot::{
     call::{
         Stopped, Verdict,
+        dial::TIMEOUT,
         dns::{self, DnsAccess},
-explain, dial::TIMEOUT, listener::dial_address, lookup::{self, Answer, Lookup}, request::not_sent, settings::Settings,
+        explain,
+        listener::dial_address,
+        lookup::{self, Answer, Lookup},
+        request::not_sent,
+        settings::Settings,
     },
     report::{Finding, Status},
 };
@@ -44,13 +49,10 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     }
     tracer.check_stale_health(&instances)?;
     let answer = look_up(tracer, "service", &instances).await;
-    // The token explains an empty answer, and no other failure.
-    if !answer.is_broken() || matches!(answer.code.as_str(), "dns.empty" | "dns.failed") {
-        let token = check_token(tracer, Some(&instances)).await;
-        let effect = [format!("{}.", answer.summary)];
-        let token = token.map(|it| Verdict::Final(it).with_context(&effect).finding().clone());
-        tracer.trail.extend(token)?;
-    }
+    let token = check_token(tracer, Some(&instances)).await;
+    let effect = [format!("{}.", answer.summary)];
+    let token = token.map(|it| Verdict::Final(it).with_context(&effect).finding().clone());
+    tracer.trail.extend(token)?;
     tracer.trail.push(answer)?;
     let source = request.source_target();
     let sources = tracer.instances(&source, false).await?;
@@ -147,7 +149,10 @@ async fn resolve(server: SocketAddr, name: &DomainName) -> io::Result<Answer> {
 
 /// Checks that this agent's DNS token sees one of the destination's `instances`. Without them, it
 /// checks the lookup of a virtual IP, which involves no node.
-async fn check_token(tracer: &Tracer<'_>, instances: Option<&[CheckServiceNode]>) -> Option<Finding> {
+async fn check_token(
+    tracer: &Tracer<'_>,
+    instances: Option<&[CheckServiceNode]>,
+) -> Option<Finding> {
     let cluster = tracer.agent.cluster();
     let target = &tracer.request.destination;
     if !cluster.acls_enabled() {
