@@ -206,12 +206,19 @@ impl<'l> FlowIndex<'l> {
     /// Returns `None` if no proxy reports the link's calls, which is different from having none.
     pub(super) fn recent_calls(&mut self, reader: &Reader<'_>, link: &Link) -> Option<RecentCalls> {
         let from = &link.source;
-        if !link.destination.is_in_catalog()
-            || !from.is_readable(reader)
-            || from.is_hidden()
-            || link.origin == Origin::Linked
-        {
+        if !link.destination.is_in_catalog() || !from.is_readable(reader) || from.is_hidden() {
             return None;
+        }
+        if link.origin == Origin::Linked {
+            // The gateway passes on the calls of all sources, except for those that it denies.
+            let gateway = self.reports(reader, from);
+            let sources = gateway.flows.get(&Some(link.destination.key()));
+            let flows = sources.into_iter().flat_map(BTreeMap::values).flatten();
+            let passed =
+                flows.filter(|(_, flow)| flow.latest.main_reason() != Some(Reason::Denied));
+            let seen = assess(passed.map(|(hop, flow)| (*hop, flow)));
+            return (gateway.is_complete() || sources.is_some())
+                .then(|| RecentCalls::new(&seen, false));
         }
         let assess_all = |flows: &Flows| assess(flows.iter().map(|(hop, flow)| (*hop, flow)));
         let (mut flows, destination_reports) = self.arrivals(reader, from, &link.destination);

@@ -201,6 +201,12 @@ fn healthy_terminating_gateway_does_not_vouch_for_a_missing_service() {
     assert_call(&sample.html(page), "web → calls db", "Broken", "No instance of db is registered");
     register(&mut sample, json!({"ID": "db", "Service": "db", "Port": 5_432}), "passing");
     assert_call(&sample.html(page), "web → calls db", "Available", "via terminating gateway");
+    let failing = flow(Inbound, ["web", "db"], &[(Reason::Tls, 100)]);
+    sample.flows.insert("egress".to_owned(), vec![failing]);
+    for source in ["web", "egress"] {
+        let html = sample.html(&format!("fra1/services/{source}/topology"));
+        assert_call(&html, &format!("{source} → calls db"), "Broken", "TLS handshake");
+    }
 }
 
 #[test]

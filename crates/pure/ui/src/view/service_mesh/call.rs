@@ -64,7 +64,7 @@ impl CallRow {
             is_peering_degraded: peer.is_some_and(|peer| peer.is_degraded()),
         };
         let reasons = evaluate(call, &facts);
-        let is_summary = from.is_wildcard() || to.is_wildcard() || call.origin == Origin::Linked;
+        let is_summary = from.is_wildcard() || to.is_wildcard();
         let is_named = from.is_in_catalog() && to.is_in_catalog();
         let is_measured = is_named && from.peer.is_local();
         let is_failover = matches!(call.origin, Origin::Failover(_));

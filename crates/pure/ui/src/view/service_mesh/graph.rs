@@ -194,7 +194,7 @@ impl<'a> Graph<'a> {
             calls.iter().take(2 * MAX_EDGES).map(|call| call.destination.key()).collect();
         let (onward, first): (Vec<&CallRow>, Vec<&CallRow>) =
             calls.iter().partition(|call| called.contains(&call.source.key()));
-        let sides = [("Callers", &*first), ("Further upstreams", &*onward)];
+        let sides = [("Calls", &*first), ("Onward calls", &*onward)];
         Self {
             id: "local-graph",
             ..Self::new(context, label, Cluster::new(context, ""), None, sides)
