@@ -313,7 +313,7 @@ impl Reporter {
     /// Replaces the settings without effect, and logs the new ones.
     pub(super) fn set_warnings(&mut self, warnings: Vec<String>) {
         for warning in warnings.iter().filter(|warning| !self.warnings.contains(warning)) {
-            tracing::warn!(proxy = %self.proxy, "{warning}");
+            tracing::warn!(doctor.code = "none", proxy = %self.proxy, "{warning}");
         }
         self.edit(|status| status.warnings.clone_from(&warnings));
         self.warnings = warnings;
