@@ -76,7 +76,11 @@ impl FailureLog {
         let Some(kind) = kinds::of_event(event.target, event.code) else { return };
         let entries = self.0.entry(kind.code).or_default();
         entries.retain(|_, entry| !entry.has_ended(kind.rule, now));
-        let subject = one_line(event.subject);
+        let mut subject = one_line(event.subject);
+        if kind.rule == Rule::Repeating {
+            // One site may log unrelated incidents. Ports, counts and times vary within one.
+            subject.extend(one_line(event.text).chars().filter(|it| !it.is_ascii_digit()));
+        }
         if entries.len() >= MAX_ENTRIES && !entries.contains_key(&subject) {
             let oldest = entries.iter().min_by_key(|(_, entry)| entry.last);
             let oldest = oldest.map(|(subject, _)| subject.clone()).unwrap_or_default();

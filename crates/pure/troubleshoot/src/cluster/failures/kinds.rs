@@ -47,6 +47,7 @@ const IGNORED_MODULES: &[&str] = &[
     "agent::local::sync",
     "agent::tls::expiry",
     "openraft",
+    "proxy_config::configs::status",
     "raft::clock",
     "raft::failure",
     "raft::network",

@@ -66,3 +66,14 @@ fn one_refused_join_is_one_finding() {
     assert_eq!(findings.len(), 1);
     assert!(findings[0].details.last().unwrap().starts_with("Likewise, s2 refuses"));
 }
+
+#[test]
+fn only_the_same_message_counts_as_a_repetition() {
+    for (texts, count) in [(["port 1", "port 22", "port 3"], 1), (["a", "b", "c"], 0)] {
+        let mut log = FailureLog::default();
+        for (text, time) in texts.into_iter().zip([0, 3, 6]) {
+            log.record(Logged { text, ..Logged::default() }, Duration::from_secs(time));
+        }
+        assert_eq!(codes(&log, 6).len(), count);
+    }
+}
