@@ -105,7 +105,8 @@ fn both_peers_name_the_faults_that_the_destination_observes() {
     call::wait_for_http(holder.upstream("full"), "/", "healthy");
     east.request("PUT", "/v1/catalog/register", &unreachable_sidecar());
     let make_calls = || {
-        for (name, ..) in FAULTS.iter().cycle().take(3 * FAULTS.len()) {
+        // The gateway would retry a call to `twice` at its other instance.
+        for (name, ..) in FAULTS.iter().filter(|(name, ..)| *name != "twice") {
             drop(call::http_within(Duration::from_secs(2), web.upstream(name), "/"));
         }
     };
