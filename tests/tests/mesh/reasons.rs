@@ -53,7 +53,7 @@ fn send_request(port: u16) -> std::io::Result<usize> {
     stream.read(&mut [0; 4_096])
 }
 
-/// Returns the only outcome of the latest calls to `destination`, or else all of them.
+/// Returns the reasons of the latest calls to `destination`, or an empty text without calls.
 fn outcome(cluster: &MeshCluster, proxy: &str, destination: &str) -> String {
     let status = cluster.get(&format!("/v1/connect/proxy-status?service={proxy}"));
     assert!(!status[0]["Traffic"].to_string().contains("secret"), "{status}");
@@ -89,7 +89,7 @@ fn check_reasons(name: &str, proxy: Proxy) {
         ("slow", scripted(None)),
         ("hung", scripted(None)),
         ("tcp-healthy", tcp.port),
-        ("tcp-down", free_port()),
+        ("tcp-down", tcp.port),
     ];
     let linked = external.map(|(name, port)| {
         cluster.register(ServiceSpec::new(name, port).without_sidecar());
@@ -112,6 +112,12 @@ fn check_reasons(name: &str, proxy: Proxy) {
         let mut connection = TcpConnection::open(web.upstream("tcp-full"))?;
         connection.call().map(|_| connection)
     });
+
+    // Envoy takes a close for a failure only after the upstream has once responded.
+    mesh::wait_eq("a response is reported", "none", || {
+        call::tcp(web.upstream("tcp-down")).map(|_| outcome(&cluster, "web", "tcp-down"))
+    });
+    cluster.register(ServiceSpec::new("tcp-down", free_port()).without_sidecar());
 
     let mut remaining = FAULTS.to_vec();
     mesh::wait("each fault has its reasons", || {
