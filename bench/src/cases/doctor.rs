@@ -82,8 +82,14 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
                 .await
                 .map_err(|e| e.to_string())?;
         }
-        // Agents publish new members after a short delay.
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        // The registration of the new members would compete with the diagnosis.
+        loop {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            let nodes = client.request_json("GET", "/v1/catalog/nodes", "").await?.json;
+            if nodes.as_array().is_some_and(|nodes| nodes.len() > state.nodes.len()) {
+                break;
+            }
+        }
         let mut measured = Vec::new();
         for (name, expected) in [("all", count), ("silent", count - count / 10)] {
             fleet.has_silent_agents.set(expected < count);
