@@ -7,10 +7,10 @@ use std::{collections::BTreeMap, time::Duration};
 
 use model::Str;
 
-/// Entries per second, of one host and log, above which a stage is added.
-const MAX_ENTRY_RATE: u64 = 200;
+/// Requests per second, of one host and log, above which each stage is added.
+const STAGE_RATES: [u64; 2] = [200, 1_600];
 /// Entries per second below which a stage is removed.
-const MIN_ENTRY_RATE: u64 = 3;
+const MIN_ENTRY_RATE: u64 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Log {
@@ -96,7 +96,7 @@ impl Sampler {
                 let rate = std::mem::take(&mut meter.requests).saturating_mul(1_000) / millis;
                 let lasting = std::mem::replace(&mut meter.previous_rate, rate).min(rate);
                 let index = log as usize;
-                while sampling.0[index] < 2 && lasting > MAX_ENTRY_RATE * sampling.weight(log) {
+                while STAGE_RATES.get(sampling.0[index]).is_some_and(|limit| lasting > *limit) {
                     sampling.0[index] += 1;
                 }
                 while sampling.0[index] > 0 && rate < MIN_ENTRY_RATE * sampling.weight(log) {

@@ -206,5 +206,6 @@ fn request_skips_the_extensions_of_its_node() {
     // A node with the ID `a` and one extension (field 9) named `b`.
     let encoded = b"\x0a\x08\x0a\x01a\x4a\x03\x0a\x01b";
     let node = proto::DeltaDiscoveryRequest::decode(&encoded[..]).unwrap().node.unwrap();
-    assert_eq!(node, proto::Node { id: "a".into(), ..Default::default() });
+    let extensions = Some(xds::NodeExtensions::default());
+    assert_eq!(node, proto::Node { id: "a".into(), extensions, ..Default::default() });
 }
