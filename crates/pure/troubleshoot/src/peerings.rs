@@ -143,7 +143,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         let breaks_dns = is_dns_denied && observed.is_dns_required;
         found.conclusive.extend(breaks_dns.then_some(Finding::DnsTokenDenied));
         delivery::add_findings(&reader, input, &mut found);
-calls = calls::add_findings(&reader, input, &mut found);
+        calls = calls::add_findings(&reader, input, &mut found);
         if found.conclusive.iter().all(is_informational) { Verdict::Ok } else { Verdict::Impaired }
     });
     let live = input.row.live.as_ref();
@@ -165,8 +165,8 @@ calls = calls::add_findings(&reader, input, &mut found);
         imported: &imported,
         exported: &exported,
     };
-    let Report { summary, mut details, steps } = report::render(verdict, &found, &context);
-details.extend(calls);
+    let Report { mut summary, mut details, steps } = report::render(verdict, &found, &context);
+    details.extend(calls);
     Diagnosis {
         name: peering.name.clone().into(),
         partition: peering.partition.clone(),

@@ -27,6 +27,12 @@ const MAX_INQUIRIES: usize = 12;
 /// Maximum number of failing pairs that are listed.
 const MAX_FINDINGS: usize = 10;
 
+/// The use that the mesh has recently made of a peering.
+pub(super) struct Activity {
+    pub(super) line: String,
+    pub(super) is_idle: bool,
+}
+
 /// A pair of services whose calls cross the peering.
 struct Crossing {
     pair: Pair,
@@ -84,12 +90,12 @@ fn crossings(reader: &Reader<'_>, flows: &PairFlows, peering: &Peering) -> Vec<C
     all
 }
 
-/// Adds the findings, and returns a line about the calls if the peering is used by the mesh.
+/// Adds the findings, and returns `None` for a peering that only discovery uses.
 pub(super) fn add_findings(
     reader: &Reader<'_>,
     input: &DiagnosisInput<'_>,
     found: &mut Findings,
-) -> Option<String> {
+) -> Option<Activity> {
     let peering = &input.row.peering;
     let flows = PairFlows::read(reader, input.leader, &peering.partition, &input.local_name.into());
     let all = crossings(reader, &flows, peering);
@@ -133,9 +139,7 @@ pub(super) fn add_findings(
     let mut line = match (active, silent) {
         (0, 0) => "No recent calls through the mesh.".to_owned(),
         (0, _) => "No recent calls are reported.".to_owned(),
-        _ => format!(
-            "Pairs of services with recent calls: {active}, of which {failing} have failures."
-        ),
+        _ => format!("Pairs of services with recent calls: {active}; with failures: {failing}."),
     };
     if silent > 0 {
         line += &format!(" Proxies that do not report their calls: {silent}.");
@@ -143,7 +147,7 @@ pub(super) fn add_findings(
     if outgoing > MAX_INQUIRIES {
         line += &format!(" The peer was asked about {MAX_INQUIRIES} of {outgoing} upstreams.");
     }
-    (!involved.is_empty()).then_some(line)
+    (!involved.is_empty()).then_some(Activity { line, is_idle: active == 0 && silent == 0 })
 }
 
 fn local_facts(reader: &Reader<'_>, input: &DiagnosisInput<'_>, subject: &Subject) -> Facts {

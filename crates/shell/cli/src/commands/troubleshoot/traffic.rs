@@ -9,7 +9,7 @@ use crate::client::{Response, flag_or_env};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::output::columns;
-use crate::output::findings::format_findings;
+use crate::output::findings::format_local_findings;
 use crate::output::go_json::Layout;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, Subcommand};
@@ -85,7 +85,8 @@ impl Traffic {
         let list: TrafficList = response.json().context(CONTEXT)?;
         let omissions = omissions(&list, &response, client.has_token());
         let failing = list.pairs.iter().filter(|it| it.status != Status::Ok).take(MAX_DESCRIBED);
-        let problems: Vec<_> = failing.map(|it| self.describe(it)).chain(omissions.clone()).collect();
+        let problems: Vec<_> =
+            failing.map(|it| self.describe(it)).chain(omissions.clone()).collect();
         let report = if self.format == "json" {
             let report = Report::json(&response.value().context(CONTEXT)?, Layout::Compact);
             omissions.into_iter().fold(report, |report, finding| report.notice(finding.summary))
@@ -97,7 +98,7 @@ impl Traffic {
             } else {
                 "No matching calls were reported in the last minute.".to_owned()
             };
-            let findings = (!problems.is_empty()).then(|| format_findings(&problems));
+            let findings = (!problems.is_empty()).then(|| format_local_findings(&problems));
             Report::text([table].into_iter().chain(findings).collect::<Vec<_>>().join("\n\n"))
         };
         Ok(report.exit(Status::of(&problems).exit_code()))
@@ -105,12 +106,24 @@ impl Traffic {
 
     fn describe(&self, pair: &PairTraffic) -> Finding {
         let names = [&pair.source, &pair.destination].map(|it| it.as_deref().unwrap_or(UNKNOWN));
-        let finding = Finding::new(pair.status, "traffic", format!("{}: {}", names.join(" to "), pair.summary));
+        let finding = Finding::new(
+            pair.status,
+            "traffic",
+            format!("{}: {}", names.join(" to "), pair.summary),
+        );
         if pair.source.is_none() || pair.destination.is_none() {
             return finding;
         }
-        let partition = self.http.partition.as_ref().map(|it| format!(" -partition {}", quoted(it))).unwrap_or_default();
-        finding.detail(format!("For the cause and the fix: consul troubleshoot call{partition} {}", quote_arguments(&names)))
+        let partition = self
+            .http
+            .partition
+            .as_ref()
+            .map(|it| format!(" -partition {}", quoted(it)))
+            .unwrap_or_default();
+        finding.detail(format!(
+            "For the cause and the fix: consul troubleshoot call{partition} {}",
+            quote_arguments(&names)
+        ))
     }
 }
 
@@ -120,9 +133,11 @@ fn omissions(list: &TrafficList, response: &Response, has_token: bool) -> Vec<Fi
     // A request without a token is not told that something is hidden.
     let may_hide = !has_token && response.header("x-consul-default-acl-policy") == Some("deny");
     if may_hide || response.header("x-consul-results-filtered-by-acls").is_some() {
-        findings.push(Finding::unknown("proxy.unreadable", "ACLs may hide some calls").detail(
-            "Use a token with service:read on the services and proxies, and node:read.",
-        ));
+        findings.push(
+            Finding::unknown("proxy.unreadable", "ACLs may hide some calls").detail(
+                "Use a token with service:read on the services and proxies, and node:read.",
+            ),
+        );
     }
     let TrafficList { proxies, proxies_not_reporting: silent, omitted_pairs, .. } = list;
     if *silent > 0 {
@@ -140,13 +155,15 @@ fn omissions(list: &TrafficList, response: &Response, has_token: bool) -> Vec<Fi
 }
 
 fn format_table(pairs: &[PairTraffic]) -> String {
-    let header = ["Source", "Destination", "Status", "Rate", "Success", "P50", "P95", "P99", "Main Failure"];
+    let header =
+        ["Source", "Destination", "Status", "Rate", "Success", "P50", "P95", "P99", "Main Failure"];
     columns::table([header.map(str::to_owned)].into_iter().chain(pairs.iter().map(format_row)))
 }
 
 fn format_row(pair: &PairTraffic) -> [String; 9] {
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
-    let millis = |micros: Option<u32>| or_dash(micros.map(|it| format!("{:.1} ms", f64::from(it) / 1e3)));
+    let millis =
+        |micros: Option<u32>| or_dash(micros.map(|it| format!("{:.1} ms", f64::from(it) / 1e3)));
     let latency = pair.latency_microseconds;
     let earlier = pair.failures.iter().max_by_key(|(_, count)| **count);
     let earlier = earlier.map(|(reason, _)| format!("{reason} (earlier)"));
