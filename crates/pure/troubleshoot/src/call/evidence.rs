@@ -212,10 +212,24 @@ impl Evidence {
             finding.details = Vec::from_iter(self.last_error(cause));
             finding.details.push("That hop passes the checks of this trace now.".to_owned());
         }
+        if finding.is_broken() && self.has_recovered() {
+            finding.status = Status::Unknown;
+            finding = finding.detail("No call has failed since the request. Repeat the trace.");
+        }
         if is_old {
             finding = finding.detail("No call was seen since. Make one, or send one with -path.");
         }
         finding
+    }
+
+    /// Returns `true` if the trace's request succeeded, and came clearly after the last failure.
+    fn has_recovered(&self) -> bool {
+        let is_past = |flow: &Flow| {
+            let age = flow.last_call_age.saturating_add(Duration::from_secs(1));
+            flow.last_error.as_ref().is_none_or(|error| error.age > age)
+        };
+        self.exchange.as_ref().is_some_and(|sent| !sent.has_failed())
+            && self.outbound.iter().all(|(flow, _)| is_past(flow))
     }
 
     /// Returns `true` if an earlier hop has just tested what `cause` says to fail.
@@ -259,7 +273,10 @@ impl Evidence {
             finding = finding
                 .detail(format!("{failed} of the last minute's {calls} calls failed ({reason})."));
         }
-        let listener = self.listener.iter().filter(|_| !seen.is_now() && self.exchange.is_none());
+        let listener = self
+            .listener
+            .iter()
+            .filter(|_| !seen.is_now() && self.exchange.is_none() && self.unrouted.is_empty());
         finding.details.extend(listener.map(|address| {
             format!(
                 "If the source is calling now, its calls miss the proxy: it must use {address}."

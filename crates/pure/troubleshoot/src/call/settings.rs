@@ -33,13 +33,15 @@ impl Settings {
         }
         for mut entry in entries.iter().filter_map(|it| serde_json::to_value(&**it).ok()) {
             let name = format!("{}/{}", text(&entry, "Kind"), text(&entry, "Name"));
+            let name = if name == "mesh/" { "The mesh entry".to_owned() } else { name };
             // `UpstreamConfig` is about a service's own calls, and the rest about calls to it.
-            let is_caller = text(&entry, "Kind") == "service-defaults"
-                && !is_destination(text(&entry, "Name"));
+            let is_caller =
+                text(&entry, "Kind") == "service-defaults" && !is_destination(text(&entry, "Name"));
             if let Some(fields) = entry.as_object_mut() {
                 fields.retain(|key, _| key != "Meta" && (key == "UpstreamConfig") == is_caller);
             }
-            if clear_other_services(&mut entry, &is_destination) || !name.starts_with("http-route") {
+            if clear_other_services(&mut entry, &is_destination) || !name.starts_with("http-route")
+            {
                 documents.push((name, entry));
             }
         }

@@ -68,7 +68,7 @@ impl SidecarFacts<'_> {
         if *self.liveness == Liveness::Silent && !may_lack_port {
             let summary = format!("{subject} accepts connections, but does not respond");
             return vec![Finding::broken("proxy.frozen", summary).detail(format!(
-                "It did not answer a TLS handshake within {TIMEOUT:?}, so it is frozen or \
+                "It did not react to a connection within {TIMEOUT:?}, so it is frozen or \
                  overloaded. See its log, and restart it."
             ))];
         }

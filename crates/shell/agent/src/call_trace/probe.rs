@@ -129,11 +129,20 @@ async fn request_http2(stream: impl AsyncRead + AsyncWrite + Unpin) -> Outcome {
 }
 
 /// Tests whether the process behind a sidecar's public listener runs.
-pub(super) async fn liveness(address: Option<HostPort>) -> Liveness {
+pub(super) async fn liveness(address: Option<HostPort>, is_gateway: bool) -> Liveness {
     let Some(address) = address else {
         return Liveness::Unproven("it has no public listener that can be dialed".to_owned());
     };
-    say_hello(&address, connect_routable((&*address.address, address.port))).await
+    let connecting = connect_routable((&*address.address, address.port));
+    if !is_gateway {
+        return say_hello(&address, connecting).await;
+    }
+    // A gateway would count a handshake as a failed call. It also reacts to the end of the stream.
+    let Ok(Ok(mut socket)) = timeout(TIMEOUT, connecting).await else {
+        return Liveness::Unproven(format!("cannot connect to {address}"));
+    };
+    drop(socket.shutdown().await);
+    timeout(TIMEOUT, socket.read(&mut [0])).await.map_or(Liveness::Silent, |_| Liveness::Responds)
 }
 
 async fn say_hello<S: AsyncRead + AsyncWrite + Unpin>(

@@ -81,7 +81,10 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     tracer.path.proxies.clone_from(&rows);
     let mut probes = Vec::new();
     for row in &rows {
-        probes.push(Box::pin(probe::liveness(probe_address(tracer, row).await)));
+        probes.push(Box::pin(probe::liveness(
+            probe_address(tracer, row).await,
+            gateway::is_caller(row),
+        )));
     }
     let responses = join_all(probes).await;
     let reports = tracer.try_read(&query).await.unwrap_or_default();
