@@ -74,7 +74,8 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
         let config = Config::new(format!("synthetic-{number}").into(), address, tags);
         let pool = Pool::new(config, 0, Duration::ZERO).map_err(|e| e.to_string())?;
         state.nodes.extend(pool.local_state(false).nodes);
-        agents.push(serve(&fleet, number, tcp, udp));
+        // The agents share one task, whose scheduling budget would starve some of them.
+        agents.push(tokio::task::unconstrained(serve(&fleet, number, tcp, udp)));
     }
     let measure = async {
         for member in members.as_array().into_iter().flatten() {

@@ -215,9 +215,30 @@ fn logged_failures_and_refused_joins_are_findings_until_they_end() {
     dc.launch_all();
     expect(dc.agent("dc-s1"), &[], &[]);
 
+    for line in ["tls ca create", "tls cert create -client -days 1"] {
+        let mut command = product_tests::agent::consul_command(&dc.specs["dc-s1"].binary);
+        assert!(
+            command
+                .args(line.split(' '))
+                .current_dir(scratch.dir())
+                .output()
+                .unwrap()
+                .status
+                .success()
+        );
+    }
+    let files =
+        r#"cert_file = "dc1-client-consul-0.pem"  key_file = "dc1-client-consul-0-key.pem""#;
+    dc.add_client("dc-c3", &format!("tls {{ grpc {{ {files} }} }}"));
+    expect(dc.agent("dc-c1"), &["certificate.expiring"], &["consul reload on dc-c3"]);
+
     let outsider = dc.define("other-key", Role::Client);
     outsider.join_ports = vec![contact];
     outsider.extra_hcl = ENCRYPT.replacen('Y', "Z", 1);
     dc.launch_all();
-    expect(dc.agent("dc-s1"), &["gossip.undecryptable"], &["dc-c2 could not decrypt"]);
+    expect(
+        dc.agent("dc-s1"),
+        &["certificate.expiring", "gossip.undecryptable"],
+        &["dc-c2 could not decrypt"],
+    );
 }

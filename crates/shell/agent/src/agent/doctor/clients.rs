@@ -2,14 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::{StreamExt, future::BoxFuture, stream};
+use futures_util::future::BoxFuture;
 use model::{
     Caller, Scope, Tenancy,
     acl::{Access, Permission, Resource},
     member::{Member, MemberStatus, tag},
 };
 use serde_json::Value;
-use tokio::{sync::Mutex, time::Instant};
+use tokio::{sync::Mutex, task::JoinSet, time::Instant};
 use troubleshoot::cluster::{
     agents::{AgentReport, Outcome, Probe},
     clients::{self, ClientSurvey},
@@ -90,9 +90,20 @@ async fn ask_all(agent: &Agent, allow_cached: bool) -> Outcomes {
     // If time runs out, the agents that are known to have a problem have been asked.
     members.sort_by_key(|member| member.tag(tag::STALE).is_none());
     let deadline = Instant::now() + SURVEY_TIMEOUT;
-    let calls: Vec<_> = members.into_iter().map(|member| ask(agent, member, deadline)).collect();
-    let outcomes: Outcomes =
-        Arc::new(stream::iter(calls).buffer_unordered(MAX_CONCURRENT_CALLS).collect().await);
+    // Calls that shared one task would also share its scheduling budget, which starves some.
+    let mut calls = JoinSet::new();
+    let mut outcomes = Vec::new();
+    for member in members {
+        if calls.len() >= MAX_CONCURRENT_CALLS {
+            outcomes.extend(calls.join_next().await.and_then(Result::ok));
+        }
+        let agent = agent.clone();
+        calls.spawn(async move { ask(&agent, member, deadline).await });
+    }
+    while let Some(joined) = calls.join_next().await {
+        outcomes.extend(joined.ok());
+    }
+    let outcomes = Arc::new(outcomes);
     *cache = Some((Instant::now(), Arc::clone(&outcomes)));
     outcomes
 }
