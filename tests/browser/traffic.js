@@ -54,7 +54,7 @@ test("both clusters' topologies follow the peer's decision and the real calls", 
 
   keepCalling("ticker", "quotes");
   keepCalling("broker", "quotes");
-  await expect(importer.locator(".edge", { hasText: /req\/s · \d+ ms/ })).isVisible();
+  await expect(importer.locator(".edge", { hasText: /req\/s · [\d.]+ m?s/ })).isVisible();
   await allShow("Available", /req\/s/);
   await configure("service-defaults", { Protocol: "http", LocalRequestTimeoutMs: 5 });
   await allShow("Broken", /Calls fail.*% fail/);
