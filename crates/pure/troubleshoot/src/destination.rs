@@ -11,20 +11,20 @@
 
 mod access;
 mod clues;
-mod proxies;
-mod evidence;
-mod names;
-mod explanation;
-mod observations;
-mod peer_facts;
-mod reachability;
 mod delivery;
 mod disclosure;
+mod evidence;
+mod explanation;
 mod facts;
 mod findings;
 mod gather;
+mod names;
 mod no_reply;
+mod observations;
 mod paths;
+mod peer_facts;
+mod proxies;
+mod reachability;
 mod wording;
 
 pub(crate) use delivery::{ProxyCondition, delivery_findings};

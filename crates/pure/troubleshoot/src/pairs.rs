@@ -49,15 +49,27 @@ struct Targets {
 }
 
 impl PairFlows {
-    pub(crate) fn read(reader: &Reader<'_>, leader: &dyn LeaderView, partition: &str, datacenter: &Str) -> Self {
+    pub(crate) fn read(
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+        partition: &str,
+        datacenter: &Str,
+    ) -> Self {
         let mut this = Self::default();
-        let of_kind = |kind| reader.query(&InstancesOfKind { scope: Scope::local(partition), kind });
-        for proxy in [ServiceKind::ConnectProxy].into_iter().chain(ServiceKind::GATEWAYS).flat_map(of_kind) {
+        let of_kind =
+            |kind| reader.query(&InstancesOfKind { scope: Scope::local(partition), kind });
+        for proxy in
+            [ServiceKind::ConnectProxy].into_iter().chain(ServiceKind::GATEWAYS).flat_map(of_kind)
+        {
             let row = &proxy.service;
             let traffic = proxy_traffic(reader, leader, &proxy);
             this.proxies += 1;
             if traffic.as_ref().is_none_or(|it| it.is_truncated) {
-                let name = if row.kind.is_gateway() { &row.service } else { &row.proxy.destination_service_name };
+                let name = if row.kind.is_gateway() {
+                    &row.service
+                } else {
+                    &row.proxy.destination_service_name
+                };
                 this.unreported.push(FlowEnd::new(&row.peer_name, partition, &row.namespace, name));
             }
             for flow in traffic.into_iter().flat_map(|it| it.flows) {
@@ -66,7 +78,10 @@ impl PairFlows {
                     Direction::Inbound if row.kind == ServiceKind::MeshGateway => Hop::Gateway,
                     Direction::Inbound => Hop::Destination,
                 };
-                let pair = (flow.key.source.as_ref().map(folded), flow.key.destination.as_ref().map(folded));
+                let pair = (
+                    flow.key.source.as_ref().map(folded),
+                    flow.key.destination.as_ref().map(folded),
+                );
                 this.flows.entry(pair).or_default().push((hop, flow));
             }
         }
@@ -77,13 +92,18 @@ impl PairFlows {
     /// A source names the start of a discovery chain, and a sidecar its own service. Moves the
     /// flows of the latter to the pair that the source reports.
     fn follow_chains(&mut self, reader: &Reader<'_>, datacenter: &Str) {
-        let starts = self.flows.iter().filter(|(_, flows)| flows.iter().any(|(hop, _)| *hop < Hop::Destination));
+        let starts = self
+            .flows
+            .iter()
+            .filter(|(_, flows)| flows.iter().any(|(hop, _)| *hop < Hop::Destination));
         let starts: BTreeSet<Pair> = starts.map(|(pair, _)| pair.clone()).collect();
         let mut moved = Vec::new();
         for start in &starts {
             let (Some(_), Some(destination)) = start else { continue };
             let targets = self.targets.entry(destination.clone());
-            let targets = targets.or_insert_with(|| Targets::read(reader, destination, datacenter).unwrap_or_default());
+            let targets = targets.or_insert_with(|| {
+                Targets::read(reader, destination, datacenter).unwrap_or_default()
+            });
             let ends = targets.with_failover.iter().map(|it| (start.0.clone(), Some(it.clone())));
             for end in ends.filter(|end| !starts.contains(end)) {
                 let flows = self.flows.get(&end).cloned().unwrap_or_default();
@@ -107,7 +127,10 @@ impl PairFlows {
     }
 
     /// Returns the services at which calls to `destination` end, unless they fail over.
-    pub(crate) fn targets<'a>(&'a self, destination: &'a FlowEnd) -> impl Iterator<Item = &'a FlowEnd> {
+    pub(crate) fn targets<'a>(
+        &'a self,
+        destination: &'a FlowEnd,
+    ) -> impl Iterator<Item = &'a FlowEnd> {
         let chain = self.targets.get(destination).into_iter().flat_map(|it| &it.primary);
         chain.chain((!destination.peer.is_local()).then_some(destination))
     }
@@ -115,7 +138,8 @@ impl PairFlows {
     /// Assesses the connections that a destination closed before it knew their source.
     pub(crate) fn assess_unknown_source(&self, pair: &Pair) -> Assessment {
         let flows = self.flows.get(pair).into_iter().flatten();
-        let flows = flows.filter(|(hop, flow)| *hop == Hop::Destination || flow.latest.failed() > 0);
+        let flows =
+            flows.filter(|(hop, flow)| *hop == Hop::Destination || flow.latest.failed() > 0);
         let identified: Vec<(Hop, Flow)> = flows
             .map(|(hop, flow)| {
                 let mut flow = flow.clone();
@@ -136,13 +160,21 @@ impl Targets {
             let name = peering::target_name(it);
             folded(&FlowEnd::new(&it.peer, partition, &name.namespace, &name.name))
         };
-        let primary = used_resolvers(&chain).into_iter().filter_map(|it| chain.targets.get(&it.target));
-        Some(Self { primary: primary.map(end).collect(), with_failover: chain.targets.values().map(end).collect() })
+        let primary =
+            used_resolvers(&chain).into_iter().filter_map(|it| chain.targets.get(&it.target));
+        Some(Self {
+            primary: primary.map(end).collect(),
+            with_failover: chain.targets.values().map(end).collect(),
+        })
     }
 }
 
 pub(crate) fn folded(end: &FlowEnd) -> FlowEnd {
-    FlowEnd { partition: end.partition.clone(), service: end.service.case_folded(), peer: end.peer.folded() }
+    FlowEnd {
+        partition: end.partition.clone(),
+        service: end.service.case_folded(),
+        peer: end.peer.folded(),
+    }
 }
 
 /// Query for the pairs of services with recent calls, those with the worst state first.
@@ -226,14 +258,18 @@ impl PairTraffic {
 impl TrafficQuery {
     fn selects(&self, (source, destination): &Pair) -> bool {
         let is_named = |end: Option<&FlowEnd>, name: &str| {
-            name.is_empty() || end.is_some_and(|it| it.service.name.matches(name) || it.to_string().eq_ignore_ascii_case(name))
+            name.is_empty()
+                || end.is_some_and(|it| {
+                    it.service.name.matches(name) || it.to_string().eq_ignore_ascii_case(name)
+                })
         };
         let ends = || source.iter().chain(destination);
         is_named(source.as_ref(), &self.source)
             && is_named(destination.as_ref(), &self.destination)
             && ends().any(|end| is_named(Some(end), &self.service))
             && ends().any(|end| self.peer.is_empty() || end.peer.matches(&self.peer))
-            && ends().any(|end| self.namespace.is_empty() || end.service.namespace == self.namespace)
+            && ends()
+                .any(|end| self.namespace.is_empty() || end.service.namespace == self.namespace)
     }
 }
 
@@ -244,18 +280,30 @@ impl Query for TrafficQuery {
 
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> TrafficList {
         let all = PairFlows::read(reader, leader, &self.partition, &self.datacenter);
-        let (known, unknown): (Vec<_>, Vec<_>) = all.pairs().filter(|it| self.selects(it)).partition(|it| it.0.is_some());
-        let mut found: Vec<_> = known.into_iter().map(|pair| (pair, assess_pair(reader, leader, &all, pair))).collect();
+        let (known, unknown): (Vec<_>, Vec<_>) =
+            all.pairs().filter(|it| self.selects(it)).partition(|it| it.0.is_some());
+        let mut found: Vec<_> =
+            known.into_iter().map(|pair| (pair, assess_pair(reader, leader, &all, pair))).collect();
         // The failed calls of unknown sources are probably those that a source reports.
-        let explained: BTreeSet<_> = found.iter().filter(|(_, it)| it.recent.failed() > 0).map(|(pair, _)| &pair.1).collect();
+        let explained: BTreeSet<_> = found
+            .iter()
+            .filter(|(_, it)| it.recent.failed() > 0)
+            .map(|(pair, _)| &pair.1)
+            .collect();
         let unknown = unknown.into_iter().filter(|pair| !explained.contains(&pair.1));
         found.extend(unknown.map(|pair| (pair, all.assess_unknown_source(pair))));
-        let mut pairs: Vec<_> = found.into_iter().filter_map(|(pair, it)| PairTraffic::new(pair, it)).collect();
+        let mut pairs: Vec<_> =
+            found.into_iter().filter_map(|(pair, it)| PairTraffic::new(pair, it)).collect();
         pairs.retain(|it| !self.only_failing || it.status != Status::Ok);
         pairs.sort_by_key(|it| std::cmp::Reverse(it.status.severity()));
         let omitted_pairs = pairs.len().saturating_sub(MAX_PAIRS);
         pairs.truncate(MAX_PAIRS);
-        TrafficList { pairs, omitted_pairs, proxies: all.proxies, proxies_not_reporting: all.unreported.len() }
+        TrafficList {
+            pairs,
+            omitted_pairs,
+            proxies: all.proxies,
+            proxies_not_reporting: all.unreported.len(),
+        }
     }
 
     fn required_permissions(&self, _: KeyListPolicy) -> Required {
@@ -277,9 +325,16 @@ impl Query for TrafficQuery {
 }
 
 /// Includes what a peer has said about failed calls to its service.
-fn assess_pair(reader: &Reader<'_>, leader: &dyn LeaderView, all: &PairFlows, pair: &Pair) -> Assessment {
+fn assess_pair(
+    reader: &Reader<'_>,
+    leader: &dyn LeaderView,
+    all: &PairFlows,
+    pair: &Pair,
+) -> Assessment {
     let own = assess(all.of(pair));
-    let (Some(source), Some(destination), Some(_)) = (&pair.0, &pair.1, own.cause) else { return own };
+    let (Some(source), Some(destination), Some(_)) = (&pair.0, &pair.1, own.cause) else {
+        return own;
+    };
     let at_peer = all.targets(destination).find(|it| !it.peer.is_local());
     match at_peer.and_then(|it| cached_peer_facts(reader, leader, &Subject::between(source, it))) {
         Some(facts) => assess(all.of(pair).chain(facts.flows())),

@@ -166,7 +166,14 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         exported: &exported,
     };
     let Report { mut summary, mut details, steps } = report::render(verdict, &found, &context);
-    details.extend(calls);
+    // The details of a peering without findings are printed only on request.
+    if verdict == Verdict::Ok
+        && found.inconclusive.is_empty()
+        && calls.as_ref().is_some_and(|it| it.is_idle)
+    {
+        summary += "; no recent calls";
+    }
+    details.extend(calls.map(|it| it.line));
     Diagnosis {
         name: peering.name.clone().into(),
         partition: peering.partition.clone(),

@@ -43,11 +43,11 @@ pub fn observe<'a>(
             Box::pin(ask_peer(agent, caller, &subject)).await
         };
         let (findings, facts) = match result {
-Ok(Ok(facts)) => (facts.findings(&subject), Some(facts)),
-Ok(Err(no_reply)) => (vec![no_reply.finding(&subject)], None),
-Err(error) => (vec![describe_failure(&error, &subject)], None),
-};
-Observed { findings, subject, facts }
+            Ok(Ok(facts)) => (facts.findings(&subject), Some(facts)),
+            Ok(Err(no_reply)) => (vec![no_reply.finding(&subject)], None),
+            Err(error) => (vec![describe_failure(&error, &subject)], None),
+        };
+        Observed { findings, subject, facts }
     })
 }
 

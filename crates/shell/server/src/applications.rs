@@ -27,7 +27,8 @@ pub(crate) async fn dial_applications(facts: &mut Facts, host: &Host, dial: &Pee
             refused.push(address);
         }
     }
-    let at_node = refused.iter().map(|it| is_accepted(dial, SocketAddr::new(host.address, it.port())));
+    let at_node =
+        refused.iter().map(|it| is_accepted(dial, SocketAddr::new(host.address, it.port())));
     let results = join_all(at_node).await;
     for (address, _) in refused.into_iter().zip(results).filter(|(_, it)| *it == Some(true)) {
         facts.record_listener_at_node_address(host, address);

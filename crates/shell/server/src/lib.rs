@@ -74,17 +74,17 @@ pub use error::RpcError;
 pub use leader::request::TxnOutcome;
 pub use links::{AgentToken, ClusterLinks, ClusterSecret, Gossip, JoinOutcome, SecretStore};
 pub use membership::admission::ApproveServer;
+pub use node_dials::DialRequest;
 pub use operation::{AutoConfigure, AutoConfigured, UpdateCoordinate};
 pub use operation::{
     ChangeIntention, Operate, Operation, Outcome, RemoveServer, SetPreparedQuery,
     TransferLeadership,
 };
-pub use node_dials::DialRequest;
 pub use options::{Bootstrap, ServerOptions};
 pub use peers::AcceptedStream;
 pub use peers::operations::{
-    DeletePeering, DialFromGateways, DiagnosePeerings, Establish, GenerateToken, GeneratedToken, InquireOfPeer,
-    RequestProof, RetryPeering,
+    DeletePeering, DiagnosePeerings, DialFromGateways, Establish, GenerateToken, GeneratedToken,
+    InquireOfPeer, RequestProof, RetryPeering,
 };
 pub use proxy_status::ReportProxies;
 pub use raft::OpenError;

@@ -81,7 +81,7 @@ pub struct ClusterLinks {
     pub admits_any_server: bool,
     agent_token: Option<AgentToken>,
     pub(crate) peer_dial: PeerDial,
-pub(crate) node_dials: NodeDials,
+    pub(crate) node_dials: NodeDials,
     default_allow: Arc<OnceLock<DefaultAllow>>,
 }
 
@@ -94,7 +94,7 @@ impl ClusterLinks {
             admits_any_server: false,
             agent_token: None,
             peer_dial: PeerDial::default(),
-node_dials: NodeDials::default(),
+            node_dials: NodeDials::default(),
             default_allow: Arc::default(),
         }
     }

@@ -1,10 +1,17 @@
 //! Has the agents on the nodes of mesh gateways connect to the proxies behind those gateways.
 
-use std::{net::SocketAddr, sync::{Arc, OnceLock}, time::Duration};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use model::NodeName;
-use raft::rt::{self, channel::{mpsc, oneshot}};
+use raft::rt::{
+    self,
+    channel::{mpsc, oneshot},
+};
 use troubleshoot::destination::{DialResult, GatewayDials, Reachability};
 
 const MAX_QUEUED: usize = 16;

@@ -41,9 +41,10 @@ use crate::{
     peers::{
         PeeringManager,
         operations::{
-            DeletePeering, DialFromGateways, DiagnosePeerings, Establish, GenerateToken, GeneratedToken,
-            InquireOfPeer, RequestProof, RetryPeering, delete_peering, diagnose_peerings,
-            establish, generate_token, inquire_of_peer, request_proof, retry_peering,
+            DeletePeering, DiagnosePeerings, DialFromGateways, Establish, GenerateToken,
+            GeneratedToken, InquireOfPeer, RequestProof, RetryPeering, delete_peering,
+            diagnose_peerings, establish, generate_token, inquire_of_peer, request_proof,
+            retry_peering,
         },
     },
     proxy_status::{ProxyStatuses, ReportProxies},
@@ -175,7 +176,7 @@ impl Operation {
             Self::RequestProof(_)
             | Self::DiagnosePeerings(_)
             | Self::InquireOfPeer(_)
-| Self::DialFromGateways(_)
+            | Self::DialFromGateways(_)
             | Self::RetryPeering(_)
             | Self::RenewSession(_)
             | Self::UpdateCoordinate(_)
@@ -225,7 +226,7 @@ impl Operation {
             // Checking the freshness of imported data requires only read access to the peering.
             Self::RequestProof(request) => peering_permission(Read, &request.partition),
             Self::DiagnosePeerings(request) => request.required_permissions(),
-Self::DialFromGateways(request) => request.required_permissions(),
+            Self::DialFromGateways(request) => request.required_permissions(),
             Self::InquireOfPeer(request) => request.required_permissions(),
             Self::RetryPeering(request) => peering_permission(Write, &request.partition),
             Self::DeletePeering(request) => peering_permission(Write, &request.partition),
@@ -309,7 +310,9 @@ impl OperationRouter {
             Operation::InquireOfPeer(params) => {
                 Outcome::InquireOfPeer(inquire_of_peer(&self.peerings, params).await)
             }
-Operation::DialFromGateways(params) => Outcome::DialFromGateways(params.run(&self.peerings).await),
+            Operation::DialFromGateways(params) => {
+                Outcome::DialFromGateways(params.run(&self.peerings).await)
+            }
             Operation::RetryPeering(params) => {
                 Outcome::RetryPeering(retry_peering(&self.peerings, params).await?)
             }

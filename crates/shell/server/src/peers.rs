@@ -110,7 +110,7 @@ pub(crate) struct PeeringManager {
     mirror: Arc<StreamMirror>,
     pending_routes: PendingRoutes,
     inquiries: Arc<InquiryRouter>,
-pub(crate) replies: Arc<ReplyCache>,
+    pub(crate) replies: Arc<ReplyCache>,
     /// A view that also has the status of proxies. It is built from this manager's own overlay.
     leader_view: Option<Arc<dyn SharedView>>,
 }
@@ -140,7 +140,7 @@ impl PeeringManager {
             mirror,
             pending_routes,
             inquiries,
-replies: Arc::default(),
+            replies: Arc::default(),
             leader_view: None,
         }
     }
@@ -164,7 +164,9 @@ replies: Arc::default(),
             let relayed = self.forwarder.call(leader, reply_cache::INQUIRE_METHOD, &request).await;
             relayed.unwrap_or(Err(Unchecked::NotConnected))
         };
-        rt::timeout_at(rt::now() + PASSIVE_INQUIRY_TIMEOUT, asking).await.unwrap_or(Err(Unchecked::Timeout))
+        rt::timeout_at(rt::now() + PASSIVE_INQUIRY_TIMEOUT, asking)
+            .await
+            .unwrap_or(Err(Unchecked::Timeout))
     }
 
     /// Starts the tasks that run on followers too.
@@ -177,7 +179,8 @@ replies: Arc::default(),
         self.tasks.spawn(async move { this.dispatcher.run(&this.tasks).await });
         let this = self.clone();
         self.tasks.spawn(async move {
-            let asking = this.replies.run(|key| this.inquire(key), || this.overlay().notify_readers());
+            let asking =
+                this.replies.run(|key| this.inquire(key), || this.overlay().notify_readers());
             tokio::select! {
                 biased;
                 () = this.tasks.stopping() => {}
@@ -202,9 +205,12 @@ replies: Arc::default(),
                 mirror::report(&this.replica, &this.streams, &this.dispatcher, request).await
             })
             .boxed(),
-            reply_cache::INQUIRE_METHOD => unary(body, |(id, inquiry): (Str, Inquiry)| async move {
-                Ok(this.inquiries.ask(&id, &inquiry).await)
-            }).boxed(),
+            reply_cache::INQUIRE_METHOD => {
+                unary(body, |(id, inquiry): (Str, Inquiry)| async move {
+                    Ok(this.inquiries.ask(&id, &inquiry).await)
+                })
+                .boxed()
+            }
             relay::EXCHANGE_METHOD => {
                 unary(body, |request| async move { handler.exchange_relayed(request).await })
                     .boxed()

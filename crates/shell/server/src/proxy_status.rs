@@ -22,7 +22,10 @@ use model::{
     acl::{Access::Write, Permission, Required, Resource},
     agent::ScopedId,
     member::MemberStatus,
-    mesh::{proxy_status::{ProxyStatus, ReportedStatus}, traffic::Traffic},
+    mesh::{
+        proxy_status::{ProxyStatus, ReportedStatus},
+        traffic::Traffic,
+    },
     tenancy::ALL_NAMESPACES,
 };
 use parking_lot::Mutex;
@@ -131,7 +134,8 @@ impl ProxyStatuses {
 
     pub(crate) fn traffic(&self, proxy: &CheckServiceNode) -> Option<Traffic> {
         let row = Some(&proxy.service).filter(|row| row.peer_name.is_local())?;
-        let key = ProxyKey::new(&row.partition, &proxy.node.node, &row.namespace, row.effective_id());
+        let key =
+            ProxyKey::new(&row.partition, &proxy.node.node, &row.namespace, row.effective_id());
         let (traffic, age) = self.table.lock().traffic(&key, rt::now())?;
         Some(Arc::unwrap_or_clone(traffic).aged(age))
     }
@@ -190,15 +194,15 @@ impl ProxyStatuses {
             )));
         }
         let (reported_at, valid_for) = (self.replica.now(), valid_for.min(MAX_VALIDITY));
-let mut traffic = traffic.into_iter();
+        let mut traffic = traffic.into_iter();
         let rows = proxies.into_iter().filter_map(|(namespace, id, status)| {
-let traffic = traffic.next().flatten();
+            let traffic = traffic.next().flatten();
             let names = [&partition, node.as_shared(), &namespace, &id];
             // Such a proxy stays unknown, without affecting the others of its agent.
             names.iter().all(|name| name.len() <= MAX_NAME_BYTES).then(|| Row {
                 key: ProxyKey::new(&partition, &node, &namespace, &id),
                 status: Arc::new(status.truncated()),
-traffic: traffic.map(|it| Arc::new(it.truncated())),
+                traffic: traffic.map(|it| Arc::new(it.truncated())),
                 reported_at,
                 age: Duration::ZERO,
                 valid_for,

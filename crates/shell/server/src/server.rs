@@ -74,8 +74,12 @@ impl Server {
         let peerings = PeeringManager::new(replica.clone(), ca.clone(), tasks.clone());
         let sessions = Arc::new(SessionManager::new(replica.clone()));
         let proxies = Arc::new(ProxyStatuses::new(replica.clone(), peerings.overlay()));
-        let queries =
-            Arc::new(QueryEngine::new(replica.clone(), peerings.overlay(), peerings.replies.clone(), proxies.clone()));
+        let queries = Arc::new(QueryEngine::new(
+            replica.clone(),
+            peerings.overlay(),
+            peerings.replies.clone(),
+            proxies.clone(),
+        ));
         let peerings = peerings.with_leader_view(queries.leader_view());
         let tokens = TokenWriter::new(replica.clone());
         let logins = Arc::new(LoginManager::new(replica.clone(), tokens.clone()));

@@ -17,9 +17,10 @@ use state::{Reader, Store, query::LeaderView};
 
 use super::{
     facts::{Access, Facts, MAX_PATHS, MAX_TARGETS, Path, PathKind, Paths, Target},
-names::{MAX_NAME_BYTES, plain_name},
     gather::DestinationQuery,
-reachability::GatewayDials, wording::Subject,
+    names::{MAX_NAME_BYTES, plain_name},
+    reachability::GatewayDials,
+    wording::Subject,
 };
 
 /// Maximum size of a reply, in bytes.
@@ -43,7 +44,11 @@ impl Inquiry {
             namespace: service.tenancy.namespace.clone(),
             name: service.name.clone(),
         };
-        Self { source: name(&subject.source.service), destination: name(&subject.destination), is_passive }
+        Self {
+            source: name(&subject.source.service),
+            destination: name(&subject.destination),
+            is_passive,
+        }
     }
 
     pub fn encode(&self) -> Vec<u8> {
@@ -121,8 +126,8 @@ impl Facts {
             targets: self.targets.iter().take(MAX_TARGETS).map(target).collect(),
             is_routed: self.is_routed,
             has_more_targets: self.has_more_targets || self.targets.len() > MAX_TARGETS,
-observations: self.observations.restricted(),
-reachability: self.reachability.restricted(),
+            observations: self.observations.restricted(),
+            reachability: self.reachability.restricted(),
             hints: Vec::new(),
         }
     }
@@ -154,7 +159,6 @@ fn restricted_paths(paths: &Paths, is_exported: bool) -> Paths {
         in_service: paths.in_service,
         listed: paths.listed.iter().take(MAX_PATHS).map(path).collect(),
         is_hidden: paths.is_hidden,
-stale: paths.stale,
+        stale: paths.stale,
     }
 }
-

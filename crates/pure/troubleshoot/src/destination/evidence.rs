@@ -44,8 +44,10 @@ impl Facts {
 
     /// A source that the intentions deny must not cause a connection, or learn its result.
     pub(super) fn gateway_dials(&self, proxies: &Proxies) -> GatewayDials {
-        let targets = self.targets.iter().zip(&proxies.targets).filter(|(it, _)| it.admits_source());
-        let endpoints = targets.flat_map(|(target, all)| all.iter().map(|it| (it, target.is_destination)));
+        let targets =
+            self.targets.iter().zip(&proxies.targets).filter(|(it, _)| it.admits_source());
+        let endpoints =
+            targets.flat_map(|(target, all)| all.iter().map(|it| (it, target.is_destination)));
         GatewayDials::new(&proxies.gateways, endpoints)
     }
 
@@ -70,10 +72,12 @@ impl Facts {
         for (target, proxies) in self.targets.iter_mut().zip(&proxies.targets) {
             is_complete &= !target.paths.is_hidden;
             let Some(QualifiedName { namespace, name }) = target.name.clone() else { continue };
-            let service = Service { name, tenancy: Tenancy { partition: self.partition.clone(), namespace } };
+            let service =
+                Service { name, tenancy: Tenancy { partition: self.partition.clone(), namespace } };
             for proxy in proxies {
                 let is_admitted = is_local || target.admits_source();
-                let (seen, is_reporting) = observer.read(proxy, &service, target.is_destination, is_admitted);
+                let (seen, is_reporting) =
+                    observer.read(proxy, &service, target.is_destination, is_admitted);
                 is_complete &= is_reporting || !proxy.is_in_service;
                 if seen.iter().any(|it| is_delivering(&it.flow)) {
                     clear_inconclusive_fault(target, proxy);
@@ -93,12 +97,19 @@ struct Observer<'a, 's> {
 
 impl Observer<'_, '_> {
     /// Returns the calls to `service` at `proxy`, and whether the proxy reports all of its calls.
-    fn read(&self, proxy: &Proxy, service: &Service, is_destination: bool, is_admitted: bool) -> (Vec<Observation>, bool) {
+    fn read(
+        &self,
+        proxy: &Proxy,
+        service: &Service,
+        is_destination: bool,
+        is_admitted: bool,
+    ) -> (Vec<Observation>, bool) {
         let Some(traffic) = proxy_traffic(self.reader, self.leader, &proxy.row) else {
             return (Vec::new(), false);
         };
         let Service { name, tenancy } = service;
-        let end = FlowEnd::new(&model::PeerName::local(), &tenancy.partition, &tenancy.namespace, name);
+        let end =
+            FlowEnd::new(&model::PeerName::local(), &tenancy.partition, &tenancy.namespace, name);
         let flows = traffic.flows.into_iter().filter(|flow| {
             let is_wanted = match &flow.key.source {
                 Some(source) => source.matches(self.source),
@@ -134,7 +145,12 @@ fn clear_inconclusive_fault(target: &mut Target, proxy: &Proxy) {
     for path in &mut target.paths.listed {
         let is_same = path.internal.as_ref().is_some_and(|it| it.proxy_id == proxy.row.service.id)
             && (path.node == proxy.row.node.node || path.kind == PathKind::TerminatingGateway);
-        if is_same && matches!(path.fault, Some(Fault::NoCheck | Fault::OtherAddress | Fault::BoundToLoopback)) {
+        if is_same
+            && matches!(
+                path.fault,
+                Some(Fault::NoCheck | Fault::OtherAddress | Fault::BoundToLoopback)
+            )
+        {
             path.fault = None;
         }
     }

@@ -100,7 +100,6 @@ pub(super) struct Path {
     pub(super) internal: Option<Internal>,
 }
 
-
 /// The first thing that is wrong on a path. The names are part of the protocol between peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Fault {

@@ -27,8 +27,10 @@ use syntax::spelling::closest;
 use super::{
     access,
     facts::{Facts, Fault, MAX_TARGETS, Path, PathKind, Paths, Target},
+    observations::Observations,
     paths::Rows,
-observations::Observations, proxies::{Proxies, Proxy}, reachability::{GatewayDials, Reachability},
+    proxies::{Proxies, Proxy},
+    reachability::{GatewayDials, Reachability},
 };
 use crate::{
     address::ServerMachines,
@@ -129,15 +131,19 @@ impl DestinationQuery {
             targets: Vec::new(),
             is_routed: false,
             has_more_targets: false,
-observations: Observations::default(),
-reachability: Reachability::default(),
+            observations: Observations::default(),
+            reachability: Reachability::default(),
             hints: Vec::new(),
         }
     }
 
     /// Reads the gateways, proxies and applications. Assumes that the destination is exported, and
     /// evaluates no intention.
-    pub(super) fn read_paths(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> (Facts, Proxies) {
+    pub(super) fn read_paths(
+        &self,
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+    ) -> (Facts, Proxies) {
         let mut proxies = Proxies::default();
         let partition = self.partition();
         let peer = &self.source.peer;
@@ -158,8 +164,8 @@ reachability: Reachability::default(),
         let diagnose = |proxy| diagnose(Rows { servers, ..Rows::of_proxy(proxy, leader) });
         facts.gateways = if self.may_read_all(reader, &gateways) {
             let paths;
-(paths, proxies.gateways) = gateways.iter().map(diagnose).unzip();
-sample(paths, &proxies.gateways)
+            (paths, proxies.gateways) = gateways.iter().map(diagnose).unzip();
+            sample(paths, &proxies.gateways)
         } else {
             Paths { is_hidden: true, ..Paths::default() }
         };
@@ -242,7 +248,9 @@ sample(paths, &proxies.gateways)
         let candidates = ids.filter_map(|id| chain.targets.get(id)).filter(is_local);
         let mut candidates = candidates.take(MAX_TARGETS).map(read);
         let primary = candidates.next()?;
-        let is_used = |(target, _): &(Target, Vec<Proxy>)| target.paths.in_service > 0 || target.paths.is_hidden;
+        let is_used = |(target, _): &(Target, Vec<Proxy>)| {
+            target.paths.in_service > 0 || target.paths.is_hidden
+        };
         let failover = if is_used(&primary) { None } else { candidates.find(is_used) };
         Some(failover.unwrap_or(primary))
     }
@@ -316,7 +324,7 @@ sample(paths, &proxies.gateways)
             let diagnose = |proxy| diagnose(rows(PathKind::TerminatingGateway, proxy, best));
             all.extend(gateways.iter().map(diagnose));
         }
-let (mut paths, proxies): (Vec<_>, Vec<_>) = all.into_iter().unzip();
+        let (mut paths, proxies): (Vec<_>, Vec<_>) = all.into_iter().unzip();
         paths.extend(withdrawn_sidecars(reader, leader, &service));
         target.is_registered = !instances.is_empty() || !paths.is_empty();
         target.is_empty_subset = paths.is_empty()

@@ -59,7 +59,10 @@ impl GatewayDials {
     pub const MAX_ADDRESSES: usize = 256;
 
     /// Each proxy comes with whether its service is the exported one.
-    pub(super) fn new<'p>(gateways: &[Proxy], proxies: impl Iterator<Item = (&'p Proxy, bool)>) -> Self {
+    pub(super) fn new<'p>(
+        gateways: &[Proxy],
+        proxies: impl Iterator<Item = (&'p Proxy, bool)>,
+    ) -> Self {
         let gateways = gateways.iter().filter(|it| it.is_in_service).map(|it| &it.row);
         let proxies: Vec<_> = proxies.filter(|(it, _)| it.is_in_service).collect();
         let pairs = gateways.clone().count().saturating_mul(proxies.len());
@@ -93,7 +96,13 @@ impl GatewayDials {
                 found.tested += usize::from(*result != DialResult::Untested);
                 if !matches!(result, DialResult::Connected | DialResult::Untested) {
                     found.failed += 1;
-                    found.listed.push(FailedDial { gateway: gateway.clone(), node: node.clone(), is_replicated: *is_replicated, address: Some(*address), result: *result });
+                    found.listed.push(FailedDial {
+                        gateway: gateway.clone(),
+                        node: node.clone(),
+                        is_replicated: *is_replicated,
+                        address: Some(*address),
+                        result: *result,
+                    });
                 }
             }
         }
@@ -111,17 +120,28 @@ impl Reachability {
             address: None,
             result: it.result,
         });
-        Self { pairs: self.pairs, tested: self.tested, failed: self.failed, listed: listed.collect() }
+        Self {
+            pairs: self.pairs,
+            tested: self.tested,
+            failed: self.failed,
+            listed: listed.collect(),
+        }
     }
 
     /// Says how much was tested, if a test was requested.
     pub(super) fn coverage(&self) -> Option<String> {
         let Self { pairs, tested, failed, .. } = self;
-        (*pairs > 0).then(|| format!("Tested {tested} of {pairs} connections from gateways to proxies; {failed} failed."))
+        (*pairs > 0).then(|| {
+            format!(
+                "Tested {tested} of {pairs} connections from gateways to proxies; {failed} failed."
+            )
+        })
     }
 
     pub(super) fn finding(&self, service: &str) -> Option<Finding> {
-        let on = |node: &NodeName| if node.is_empty() { String::new() } else { format!(" on node {node}") };
+        let on = |node: &NodeName| {
+            if node.is_empty() { String::new() } else { format!(" on node {node}") }
+        };
         let mut lines = self.listed.iter().map(|it| {
             let address = it.address.map(|it| format!(" at {it}")).unwrap_or_default();
             let result = match it.result {
@@ -131,7 +151,8 @@ impl Reachability {
             };
             format!(
                 "the mesh gateway{} cannot reach the proxy of {service}{}{address}: {result}",
-                on(&it.gateway), on(&it.node)
+                on(&it.gateway),
+                on(&it.node)
             )
         });
         let mut finding = Finding::broken("gateway.cannot-reach", lines.next()?);

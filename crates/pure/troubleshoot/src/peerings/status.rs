@@ -57,11 +57,12 @@ pub const fn effect_on_calls(finding: &Finding) -> Status {
         | Finding::LoopbackImported { .. }
         | Finding::CannotWrite { .. }
         | Finding::PeerCannotWrite
-| Finding::CallsFailed { is_broken: true, .. }
+        | Finding::CallsFailed { is_broken: true, .. }
         | Finding::DnsTokenDenied => Status::Broken,
-        Finding::CallsUnchecked { .. } | Finding::CallsRestricted { .. } | Finding::EndpointsUnchecked { .. } | Finding::Other => {
-            Status::Unknown
-        }
+        Finding::CallsUnchecked { .. }
+        | Finding::CallsRestricted { .. }
+        | Finding::EndpointsUnchecked { .. }
+        | Finding::Other => Status::Unknown,
         _ if is_informational(finding) => Status::Ok,
         _ => Status::Warning,
     }

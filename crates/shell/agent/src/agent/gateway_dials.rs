@@ -24,7 +24,8 @@ pub(super) async fn serve(agent: &Agent, request: Value) -> Result<Value, String
     if !has_gateway {
         return Err("no mesh gateway is registered with the agent".to_owned());
     }
-    let addresses: Vec<SocketAddr> = serde_json::from_value(request).map_err(|error| error.to_string())?;
+    let addresses: Vec<SocketAddr> =
+        serde_json::from_value(request).map_err(|error| error.to_string())?;
     let results = join_all(addresses.into_iter().take(GatewayDials::MAX_ADDRESSES).map(dial)).await;
     Ok(json!(results))
 }
@@ -36,7 +37,10 @@ async fn dial(address: SocketAddr) -> DialResult {
         Ok(Err(error)) => match error.kind() {
             ErrorKind::ConnectionRefused => DialResult::Refused,
             // Linux reports `prohibit` and `blackhole` routes as the last two.
-            ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable | ErrorKind::PermissionDenied | ErrorKind::InvalidInput => DialResult::Unreachable,
+            ErrorKind::HostUnreachable
+            | ErrorKind::NetworkUnreachable
+            | ErrorKind::PermissionDenied
+            | ErrorKind::InvalidInput => DialResult::Unreachable,
             _ => DialResult::Untested,
         },
     }

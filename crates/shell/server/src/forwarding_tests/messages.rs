@@ -71,7 +71,11 @@ async fn peering_and_mesh_operations_survive() {
         assert_eq!(run(cluster, diagnose).await.len(), 1);
     }
     let web = model::QualifiedName::in_default_namespace("web");
-    let inquiry = troubleshoot::destination::Inquiry { source: web.clone(), destination: web, is_passive: true };
+    let inquiry = troubleshoot::destination::Inquiry {
+        source: web.clone(),
+        destination: web,
+        is_passive: true,
+    };
     let inquire = crate::InquireOfPeer { partition: partition(), peer: name(), inquiry };
     assert_eq!(
         run(cluster, inquire).await.map_err(|error| error.reason),

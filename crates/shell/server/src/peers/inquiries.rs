@@ -152,11 +152,12 @@ async fn build_reply(
         rt::run_blocking(move || inquiry.read(&store, &*leader, peering, datacenter, default));
     let (mut facts, dials) = reading.await.ok()?;
     let host = Host { node: options.node_name.clone().into(), address: options.advertise };
-if !is_passive {
- let applications = dial_applications(&mut facts, &host, &options.links.peer_dial);
- let ((), reachability) = futures_util::future::join(applications, options.links.node_dials.run(&dials)).await;
- facts.record_reachability(reachability);
-}
+    if !is_passive {
+        let applications = dial_applications(&mut facts, &host, &options.links.peer_dial);
+        let ((), reachability) =
+            futures_util::future::join(applications, options.links.node_dials.run(&dials)).await;
+        facts.record_reachability(reachability);
+    }
     if replica.write_failure().is_some() {
         facts.record_write_failure();
     }

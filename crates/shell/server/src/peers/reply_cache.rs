@@ -44,7 +44,12 @@ impl ReplyCache {
         self.get_within(id, inquiry, MAX_AGE)
     }
 
-    pub(super) fn get_within(&self, id: &Str, inquiry: &[u8], max_age: Duration) -> Option<Arc<[u8]>> {
+    pub(super) fn get_within(
+        &self,
+        id: &Str,
+        inquiry: &[u8],
+        max_age: Duration,
+    ) -> Option<Arc<[u8]>> {
         let now = rt::now();
         let key = (id.clone(), inquiry.to_vec());
         let mut entries = self.entries.lock();
@@ -91,7 +96,11 @@ impl ReplyCache {
 
     /// Repeats the wanted inquiries through `ask`, and calls `notify` at most once a second if a
     /// reply has changed. Never returns.
-    pub(super) async fn run<F: Future<Output = Result<Facts, Unchecked>>>(&self, ask: impl Fn(Key) -> F, notify: impl Fn()) {
+    pub(super) async fn run<F: Future<Output = Result<Facts, Unchecked>>>(
+        &self,
+        ask: impl Fn(Key) -> F,
+        notify: impl Fn(),
+    ) {
         let mut open = FuturesUnordered::new();
         let mut has_changed = false;
         let mut notify_at = rt::now();

@@ -10,7 +10,10 @@ use std::{
 use model::{
     NodeName, Str, Timestamp,
     agent::ScopedId,
-    mesh::{proxy_status::{ProxyStatus, ReportedStatus}, traffic::{Flow, FlowKey, FlowState, Traffic, WINDOW}},
+    mesh::{
+        proxy_status::{ProxyStatus, ReportedStatus},
+        traffic::{Flow, FlowKey, FlowState, Traffic, WINDOW},
+    },
 };
 use raft::rt::Instant;
 use serde::{Deserialize, Serialize};
@@ -80,7 +83,9 @@ impl Row {
         let Traffic { flows, is_truncated } = Arc::make_mut(traffic);
         *is_truncated = true;
         flows.sort_by_key(|flow| std::cmp::Reverse(flow.state()));
-        while size > bytes && let Some(flow) = flows.pop() {
+        while size > bytes
+            && let Some(flow) = flows.pop()
+        {
             size -= flow_bytes(&flow);
         }
         flows.shrink_to_fit();
@@ -189,7 +194,7 @@ impl Table {
 
     /// Replaces a proxy's row. Returns `false` if it only repeats a status that was still valid.
     pub(super) fn insert(&mut self, mut row: Row, now: Instant) -> bool {
-self.sweep(now);
+        self.sweep(now);
         self.sequence += 1;
         let previous = self.sequences.insert(row.key.clone(), self.sequence);
         let previous = previous.and_then(|sequence| self.entries.remove(&sequence));
@@ -197,11 +202,16 @@ self.sweep(now);
         self.bytes -= previous.as_ref().map_or(0, |entry| entry.row.bytes());
         self.traffic_bytes -= previous.as_ref().map_or(0, |entry| entry.row.traffic_bytes());
         if self.traffic_bytes > SHARED_TRAFFIC_BYTES {
-            row.limit_traffic(MAX_TRAFFIC_BYTES.saturating_sub(self.traffic_bytes).min(SHARE_BYTES));
+            row.limit_traffic(
+                MAX_TRAFFIC_BYTES.saturating_sub(self.traffic_bytes).min(SHARE_BYTES),
+            );
         }
         self.traffic_bytes += row.traffic_bytes();
-        let is_repetition =
-            previous.is_some_and(|entry| !entry.is_expired(now) && entry.row.status == row.status && entry.row.failing_flows().eq(row.failing_flows()));
+        let is_repetition = previous.is_some_and(|entry| {
+            !entry.is_expired(now)
+                && entry.row.status == row.status
+                && entry.row.failing_flows().eq(row.failing_flows())
+        });
         match row.status.withdrawn {
             Some(_) => self.withdrawn.insert(row.key.clone()),
             None => self.withdrawn.remove(&row.key),
@@ -212,7 +222,7 @@ self.sweep(now);
         {
             let Entry { row, .. } = oldest.remove();
             self.bytes -= row.bytes();
-self.traffic_bytes -= row.traffic_bytes();
+            self.traffic_bytes -= row.traffic_bytes();
             self.sequences.remove(&row.key);
             self.withdrawn.remove(&row.key);
         }
@@ -249,7 +259,7 @@ mod tests {
         Row {
             key: key("Node", id),
             status: Arc::new(ProxyStatus { software: software.into(), ..ProxyStatus::default() }),
-traffic: None,
+            traffic: None,
             reported_at: Timestamp(0),
             age: Duration::ZERO,
             valid_for: 30 * SECOND,
@@ -329,8 +339,13 @@ traffic: None,
         let counts = Counts { calls: 100, ..Counts::default() };
         let flow = Flow {
             key: FlowKey { direction: Direction::Outbound, source: end.clone(), destination: end },
-            is_http: true, recent: counts.clone(), period: WINDOW, latest: counts,
-            last_call_age: Duration::ZERO, latency: None, last_error: None,
+            is_http: true,
+            recent: counts.clone(),
+            period: WINDOW,
+            latest: counts,
+            last_call_age: Duration::ZERO,
+            latency: None,
+            last_error: None,
         };
         let mut flows = vec![flow; flows];
         flows.last_mut().unwrap().latest.failures.insert(Reason::Reset, failed);

@@ -11,8 +11,11 @@ use std::{
 };
 
 use model::{
-    CheckServiceNode, Str, Timestamp, acl::Authorizer, agent::ScopedId,
-    mesh::{proxy_status::ReportedStatus, traffic::Traffic}, peering::StoredPeering,
+    CheckServiceNode, Str, Timestamp,
+    acl::Authorizer,
+    agent::ScopedId,
+    mesh::{proxy_status::ReportedStatus, traffic::Traffic},
+    peering::StoredPeering,
 };
 use raft::rt;
 use serde::{Deserialize, Serialize};
@@ -179,7 +182,7 @@ impl QueryEngine {
     pub(crate) fn new(
         replica: Replica,
         streams: StreamOverlay,
-replies: Arc<ReplyCache>,
+        replies: Arc<ReplyCache>,
         proxies: Arc<ProxyStatuses>,
     ) -> Self {
         let denies_calls_by_default = replica.options().denies_calls_by_default;

@@ -30,7 +30,8 @@ async fn agent_token_cannot_change_or_evict_the_status_of_another_node() {
             partition: "default".into(),
             node: node.into(),
             valid_for: Duration::from_secs(600),
-            proxies: proxies.collect(), traffic: Vec::new(),
+            proxies: proxies.collect(),
+            traffic: Vec::new(),
         };
         Box::pin(fixture.agent.cluster().operate(caller, report)).await
     };

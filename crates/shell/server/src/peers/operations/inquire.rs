@@ -2,8 +2,14 @@
 
 use model::{PeerName, Str, acl::Required};
 use serde::{Deserialize, Serialize};
-use state::{Reader, query::{KeyListPolicy, PeeringGet, Query}};
-use troubleshoot::{destination::{DestinationQuery, Facts, Inquiry, NoReply, Reachability, Unchecked}, observed::catalog_permissions};
+use state::{
+    Reader,
+    query::{KeyListPolicy, PeeringGet, Query},
+};
+use troubleshoot::{
+    destination::{DestinationQuery, Facts, Inquiry, NoReply, Reachability, Unchecked},
+    observed::catalog_permissions,
+};
 
 use crate::peers::PeeringManager;
 
@@ -35,7 +41,8 @@ impl DialFromGateways {
 
     pub(crate) async fn run(self, peerings: &PeeringManager) -> Reachability {
         let store = peerings.replica.store();
-        let (_, dials) = self.0.read_without_export_hints(&Reader::new(&store), &*peerings.leader_view());
+        let (_, dials) =
+            self.0.read_without_export_hints(&Reader::new(&store), &*peerings.leader_view());
         peerings.replica.options().links.node_dials.run(&dials).await
     }
 }

@@ -240,7 +240,10 @@ fn check_remaining_queries(checker: &mut RoundTripChecker) {
     checker.check(NamespaceGet { tenancy: tenancy() });
     checker.check(NamespaceList { partition: default_name() });
     checker.check(AutopilotGet);
-    checker.check(troubleshoot::pairs::TrafficQuery { partition: "default".into(), ..Default::default() });
+    checker.check(troubleshoot::pairs::TrafficQuery {
+        partition: "default".into(),
+        ..Default::default()
+    });
     checker.check(troubleshoot::proxies::ProxyStatusQuery { tenancy: tenancy(), service: None });
     checker.check(PreparedQueryList { partition: default_name() });
     checker.check(PreparedQueryGet {
