@@ -183,7 +183,9 @@ impl Reports {
         let decoded = self.decoder.decode(report, plan, self.phase.scale(), &mut self.sampler)?;
         let was_paused = self.phase.pauses_calls();
         if matches!(source, ProxySource::Catalog(_)) {
-            self.phase.on_report(&self.issued.keys.schedule, decoded.is_failure_log, now);
+            // Entries that are no failures keep no permit, but during a wait they need a limit too.
+            let is_failure = decoded.is_failure_log && (was_paused || !decoded.batches.is_empty());
+            self.phase.on_report(&self.issued.keys.schedule, is_failure, now);
         }
         if !decoded.is_failure_log || (!was_paused && self.held.is_none()) {
             return Some(decoded.batches);
