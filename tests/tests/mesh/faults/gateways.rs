@@ -102,7 +102,11 @@ pub(super) fn http() -> Vec<Fault> {
             system.freeze(Hop::Sidecar(Destination));
         })
         // The agent notices first if the sidecar has yet to acknowledge a change.
-        .broken(Destination, "inbound.slow|sidecar.unresponsive", &["frozen"]),
+        .broken(
+            Destination,
+            "inbound.slow|inbound.connect|sidecar.unresponsive",
+            &["frozen"],
+        ),
         Fault::new("the exporter's resolver redirects to a missing service", |system| {
             // The chain of a TCP export may not have other targets.
             system.use_http(&["api", "gone"]);

@@ -38,6 +38,8 @@ const SUSPICIONS: [(&str, &[Reason]); 9] = [
 pub struct Evidence {
     /// The flows of the source's proxies, each with a description of its proxy.
     pub outbound: Vec<(Flow, String)>,
+    /// The flows of the local mesh gateways to the destination, likewise.
+    pub local_gateways: Vec<(Flow, String)>,
     /// The calls to a gateway that matched no service.
     pub unrouted: Vec<Flow>,
     /// Descriptions of the source's proxies that do not report their calls.
@@ -49,6 +51,19 @@ pub struct Evidence {
     /// The request that the trace has sent.
     pub exchange: Option<Exchange>,
     pub settings: Settings,
+}
+
+/// Returns `true` if a mesh gateway could not pass calls on. Its other failures are effects.
+pub fn is_not_forwarded(flow: &Flow) -> bool {
+    matches!(
+        flow.latest.main_reason(),
+        Some(
+            Reason::ConnectFailed
+                | Reason::ConnectTimeout
+                | Reason::NoRoute
+                | Reason::NoHealthyEndpoint
+        )
+    )
 }
 
 /// Returns `true` for a probe that a proxy has ended without giving its reason.
@@ -72,15 +87,20 @@ impl Evidence {
 
     fn flows(&self) -> impl Iterator<Item = (Hop, &Flow)> {
         let later = self.destinations.iter().flat_map(|(_, facts)| facts.flows());
-        self.outbound.iter().map(|(flow, _)| (Hop::Source, flow)).chain(later)
+        let local = self.local_gateways.iter().map(|(flow, _)| (Hop::Gateway, flow));
+        self.outbound.iter().map(|(flow, _)| (Hop::Source, flow)).chain(local).chain(later)
     }
 
     /// Explains a failure of the flow at `position` in [`Self::flows`], unless it is the source's.
     fn explain_inbound(&self, position: usize, reason: Reason) -> Option<Finding> {
+        let position = position.checked_sub(self.outbound.len())?;
+        if let Some((flow, gateway)) = self.local_gateways.get(position) {
+            return Some(reasons::at_local_gateway(gateway, flow, reason));
+        }
         let mut all = self.destinations.iter().flat_map(|(subject, facts)| {
             (0..facts.flows().count()).map(move |index| (subject, facts, index))
         });
-        let (subject, facts, index) = all.nth(position.checked_sub(self.outbound.len())?)?;
+        let (subject, facts, index) = all.nth(position.checked_sub(self.local_gateways.len())?)?;
         facts.explain(subject, index, reason)
     }
 

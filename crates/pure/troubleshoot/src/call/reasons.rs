@@ -1,6 +1,6 @@
 //! Explains why the source's proxy fails calls: the setting that is involved, and the remedy.
 
-use model::mesh::traffic::Reason;
+use model::mesh::traffic::{Flow, Reason};
 
 use super::settings::Settings;
 use crate::report::Finding;
@@ -9,7 +9,8 @@ pub(super) const TLS_KEYS: &[&str] = &["TLSMinVersion", "TLSMaxVersion", "Cipher
 pub(super) const TLS_ADVICE: &str = "Give TLS.Outgoing of the caller's mesh entry a version and a \
     cipher suite that TLS.Incoming of the destination's allows, and that suit the CA's key type.";
 pub(super) const REWRITE_KEYS: &[&str] = &["PrefixRewrite", "URLRewrite", "Host", "Remove"];
-pub(super) const REWRITE_ADVICE: &str = "If the application accepts the request as it was sent, correct or remove that setting.";
+pub(super) const REWRITE_ADVICE: &str =
+    "If the application accepts the request as it was sent, correct or remove that setting.";
 
 /// Sets the code of a failure at the source's proxy, and adds its settings and remedy.
 pub(super) fn explain(mut finding: Finding, reason: Reason, settings: &Settings) -> Finding {
@@ -20,6 +21,28 @@ pub(super) fn explain(mut finding: Finding, reason: Reason, settings: &Settings)
     let advice = if lines.is_empty() { default_advice } else { advice };
     finding.details.extend(lines);
     finding.detail(advice)
+}
+
+/// Explains that the local mesh gateway `name` does not pass the calls of `flow` on to the peer.
+pub(super) fn at_local_gateway(name: &str, flow: &Flow, reason: Reason) -> Finding {
+    let endpoint = flow.last_error.as_ref().map(|error| &*error.endpoint);
+    let endpoint = endpoint.filter(|it| !it.is_empty()).unwrap_or("the address that it exports");
+    let (result, advice) = match reason {
+        Reason::ConnectTimeout => ("times out", "A firewall or a missing route drops the packets."),
+        Reason::ConnectFailed => ("fails", "A firewall rejects it, or nothing listens there."),
+        _ => {
+            let summary = format!("the local gateway {name} does not forward the calls: {reason}");
+            return Finding::broken("local-gateway.not-forwarded", summary).detail(
+                "Its token needs service:read on all services and node:read on all nodes.",
+            );
+        }
+    };
+    let summary =
+        format!("the connection from the local gateway {name} to the peer at {endpoint} {result}");
+    Finding::broken("local-gateway.cannot-reach", summary).detail(advice).detail(
+        "Allow TCP from the gateway's node to that address. If the address is wrong, the peer must \
+         correct the -wan-address of its gateway.",
+    )
 }
 
 /// Returns the fields that can cause `reason`, and the advice if one of them is set.

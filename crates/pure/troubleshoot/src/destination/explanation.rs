@@ -73,7 +73,16 @@ impl Facts {
         if matches!(reason, Reason::Denied | Reason::JwtRejected) {
             details.extend(access.into_iter().flat_map(|it| it.evidence.clone()));
         }
-        details.push(failure.advise().to_owned());
+        let is_silent = seen.kind == PathKind::MeshGateway
+            && reason == Reason::ConnectTimeout
+            && self.reachability.is_proven();
+        let advice = if is_silent {
+            "The gateway's node can connect to the proxy, so the handshake is late. Restart a \
+             frozen or overloaded proxy, or raise the service-resolver's ConnectTimeout."
+        } else {
+            failure.advise()
+        };
+        details.push(advice.to_owned());
         details.extend(self.pointer_to_details(subject));
         let commands = self.read_command(reason, clue.origin, name).into_iter().collect();
         Some(Finding { details, commands, ..Finding::broken(code, summary).actor(&*subject.peer) })

@@ -128,6 +128,11 @@ impl Reachability {
         }
     }
 
+    /// Returns `true` if every gateway has just connected to every proxy.
+    pub(super) const fn is_proven(&self) -> bool {
+        self.pairs > 0 && self.tested == self.pairs && self.failed == 0
+    }
+
     /// Says how much was tested, if a test was requested.
     pub(super) fn coverage(&self) -> Option<String> {
         let Self { pairs, tested, failed, .. } = self;

@@ -84,8 +84,8 @@ pub(super) async fn trace(
         tracer.conclude(target, verdict.with_context(&context)).await?;
     } else {
         tracer.trail.push(endpoints::usable(member, found))?;
-let instances = tracer.instances(target, true).await?;
-tracer.check_stale_health(&instances)?;
+        let instances = tracer.instances(target, true).await?;
+        tracer.check_stale_health(&instances)?;
         tracer.trail.extend(endpoints::locality(member, found))?;
         tracer.trail.extend(endpoints::limits(member))?;
         for verdict in Box::pin(dial(tracer, origin, member, target, found)).await? {
@@ -174,6 +174,7 @@ async fn dial(
     let tls = handshake.as_ref().ok();
     let mut dials = tracer.dial(target, addresses(found), tls).await;
     dials.is_local_gateway = endpoints::uses_local_gateway(member);
+    tracer.path.behind_gateways.extend(dials.is_local_gateway.then(|| target.clone()));
     dials.is_caller_elsewhere = origin.is_elsewhere;
     let mut verdicts = dials.verdicts();
     // The gateway does not say why it closed the connection, so its next hop is dialed too. From

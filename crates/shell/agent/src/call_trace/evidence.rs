@@ -1,18 +1,18 @@
 //! Gathers the calls that the proxies of a traced path have observed, and the path's settings.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use model::{
-    ServiceKind, Tenancy,
+    Scope, ServiceKind, Tenancy,
     agent::ScopedId,
-    mesh::traffic::{Direction, FlowEnd},
+    mesh::traffic::{Direction, Flow, FlowEnd},
 };
-use state::query::{ConfigEntryGet, ConfigEntryList};
+use state::query::{ConfigEntryGet, ConfigEntryList, InstancesOfKind};
 use tokio::time::{Instant, sleep, sleep_until};
 use troubleshoot::{
     call::{
         Target,
-        evidence::{Evidence, is_unexplained},
+        evidence::{Evidence, is_not_forwarded, is_unexplained},
         request,
         settings::Settings,
     },
@@ -46,8 +46,10 @@ pub(super) async fn conclude(tracer: &mut Tracer<'_>, started: Instant) {
             evidence = gather(tracer).await;
         }
         for _ in 0..MAX_RETRIES {
-            let is_open = was_closed && evidence.assess().cause.is_none() && evidence.explain_probe().is_none();
-if !is_open && !evidence.awaits_reason() {
+            let is_open = was_closed
+                && evidence.assess().cause.is_none()
+                && evidence.explain_probe().is_none();
+            if !is_open && !evidence.awaits_reason() {
                 break;
             }
             sleep(REPORT_DELAY).await;
@@ -67,10 +69,12 @@ async fn gather(tracer: &mut Tracer<'_>) -> Evidence {
     let tenancy = request.source.tenancy.clone();
     let query = ProxyStatusQuery { tenancy, service: Some(request.source.name.clone()) };
     let reports = tracer.try_read(&query).await.unwrap_or_default();
+    let local_gateways = local_gateway_flows(tracer).await;
     let path = &tracer.path;
     let mut evidence = Evidence {
         listener: path.listener.clone(),
         exchange: path.exchange.clone(),
+        local_gateways,
         ..Evidence::default()
     };
     let names = path.upstreams.iter().chain([&request.destination]);
@@ -94,7 +98,9 @@ async fn gather(tracer: &mut Tracer<'_>) -> Evidence {
                 Some(end) if ends.iter().any(|it| it.matches(end)) => {
                     evidence.outbound.push((flow, name.clone()));
                 }
-                None if row.service.kind != ServiceKind::ConnectProxy => evidence.unrouted.push(flow),
+                None if row.service.kind != ServiceKind::ConnectProxy => {
+                    evidence.unrouted.push(flow)
+                }
                 _ => {}
             }
         }
@@ -103,9 +109,34 @@ async fn gather(tracer: &mut Tracer<'_>) -> Evidence {
         }
     }
     for observed in tracer.destinations.values() {
-        evidence.destinations.extend(observed.facts.clone().map(|it| (observed.subject.clone(), it)));
+        evidence
+            .destinations
+            .extend(observed.facts.clone().map(|it| (observed.subject.clone(), it)));
     }
     evidence
+}
+
+async fn local_gateway_flows(tracer: &mut Tracer<'_>) -> Vec<(Flow, String)> {
+    let ends: Vec<FlowEnd> = tracer.path.behind_gateways.iter().map(Target::flow_end).collect();
+    let Some(partition) = ends.first().map(|end| &end.partition) else { return Vec::new() };
+    let query = InstancesOfKind { scope: Scope::local(partition), kind: ServiceKind::MeshGateway };
+    let gateways = tracer.try_read(&query).await.unwrap_or_default();
+    let names: BTreeSet<_> = gateways.iter().map(|it| it.service.service.clone()).collect();
+    let is_relevant = |flow: &Flow| {
+        is_not_forwarded(flow)
+            && flow.key.destination.as_ref().is_some_and(|to| ends.iter().any(|it| it.matches(to)))
+    };
+    let mut found = Vec::new();
+    for name in names {
+        let query =
+            ProxyStatusQuery { tenancy: Tenancy::of_partition(partition), service: Some(name) };
+        for report in tracer.try_read(&query).await.unwrap_or_default() {
+            let gateway = format!("{} on node {}", report.id, report.node);
+            let flows = report.traffic.into_iter().flat_map(|it| it.flows).filter(is_relevant);
+            found.extend(flows.map(|flow| (flow, gateway.clone())));
+        }
+    }
+    found
 }
 
 async fn settings(tracer: &mut Tracer<'_>) -> Settings {
@@ -124,7 +155,8 @@ async fn settings(tracer: &mut Tracer<'_>) -> Settings {
     keys.extend([(&partition, "proxy-defaults", "global"), (&partition, "mesh", "mesh")]);
     let mut entries = Vec::new();
     for (tenancy, kind, name) in keys {
-        let query = ConfigEntryGet { tenancy: tenancy.clone(), kind: kind.into(), name: name.into() };
+        let query =
+            ConfigEntryGet { tenancy: tenancy.clone(), kind: kind.into(), name: name.into() };
         entries.extend(tracer.try_read(&query).await.ok().flatten());
     }
     let proxies: Vec<_> = tracer.path.proxies.iter().map(|row| row.service.clone()).collect();

@@ -17,10 +17,12 @@ use troubleshoot::{
     call::{
         CallRequest, Nearby, Stopped, Target, Trail, Vantage, Verdict,
         dial::{self, Dials},
-explain, request::Exchange,
+        explain,
         peering::{self, PeeringFacts},
+        request::Exchange,
     },
-cluster::sync::stale_health, quota,
+    cluster::sync::stale_health,
+    quota,
     report::Finding,
 };
 
@@ -36,6 +38,8 @@ pub(super) struct Path {
     pub(super) proxies: Vec<CheckServiceNode>,
     /// The upstreams that lead to the destination.
     pub(super) upstreams: BTreeSet<Target>,
+    /// The imported targets that are called through the local mesh gateways.
+    pub(super) behind_gateways: BTreeSet<Target>,
     pub(super) listener: Option<String>,
     pub(super) exchange: Option<Exchange>,
 }
@@ -69,7 +73,7 @@ impl<'t> Tracer<'t> {
             options: ReadOptions::default(),
             was_filtered: false,
             destinations: BTreeMap::new(),
-path: Path::default(),
+            path: Path::default(),
         })
     }
 
@@ -224,7 +228,10 @@ path: Path::default(),
     }
 
     /// Warns of instances that get calls although their agents cannot update their health.
-    pub(super) fn check_stale_health(&mut self, instances: &[CheckServiceNode]) -> Result<(), Stopped> {
+    pub(super) fn check_stale_health(
+        &mut self,
+        instances: &[CheckServiceNode],
+    ) -> Result<(), Stopped> {
         let stale = instances.iter().filter(|instance| instance.is_health_stale());
         let nodes: BTreeSet<&str> = stale.map(|instance| instance.node.node.as_str()).collect();
         self.trail.extend(stale_health(&Vec::from_iter(nodes)))
@@ -237,16 +244,17 @@ path: Path::default(),
         let CallRequest { source, source_peer, .. } = self.request;
         let source = intention::Caller { peer: source_peer.into(), service: source.clone() };
         let peer = (!target.is_local()).then_some(&*target.peer);
-        let observed = destination::observe(self.agent, self.caller, &source, &target.service, peer);
+        let observed =
+            destination::observe(self.agent, self.caller, &source, &target.service, peer);
         let observed = observed.await;
-let hops = observed.findings.clone();
+        let hops = observed.findings.clone();
         self.destinations.insert(target.clone(), observed);
         hops
     }
 
     pub(super) async fn check_destination(&mut self, target: &Target) -> Result<(), Stopped> {
         let hops = self.destination_hops(target).await;
-self.trail.extend(hops)
+        self.trail.extend(hops)
     }
 
     /// Adds a verdict, after asking the destination for the cause of a symptom.

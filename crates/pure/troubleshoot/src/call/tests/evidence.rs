@@ -23,7 +23,8 @@ fn conclude(flow: Flow, earlier: Finding) -> Vec<Finding> {
 
 #[test]
 fn unforeseen_failure_is_broken_and_replaces_guesses() {
-    let found = conclude(flow(100, Reason::Other, 503), Finding::unknown("gateway.not-relayed", ""));
+    let found =
+        conclude(flow(100, Reason::Other, 503), Finding::unknown("gateway.not-relayed", ""));
     assert_eq!((codes(&found), Status::of(&found)), (vec!["traffic.failing"], Status::Broken));
     assert_eq!(found[0].details[0], "Seen by web-1, with endpoint 10.0.0.2:21000: its own words.");
 }
@@ -48,6 +49,19 @@ fn failure_that_a_probe_disproves_fades_with_its_age() {
     {
         let failed = aged(flow(100, Reason::ConnectFailed, 503), age);
         assert_eq!(Status::of(&conclude(failed, Finding::ok("certificate", ""))), status, "{age}");
+    }
+}
+
+#[test]
+fn report_of_the_local_gateway_replaces_the_guesses_about_a_probe() {
+    let mut blocked = Flow { is_http: false, ..flow(100, Reason::ConnectTimeout, 0) };
+    blocked.key.source = None;
+    for outbound in [vec![], vec![(flow(100, Reason::ConnectTimeout, 503), String::new())]] {
+        let local_gateways = vec![(blocked.clone(), "gw".into())];
+        let evidence = Evidence { outbound, local_gateways, ..Evidence::default() };
+        let found = evidence.conclude(&request(), vec![Finding::broken("reach.no-handshake", "")]);
+        assert_eq!(codes(&found), ["local-gateway.cannot-reach"]);
+        assert!(found[0].summary.ends_with("at 10.0.0.2:21000 times out"), "{found:?}");
     }
 }
 
