@@ -78,7 +78,12 @@ pub fn assess<'f>(flows: impl IntoIterator<Item = (Hop, &'f Flow)>) -> Assessmen
         cause = first.cause().and(cause);
     }
     let mut state = first.total.state();
-    for sum in later.iter().filter(|it| it.total.last_call_age.abs_diff(age) <= MAX_SKEW) {
+    // Failures long after the first hop's last call come from probes, or from calls that hang.
+    let is_relevant = |Sum { total, .. }: &&Sum<'_>| {
+        total.last_call_age.abs_diff(age) <= MAX_SKEW
+            || (total.last_call_age < age && total.latest.failed_for(Reason::Canceled) > 0)
+    };
+    for sum in later.iter().filter(is_relevant) {
         // A proxy that relays bytes cannot see that the call failed behind it. One that reads the
         // responses can, so it must have retried.
         let limit = if first.total.is_http { FlowState::Degraded } else { FlowState::Failing };
@@ -315,8 +320,8 @@ impl<'f> Sum<'f> {
             if status.is_some_and(is_client_error) {
                 let scaled = theirs.failed().saturating_mul(own.calls);
                 let ordinary = count.saturating_sub(scaled.div_ceil(theirs.calls.max(1)));
-own.client_errors = own.client_errors.saturating_add(ordinary);
-count -= ordinary;
+                own.client_errors = own.client_errors.saturating_add(ordinary);
+                count -= ordinary;
             }
             if count > 0 {
                 let reason = theirs.main_reason().unwrap_or(Reason::ErrorResponse);

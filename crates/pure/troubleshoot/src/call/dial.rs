@@ -82,6 +82,46 @@ impl Dials<'_> {
         stuck.filter(|_| self.is_local_gateway).map(|(address, _)| address)
     }
 
+    /// Reports a handshake that stalls behind a local gateway that responds. These are the direct
+    /// dials to the gateway's next hops, of which `frozen` does not react at all.
+    pub fn behind_gateway(&self, frozen: Option<&HostPort>) -> Verdict {
+        let target = self.target;
+        let all = |test: fn(&Outcome) -> bool| {
+            !self.outcomes.is_empty() && self.outcomes.iter().all(|(_, outcome)| test(outcome))
+        };
+        let addresses: Vec<String> = self.outcomes.iter().map(|(it, _)| it.to_string()).collect();
+        let addresses = addresses.join(", ");
+        let (place, advice, actor) = if let Some(address) = frozen {
+            (
+                format!("the peer's proxy at {address} does not respond"),
+                "It is frozen or out of file descriptors. See its log, and restart it.",
+                &*target.peer,
+            )
+        } else if all(Outcome::is_success) {
+            (
+                format!("it fails between the local mesh gateway and {addresses}"),
+                "Both respond, and a direct handshake succeeds. Check the firewall and the MTU \
+                 between their nodes, and the local gateway's log.",
+                "",
+            )
+        } else if self.outcomes.iter().any(|(_, outcome)| *outcome == Outcome::NoHandshake) {
+            (
+                format!("it fails behind the peer's gateway at {addresses}"),
+                "Both gateways respond. Restart the destination's proxy if it is frozen. Otherwise \
+                 see its log, and check the MTU of the path.",
+                &*target.peer,
+            )
+        } else {
+            (
+                format!("it fails behind the local mesh gateway, which forwards to {addresses}"),
+                "The local gateway responds. Trace from its node to test the next hop.",
+                "",
+            )
+        };
+        let summary = format!("no handshake with {target} completes: {place}");
+        Verdict::symptom(Finding::broken("reach.no-handshake", summary).detail(advice).actor(actor))
+    }
+
     pub fn verdicts(&self) -> Vec<Verdict> {
         let failures = self.outcomes.iter().filter(|(_, outcome)| !outcome.is_success());
         let first = failures.clone().min_by_key(|(_, outcome)| outcome.is_after_handshake());
@@ -284,4 +324,11 @@ impl Dials<'_> {
             self.target.to_string()
         }
     }
+}
+
+pub fn frozen_gateway(address: &HostPort) -> Verdict {
+    let summary =
+        format!("the local mesh gateway at {address} accepts connections, but does not respond");
+    let advice = "It is frozen or out of file descriptors. See its log, and restart it.";
+    Verdict::Final(Finding::broken("reach.no-handshake", summary).detail(advice))
 }

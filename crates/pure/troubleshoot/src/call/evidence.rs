@@ -82,7 +82,8 @@ impl Evidence {
         let is_source_idle = self.listener.is_some()
             && self.unreported.is_empty()
             && seen.measured_at != Some(Hop::Source);
-        if is_source_idle && !seen.is_http { Assessment::default() } else { seen }
+        let may_be_probes = !seen.is_http && seen.latest.failed_for(Reason::Canceled) == 0;
+        if is_source_idle && may_be_probes { Assessment::default() } else { seen }
     }
 
     fn flows(&self) -> impl Iterator<Item = (Hop, &Flow)> {
@@ -298,9 +299,7 @@ impl Evidence {
             .iter()
             .filter(|_| !seen.is_now() && self.exchange.is_none() && self.unrouted.is_empty());
         finding.details.extend(listener.map(|address| {
-            format!(
-                "If the source is calling now, its calls miss the proxy: it must use {address}."
-            )
+            format!("If the source is calling now, its calls hang or miss the proxy at {address}.")
         }));
         finding
     }

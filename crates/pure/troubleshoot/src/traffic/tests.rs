@@ -13,7 +13,11 @@ pub(crate) fn flow(failed: u64, reason: Reason, status: u16) -> Flow {
     let mut counts = Counts { calls: 100, ..Counts::default() };
     counts.failures.extend((failed > 0).then_some((reason, failed)));
     Flow {
-        key: FlowKey { direction: Direction::Outbound, source: end("web"), destination: end("api") },
+        key: FlowKey {
+            direction: Direction::Outbound,
+            source: end("web"),
+            destination: end("api"),
+        },
         is_http: true,
         recent: counts.clone(),
         period: Duration::from_secs(10),
@@ -51,7 +55,8 @@ fn destination_shows_who_sent_an_error_response() {
         (20, Reason::Application, 500, Status::Warning),
         (100, Reason::Application, 500, Status::Broken),
     ] {
-        let found = verdict(&flow(failed, Reason::ErrorResponse, code), &flow(failed, reason, code));
+        let found =
+            verdict(&flow(failed, Reason::ErrorResponse, code), &flow(failed, reason, code));
         assert_eq!(found, (status, Some((Hop::Destination, reason))));
     }
     let forbidden = flow(100, Reason::ErrorResponse, 403);
@@ -90,4 +95,11 @@ fn sums_the_first_hop_alone() {
         assess([(Hop::Gateway, &healthy()), (Hop::Source, &healthy()), (Hop::Source, &failing)]);
     assert_eq!((seen.rate, seen.success()), (20.0, Some(0.5)));
     assert_eq!(seen.cause.unwrap().flow, 2);
+}
+
+#[test]
+fn hanging_calls_count_before_the_source_reports_them_and_probes_do_not() {
+    let source = aged(Flow { is_http: false, ..healthy() }, 12);
+    assert_eq!(verdict(&source, &flow(100, Reason::Canceled, 0)).0, Status::Broken);
+    assert_eq!(verdict(&source, &flow(100, Reason::Denied, 0)).0, Status::Ok);
 }

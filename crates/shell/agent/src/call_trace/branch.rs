@@ -13,13 +13,18 @@ use troubleshoot::proxies::{ProxyStatusQuery, cause};
 use troubleshoot::{
     call::{
         Stopped, Target, Verdict,
+        dial::{Outcome, frozen_gateway},
         endpoints::{self, Circumstances},
         route::{self, Branch, Member},
+        sidecar::Liveness,
     },
     report::Finding,
 };
 
-use super::{probe::Handshake, tracer::Tracer};
+use super::{
+    probe::{Handshake, liveness},
+    tracer::Tracer,
+};
 
 /// The sidecar whose calls are traced.
 pub(super) struct Origin<'o> {
@@ -177,23 +182,40 @@ async fn dial(
     tracer.path.behind_gateways.extend(dials.is_local_gateway.then(|| target.clone()));
     dials.is_caller_elsewhere = origin.is_elsewhere;
     let mut verdicts = dials.verdicts();
-    // The gateway does not say why it closed the connection, so its next hop is dialed too. From
-    // another machine, that hop may be out of reach by design.
-    if dials.stuck_gateway().is_some_and(|it| dials.vantage.is_own_address(&it.address))
-        && !origin.is_elsewhere
-    {
-        let remote = tracer.read(&target.endpoints_query()).await?;
-        let beyond = tracer.dial(target, addresses(&remote), tls).await.verdicts();
-        let context = ["The local mesh gateway cannot complete the connection either.".to_owned()];
-        if let Some(cause) = beyond.into_iter().find(|verdict| verdict.finding().is_broken()) {
-            verdicts = vec![cause.with_context(&context)];
-        }
+    if let Some(gateway) = dials.stuck_gateway().filter(|_| !origin.is_elsewhere) {
+        verdicts = vec![Box::pin(locate_stall(tracer, target, gateway, tls)).await?];
     }
     if let Err(reason) = handshake {
         let summary = format!("the certificate of {target} was not checked: {reason}");
         verdicts.push(Verdict::Final(Finding::unknown("certificate.unchecked", summary)));
     }
     Ok(verdicts)
+}
+
+/// Finds the hop at which a handshake through the local `gateway` ends, by testing each alone.
+async fn locate_stall(
+    tracer: &mut Tracer<'_>,
+    target: &Target,
+    gateway: &HostPort,
+    tls: Option<&Handshake>,
+) -> Result<Verdict, Stopped> {
+    if liveness(Some(gateway.clone()), true).await == Liveness::Silent {
+        return Ok(frozen_gateway(gateway));
+    }
+    let remote = tracer.read(&target.endpoints_query()).await?;
+    let beyond = tracer.dial(target, addresses(&remote), tls).await;
+    let stalled = beyond.outcomes.iter().find(|(_, outcome)| *outcome == Outcome::NoHandshake);
+    let stalled = stalled.map(|(address, _)| address);
+    // From another machine than the gateway's, the next hop may be out of reach by design.
+    if stalled.is_none()
+        && beyond.vantage.is_own_address(&gateway.address)
+        && let Some(cause) = beyond.verdicts().into_iter().find(|it| it.finding().is_broken())
+    {
+        let context = ["The local mesh gateway cannot complete the connection either.".to_owned()];
+        return Ok(cause.with_context(&context));
+    }
+    let is_frozen = liveness(stalled.cloned(), true).await == Liveness::Silent;
+    Ok(beyond.behind_gateway(stalled.filter(|_| is_frozen)))
 }
 
 fn addresses(found: &Endpoints) -> Vec<HostPort> {
