@@ -224,7 +224,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "server",
         ],
     ),
-    ("bench", &["model", "pki", "rpc", "wire", "xds", "product-tests"]),
+    ("bench", &["gossip", "model", "pki", "rpc", "wire", "xds", "product-tests"]),
     ("chaos", &["product-tests"]),
     ("xtask", &["product-tests"]),
 ];
