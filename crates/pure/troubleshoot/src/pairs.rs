@@ -332,7 +332,9 @@ fn assess_pair(
     pair: &Pair,
 ) -> Assessment {
     let own = assess(all.of(pair));
-    let (Some(source), Some(destination), Some(_)) = (&pair.0, &pair.1, own.cause) else {
+    // A proxy that relays bytes does not see every failure behind it.
+    let may_fail = own.cause.is_some() || !own.is_http;
+    let (Some(source), Some(destination), true) = (&pair.0, &pair.1, may_fail) else {
         return own;
     };
     let at_peer = all.targets(destination).find(|it| !it.peer.is_local());

@@ -27,7 +27,7 @@ pub struct DialRequest {
 
 impl DialRequest {
     /// Leaves time for the rest of a peer's inquiry.
-    pub const TIMEOUT: Duration = Duration::from_millis(2_500);
+    pub const TIMEOUT: Duration = Duration::from_secs(3);
 }
 
 /// The queue to this server's agent, which can reach other agents. Clones share it.

@@ -20,11 +20,7 @@ pub(super) fn own() -> Vec<Fault> {
             .broken(Destination, "gateway.down", &["mesh gateway", "is down", "consul connect"])
             .peering_doctor(Destination, &["mesh gateway"]),
         Fault::new("the peer's gateway is frozen", |system| system.freeze(REMOTE))
-            .broken(
-                Destination,
-                "reach.no-handshake",
-                &["no handshake", "peer's proxy at", "frozen"],
-            )
+            .broken(Destination, "gateway.unresponsive", &["mesh gateway", "frozen"])
             .peering_doctor(Caller, &["no TLS handshake", "frozen"]),
         Fault::new("the token of the peer's gateway is deleted", |it| it.delete_token(REMOTE))
             .broken(Destination, "gateway.config", &["token was rejected", "restart it"])

@@ -173,7 +173,7 @@ impl Failure<'_> {
             }
             Reason::Reset => (
                 "inbound.reset",
-                format!("{next} closes the connections from {proxy} without a response"),
+                format!("{next} closes the connections from {proxy} without a full response"),
             ),
             Reason::Protocol => {
                 ("inbound.protocol", format!("{proxy} uses a protocol that {next} does not speak"))
@@ -244,16 +244,16 @@ impl Failure<'_> {
                  one if the service expects TLS. Otherwise check its port, Protocol and log."
             }
             (Protocol | Reset | Reason::Tls | Reason::ErrorResponse, PathKind::MeshGateway, _) => {
-                "Check that the service's own sidecar has the registered port, and that its \
-                 registration does not override the protocol of the service-defaults."
+                "Check that proxy with `consul troubleshoot proxies`, that no other program has its \
+                 port, and that its registration does not override the service's protocol."
             }
             (Protocol, ..) => {
                 "Set the protocol that the application speaks: \"http2\", \"grpc\", or \"tcp\" for \
                  TLS and any other. Check that no other program has its port."
             }
             (Reset, ..) => {
-                "See the application's log: it may crash, expect TLS or speak another protocol. \
-                 Check that no other program has its port."
+                "See the application's log: it may crash, truncate its response, expect TLS or \
+                 speak another protocol. Check that no other program has its port."
             }
             (ConnectFailed | ConnectTimeout, PathKind::MeshGateway, _) => {
                 "Allow connections from the gateway to the sidecars' ports, and check their \

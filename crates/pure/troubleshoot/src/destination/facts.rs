@@ -137,6 +137,8 @@ pub(super) enum Fault {
     Unreported,
     /// An Envoy extension of the proxy can refuse calls.
     Extension,
+    /// A terminating gateway's token lacks `service:write` on the linked service.
+    NotServed,
     /// A fault that only a later version knows.
     #[serde(other)]
     Other,

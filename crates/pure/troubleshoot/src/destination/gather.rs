@@ -11,7 +11,7 @@ use model::{
     CheckServiceNode, PeerName, QualifiedName, Scope, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
     catalog::{SIDECAR_SUFFIX, selectors::InstanceFilter},
-    config_entry::{Entries, Subset},
+    config_entry::{Entries, EntryKind, Subset, TerminatingGateway},
     intention::{Caller, Service},
     mesh::discovery_chain::{Chain, ChainNode, ChainResolver, ChainTarget, protocol},
 };
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use state::{
     Reader,
     exports::{export_chain, is_mesh_service, terminating_gateways},
-    query::{ExportedServices, KeyListPolicy, LeaderView, Query, ServiceList},
+    query::{ConfigEntryList, ExportedServices, KeyListPolicy, LeaderView, Query, ServiceList},
 };
 use syntax::spelling::closest;
 
@@ -114,6 +114,8 @@ impl DestinationQuery {
             target.access = Some(access::read(reader, &self.source, &service, self.default));
             if !target.is_registered && !target.paths.is_hidden {
                 target.hints.splice(0..0, self.registration_hint(reader, name));
+            } else if target.paths.total == 0 && !target.paths.is_hidden {
+                target.hints.extend(self.link_hint(reader, name));
             }
         }
         facts.observe(reader, leader, (&self.source, &self.destination), &proxies);
@@ -362,6 +364,24 @@ impl DestinationQuery {
         let names = registered.keys().map(|name| &**name);
         let names = names.filter(|it| **it != *name.name && !it.ends_with(SIDECAR_SUFFIX));
         closest(&name.name, names).map(|name| format!("Did you mean {name}?"))
+    }
+
+    /// Finds a terminating gateway that was probably meant to serve `name`.
+    fn link_hint(&self, reader: &Reader<'_>, name: &QualifiedName) -> Option<String> {
+        let tenancy = Tenancy::all_namespaces(self.partition());
+        let entries =
+            reader.query(&ConfigEntryList { tenancy, kind: TerminatingGateway::KIND.into() });
+        entries.iter().find_map(|entry| {
+            let gateway = entry.name();
+            let links = TerminatingGateway::of(entry)?.services.iter().map(|it| &*it.name);
+            if links.clone().any(|link| name.name.matches(link)) {
+                return Some(format!(
+                    "terminating-gateway/{gateway} links it; check that a gateway has that name."
+                ));
+            }
+            let link = closest(&name.name, links)?;
+            Some(format!("Near miss: terminating-gateway/{gateway} links {link}, not {name}."))
+        })
     }
 
     fn export_hints(&self, reader: &Reader<'_>) -> Vec<String> {

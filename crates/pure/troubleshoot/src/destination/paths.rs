@@ -20,6 +20,8 @@ use crate::{
 /// Maximum length of check output or of a maintenance reason, in characters.
 const MAX_OUTPUT_CHARS: usize = 500;
 
+const NOT_SERVED: &str = " is not served: the gateway's token needs service:write";
+
 #[derive(Clone, Copy)]
 pub(super) struct Rows<'r> {
     pub(super) kind: PathKind,
@@ -126,7 +128,15 @@ impl<'r> Rows<'r> {
             check.status.known().is_none_or(|it| it >= failing_status(row, self.only_passing))
         };
         let check = row.checks.iter().find(|check| fails(check) && is_wanted(check))?;
-        Some((fault, row, describe_check(check)))
+        let mut evidence = describe_check(check);
+        let port = row.service.port;
+        if let Some(dialed) = dialed_port(&check.output).filter(|it| {
+            port != 0 && *it != port && !check.service_id.is_empty() && &*check.kind != ALIAS_CHECK
+        }) {
+            evidence +=
+                &format!(". The check dials port {dialed}, but the instance has port {port}.");
+        }
+        Some((fault, row, evidence))
     }
 
     fn node_fault(self, row: &'r CheckServiceNode) -> Option<Found<'r>> {
@@ -200,6 +210,18 @@ impl<'r> Rows<'r> {
             return if has_no_agent { found(Fault::Unreported, None) } else { None };
         };
         let problem = status.problem.as_ref();
+        if let Some(linked) = self.application.filter(|_| self.kind == PathKind::TerminatingGateway)
+        {
+            // The proxy's agent reports this only as text.
+            let is_about = |warning: &&String| {
+                warning
+                    .split_once(NOT_SERVED)
+                    .is_some_and(|(name, _)| linked.service.service.matches(name))
+            };
+            if let Some(warning) = status.warnings.iter().find(is_about) {
+                return found(Fault::NotServed, Some(warning));
+            }
+        }
         let has_expired = status.leaf.is_some_and(|it| it.valid_before.0 <= self.leader.now().0);
         match status.state {
             ConfigState::Unresponsive => found(Fault::Unresponsive, None),
@@ -296,6 +318,11 @@ impl<'r> Rows<'r> {
             is_registered_port: self.other_registered_port().is_none(),
         })
     }
+}
+
+/// Returns the port in output such as `dial tcp 127.0.0.1:80: connect: connection refused`.
+fn dialed_port(output: &str) -> Option<u16> {
+    output.split_once("dial tcp ")?.1.split_once(": ")?.0.rsplit_once(':')?.1.parse().ok()
 }
 
 fn describe_check(check: &HealthCheck) -> String {

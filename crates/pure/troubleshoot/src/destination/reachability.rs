@@ -12,6 +12,7 @@ use super::{names::plain_name, proxies::Proxy};
 use crate::{address::shares_node_address, proxies::is_synthetic, report::Finding};
 
 const MAX_GATEWAYS: usize = 8;
+const MAX_PROXIES: usize = 256;
 const MAX_LISTED: usize = 8;
 
 /// The connections to attempt. The addresses come from the catalog, never from a request.
@@ -20,6 +21,8 @@ pub struct GatewayDials {
     nodes: Vec<NodeName>,
     /// The node of each address, and whether the source's peer imports its name.
     endpoints: BTreeMap<SocketAddr, (NodeName, bool)>,
+    /// The listeners of the gateways on `nodes`, which are dialed after the endpoints.
+    listeners: Vec<(NodeName, SocketAddr)>,
     pairs: usize,
 }
 
@@ -29,6 +32,8 @@ pub enum DialResult {
     Refused,
     Unreachable,
     Timeout,
+    /// The kernel accepted the connection, but no program noticed that it was closed.
+    Unresponsive,
     /// The attempt says nothing about the network.
     #[serde(other)]
     Untested,
@@ -42,6 +47,8 @@ pub struct Reachability {
     tested: usize,
     failed: usize,
     listed: Vec<FailedDial>,
+    /// The node of a gateway that is itself unresponsive.
+    frozen_gateway: Option<NodeName>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,7 +63,7 @@ struct FailedDial {
 }
 
 impl GatewayDials {
-    pub const MAX_ADDRESSES: usize = 256;
+    pub const MAX_ADDRESSES: usize = MAX_PROXIES + MAX_GATEWAYS;
 
     /// Each proxy comes with whether its service is the exported one.
     pub(super) fn new<'p>(
@@ -73,10 +80,14 @@ impl GatewayDials {
             let node = (proxy.row.node.node.clone(), is_exported && proxy.is_replicated);
             Some((SocketAddr::new(host.parse().ok()?, port), node))
         });
-        let endpoints: BTreeMap<_, _> = endpoints.take(Self::MAX_ADDRESSES).collect();
+        let endpoints: BTreeMap<_, _> = endpoints.take(MAX_PROXIES).collect();
         let count = if endpoints.is_empty() { 0 } else { MAX_GATEWAYS };
+        let listeners = gateways.clone().take(count).filter_map(|it| {
+            let (host, port) = it.dial_address(false);
+            Some((it.node.node.clone(), SocketAddr::new(host.parse().ok()?, port)))
+        });
         let nodes = gateways.take(count).map(|it| it.node.node.clone()).collect();
-        Self { nodes, endpoints, pairs }
+        Self { nodes, endpoints, listeners: listeners.collect(), pairs }
     }
 
     /// Returns the nodes whose agents dial.
@@ -85,13 +96,18 @@ impl GatewayDials {
     }
 
     pub fn addresses(&self) -> Vec<SocketAddr> {
-        self.endpoints.keys().copied().collect()
+        self.endpoints.keys().copied().chain(self.listeners.iter().map(|it| it.1)).collect()
     }
 
     /// Takes each node's results in the order of the addresses. Missing results are untested.
     pub fn evaluate(&self, results: &[Vec<DialResult>]) -> Reachability {
         let mut found = Reachability { pairs: self.pairs, ..Reachability::default() };
         for (gateway, results) in self.nodes.iter().zip(results) {
+            let mut own = self.listeners.iter().zip(results.iter().skip(self.endpoints.len()));
+            if own.any(|((node, _), result)| node == gateway && *result == DialResult::Unresponsive)
+            {
+                found.frozen_gateway = Some(gateway.clone());
+            }
             for ((address, (node, is_replicated)), result) in self.endpoints.iter().zip(results) {
                 found.tested += usize::from(*result != DialResult::Untested);
                 if !matches!(result, DialResult::Connected | DialResult::Untested) {
@@ -125,6 +141,7 @@ impl Reachability {
             tested: self.tested,
             failed: self.failed,
             listed: listed.collect(),
+            frozen_gateway: self.frozen_gateway.as_ref().map(|it| plain_name(it).into()),
         }
     }
 
@@ -147,6 +164,22 @@ impl Reachability {
         let on = |node: &NodeName| {
             if node.is_empty() { String::new() } else { format!(" on node {node}") }
         };
+        let frozen = |code: &str, proxy: String| {
+            let summary = format!("{proxy} accepts connections, but does not serve them");
+            Finding::broken(code, summary).detail(
+                "It is frozen, overloaded or out of file descriptors, or another program has its \
+                 port. See its log, or restart it.",
+            )
+        };
+        if let Some(node) = &self.frozen_gateway {
+            return Some(frozen("gateway.unresponsive", format!("the mesh gateway{}", on(node))));
+        }
+        if let Some(it) = self.listed.iter().find(|it| it.result == DialResult::Unresponsive) {
+            return Some(frozen(
+                "sidecar.unresponsive",
+                format!("the proxy of {service}{}", on(&it.node)),
+            ));
+        }
         let mut lines = self.listed.iter().map(|it| {
             let address = it.address.map(|it| format!(" at {it}")).unwrap_or_default();
             let result = match it.result {

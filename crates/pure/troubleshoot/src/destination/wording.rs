@@ -184,6 +184,10 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (String, String, String
         Fault::NodeAddressOnly => {
             ("application.refused".into(), format!("{application} {AT_NODE}"))
         }
+        Fault::NotServed => (
+            "gateway.config".into(),
+            format!("the token of {proxy}{on_node} lacks service:write on that service"),
+        ),
         Fault::WrongPort => (
             "application.port".into(),
             format!("{proxy}{on_node} forwards to a closed port that is not the instance's"),
@@ -257,6 +261,7 @@ fn advise(fault: Fault, node: &str, is_agentless: bool) -> String {
         Fault::ApplicationDown => "Start the application, or fix the cause of the failing check.",
         Fault::Refused => "Start the application, or correct the sidecar's local_service_address.",
         Fault::NodeAddressOnly => AT_NODE_ADVICE,
+        Fault::NotServed => "Add that rule to the policy of the gateway's token.",
         Fault::WrongPort => "Correct local_service_port, and register the service again.",
         Fault::NoCheck => "Add a health check.",
         Fault::OtherAddress => {

@@ -287,6 +287,8 @@ impl<'a> Entry<'a> {
                 "UF" if self.details.ends_with("{remote_connection_failure}") => Reason::Reset,
                 "UF" => Reason::ConnectFailed,
                 "UC" | "UR" | "LR" => Reason::Reset,
+                // A response that breaks off after its headers was in the right protocol.
+                "UPE" if self.details.starts_with("upstream_reset_after_response") => Reason::Reset,
                 "UPE" => Reason::Protocol,
                 "DPE" | "IH" => Reason::InvalidRequest,
                 "UT" | "UMSDR" | "DT" => Reason::RequestTimeout,

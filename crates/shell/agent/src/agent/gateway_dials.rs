@@ -7,7 +7,10 @@ use std::{io::ErrorKind, net::SocketAddr, time::Duration};
 use futures_util::future::join_all;
 use model::ServiceKind;
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    time::{Instant, timeout},
+};
 use troubleshoot::destination::{DialResult, GatewayDials};
 
 use super::Agent;
@@ -15,6 +18,7 @@ use super::Agent;
 pub(super) const METHOD: &str = "gateway-dials";
 /// Allows for one lost packet, which is repeated after a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn serve(agent: &Agent, request: Value) -> Result<Value, String> {
     let local = agent.local();
@@ -31,8 +35,16 @@ pub(super) async fn serve(agent: &Agent, request: Value) -> Result<Value, String
 }
 
 async fn dial(address: SocketAddr) -> DialResult {
+    let start = Instant::now();
     match timeout(CONNECT_TIMEOUT, connector::connect_routable(address)).await {
-        Ok(Ok(_)) => DialResult::Connected,
+        // After a slow connection, too little of the request's time remains for the next test.
+        Ok(Ok(_)) if start.elapsed() > CONNECT_TIMEOUT / 5 => DialResult::Connected,
+        Ok(Ok(mut stream)) => {
+            // A running proxy closes a connection that ends before the handshake.
+            drop(stream.shutdown().await);
+            let closed = timeout(CLOSE_TIMEOUT, stream.read_u8()).await;
+            if closed.is_ok() { DialResult::Connected } else { DialResult::Unresponsive }
+        }
         Err(_) => DialResult::Timeout,
         Ok(Err(error)) => match error.kind() {
             ErrorKind::ConnectionRefused => DialResult::Refused,

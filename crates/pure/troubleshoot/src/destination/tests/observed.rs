@@ -195,7 +195,12 @@ fn gateways_dial_every_proxy_but_only_for_an_admitted_source() {
     }
     let read = |east: &East| query("west").read_without_export_hints(&Reader::new(&east.0), east);
     let (mut facts, dials) = read(&east);
-    assert_eq!((dials.nodes().len(), dials.addresses().len()), (1, 20));
+    assert_eq!((dials.nodes().len(), dials.addresses().len()), (1, 21));
+    for (frozen, code) in [(0, "sidecar.unresponsive"), (20, "gateway.unresponsive")] {
+        let mut results = vec![DialResult::Connected; 21];
+        results[frozen] = DialResult::Unresponsive;
+        assert_eq!(dials.evaluate(&[results]).restricted().finding("api").unwrap().code, code);
+    }
     let results = [vec![DialResult::Connected; 19], vec![DialResult::Timeout]].concat();
     facts.record_reachability(dials.evaluate(&[results]));
     assert!(last(&facts.findings(&subject("west", ""))).summary.contains("at 10.9.0.1:21000"));
@@ -204,6 +209,36 @@ fn gateways_dial_every_proxy_but_only_for_an_admitted_source() {
 
     east.intentions(&json!([{"Name": "web", "Peer": "west", "Action": "deny"}]));
     assert!(read(&east).1.nodes().is_empty());
+}
+
+#[test]
+fn names_a_terminating_gateways_misspelled_link_and_missing_permission() {
+    let mut east = East::default();
+    east.application(&[check("alive", "api-1", "passing")]);
+    east.export("west");
+    east.register(&json!({"Kind": "terminating-gateway", "Service": "out", "Port": 1}), &[]);
+    let entry =
+        |it| json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": it}]});
+    east.write(&entry("apii"));
+    assert!(last(&east.own_view("")).details[0].contains("out links apii, not api"));
+    east.write(&entry("api"));
+    for name in ["api", "db"] {
+        let warning =
+            format!("{name} is not served: the gateway's token needs service:write on it");
+        east.1 = Some(ProxyStatus { warnings: vec![warning], ..ProxyStatus::default() });
+        assert_eq!(last(&east.peer_view()).summary.contains("lacks service:write"), name == "api");
+    }
+}
+
+#[test]
+fn notes_a_failing_check_of_another_port() {
+    for port in [8080, 8081] {
+        let mut east = East::healthy();
+        let mut alive = check("alive", "api-1", "critical");
+        alive["Output"] = json!(format!("dial tcp [::1]:{port}: connect: connection refused"));
+        east.application(&[alive]);
+        assert_eq!(last(&east.own_view("")).details[0].contains("has port 8080"), port != 8080);
+    }
 }
 
 proptest! {

@@ -76,7 +76,7 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
         ))
         .with_detail(format!(
             "{}: {peer} can only connect directly, and intentions do not apply. Register a \
-             sidecar, or delete the intention.",
+             sidecar, link it to a terminating gateway, or delete the intention.",
             names(services)
         )),
         Finding::DnsTokenDenied => Report::new(
