@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use http::Method;
 use mesh::traffic::Report;
-use proxy::Counters;
 use tokio::sync::watch::Receiver;
 use tokio::time::{sleep, timeout};
 
@@ -22,26 +21,33 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// it is empty, which tells an idle proxy from one that cannot report.
 ///
 /// A report that fails is dropped, because the agent would take its calls for current ones later.
+/// If it had failures, the next one says that calls are missing, so that they do not read as idle.
 pub(crate) async fn report_calls(
     connect: ClientFactory<'_>,
     id: &str,
     position: Receiver<Position>,
-    counters: &Counters,
+    mut take_calls: impl FnMut() -> Option<Report>,
 ) {
     let path = format!("/v1/agent/connect/proxy-traffic/{id}");
     let mut accepted_stream = None;
     let mut ignored_stream = None;
     let mut cached_client = None;
+    let mut has_lost_failures = false;
     loop {
         let is_starting = position.borrow().total == 0;
         sleep(if is_starting { STARTUP_INTERVAL } else { INTERVAL }).await;
         let stream = position.borrow().stream;
-        let Some(report) = counters.take_calls() else { continue };
+        let Some(report) = take_calls() else { continue };
         let is_known = accepted_stream == Some(stream);
-        if ignored_stream == Some(stream) || is_known && report.batches.is_empty() {
+        let is_truncated = report.is_truncated || is_known && has_lost_failures;
+        if ignored_stream == Some(stream) || is_known && report.batches.is_empty() && !is_truncated
+        {
             continue;
         }
-        let Ok(body) = serde_json::to_value(Report { stream, ..report }) else { continue };
+        has_lost_failures |= report.batches.iter().any(|batch| batch.counts.failed() > 0);
+        let Ok(body) = serde_json::to_value(Report { stream, is_truncated, ..report }) else {
+            continue;
+        };
         // A new stream may have a new token.
         let Ok(client) = cached_client.take().filter(|_| is_known).map_or_else(connect, Ok) else {
             continue;
@@ -51,7 +57,11 @@ pub(crate) async fn report_calls(
         // An idle connection would count against the agent's limit per client address.
         client.close_idle_connection();
         match result {
-            Ok(Ok(_)) => (accepted_stream, cached_client) = (Some(stream), Some(client)),
+            Ok(Ok(_)) => {
+                accepted_stream = Some(stream);
+                cached_client = Some(client);
+                has_lost_failures = false;
+            }
             // The stream has ended, or the agent's `http_config` rejects reports.
             Ok(Err(ApiError::Status { code: 404 | 409, .. })) => ignored_stream = Some(stream),
             Ok(Err(ApiError::Status { code: 403, .. })) if !is_known => {
@@ -60,5 +70,58 @@ pub(crate) async fn report_calls(
             Ok(Err(error)) => tracing::debug!("cannot report calls to the agent: {error}"),
             Err(_) => tracing::debug!("the report of calls to the agent timed out"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+    use std::future::{pending, ready};
+    use std::rc::Rc;
+
+    use bytes::Bytes;
+    use mesh::traffic::Batch;
+    use model::mesh::traffic::{Direction, FlowKey, Reason};
+
+    use super::*;
+    use crate::errors::SessionError;
+    use crate::transport::{Lines, Pending, Transport};
+
+    /// Notes whether each report is truncated, and responds only to empty ones.
+    struct FakeAgent(Rc<RefCell<Vec<bool>>>);
+
+    impl Transport for FakeAgent {
+        fn send(&self, request: &ApiRequest<'_>) -> Pending<'_, Bytes> {
+            let report: Report = serde_json::from_value(request.body.unwrap().clone()).unwrap();
+            self.0.borrow_mut().push(report.is_truncated);
+            if report.batches.is_empty() {
+                Box::pin(ready(Ok(Bytes::new())))
+            } else {
+                Box::pin(pending())
+            }
+        }
+
+        fn open_stream(&self, _: &ApiRequest<'_>) -> Pending<'_, Box<dyn Lines>> {
+            unreachable!("a report opens no stream")
+        }
+
+        fn close_idle_connection(&self) {}
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn agent_learns_once_that_a_report_with_failures_was_lost() {
+        let received = Rc::new(RefCell::new(Vec::new()));
+        let connect = || -> Result<Box<dyn Transport>, SessionError> {
+            Ok(Box::new(FakeAgent(Rc::clone(&received))))
+        };
+        let key = FlowKey { direction: Direction::Inbound, source: None, destination: None };
+        let mut failed = Batch::new(key, true);
+        failed.counts.failures.insert(Reason::Reset, 1);
+        let mut calls = [Vec::new(), vec![failed]].into_iter();
+        let take =
+            || Some(Report { batches: calls.next().unwrap_or_default(), ..Report::default() });
+        let (_sender, position) = tokio::sync::watch::channel(Position::default());
+        timeout(30 * INTERVAL, report_calls(&connect, "p", position, take)).await.unwrap_err();
+        assert_eq!(*received.borrow(), [false, false, true]);
     }
 }

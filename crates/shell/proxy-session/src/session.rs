@@ -89,7 +89,8 @@ impl<'s> Session<'s> {
         let forwarded = position.subscribe();
         let acknowledging = async {
             if let ProxySource::Registered(id) = source {
-                let reporting = report_calls(connect, id, forwarded.clone(), &counters);
+                let reporting =
+                    report_calls(connect, id, forwarded.clone(), || counters.take_calls());
                 tokio::join!(acknowledge_updates(connect, id, forwarded, &counters), reporting);
             }
         };

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap,
     fmt::Display,
     io,
+    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -46,18 +47,62 @@ pub(crate) struct FlowStats {
     /// Set if the last response came before the caller had sent anything.
     pub(crate) greets: AtomicBool,
     idle_reports: AtomicU64,
-    /// Requests that have begun since the last call ended.
-    waiting: AtomicU64,
+    /// The number of the next request.
+    next_request: AtomicU64,
     unreported: Mutex<Unreported>,
 }
 
 #[derive(Debug)]
 struct Unreported {
     batch: Batch,
-    /// The value of `waiting` at the previous report.
-    waiting: u64,
-    stalled_reports: u64,
+    stall: Stall,
+}
+
+/// Counts the requests to a hung next hop as they arrive. Without a timeout, they may never end.
+#[derive(Debug, Default)]
+struct Stall {
+    /// The number of the first request since the previous report.
+    first_new: u64,
+    /// How many of the requests from `first_new` on have ended.
+    ended_new: u64,
+    reports: u64,
     max_latency: Duration,
+    /// The requests that were counted while they waited, and are not counted again at their end.
+    counted: Range<u64>,
+    /// The failure with which a waiting request last ended, and with which the others likely will.
+    cause: Option<Box<LastError>>,
+}
+
+impl Stall {
+    const fn is_detected(&self) -> bool {
+        self.reports >= STALLED_REPORTS + 2 * self.max_latency.as_secs()
+    }
+
+    /// Notes the end of a request. Returns `false` if it has been counted.
+    fn end(&mut self, request: u64) -> bool {
+        self.ended_new += u64::from(request >= self.first_new);
+        !self.counted.contains(&request)
+    }
+
+    fn count_waiting(&mut self, next_request: u64, batch: &mut Batch) {
+        let first = std::mem::replace(&mut self.first_new, next_request);
+        let waiting = (next_request - first).saturating_sub(std::mem::take(&mut self.ended_new));
+        if !self.is_detected() {
+            let has_calls = batch.counts.calls > 0;
+            self.reports = if has_calls { 0 } else { self.reports + u64::from(waiting > 0) };
+            if !self.is_detected() {
+                return;
+            }
+            self.counted.start = first;
+            self.cause = None;
+        }
+        self.counted.end = next_request;
+        if waiting > 0 {
+            let unknown =
+                || failure(Reason::Other, "requests are waiting, and none gets a response");
+            batch.add(waiting, None, Some(self.cause.as_deref().cloned().unwrap_or_else(unknown)));
+        }
+    }
 }
 
 /// Describes a failed call. `detail` must hold no part of a request.
@@ -113,37 +158,61 @@ impl Flows {
 impl FlowStats {
     fn new(spec: &FlowSpec) -> Arc<Self> {
         let batch = Batch::new(spec.key.clone(), spec.is_http);
-        let unreported =
-            Unreported { batch, waiting: 0, stalled_reports: 0, max_latency: Duration::ZERO };
+        let unreported = Unreported { batch, stall: Stall::default() };
         Arc::new(Self {
             reaches_application: spec.reaches_application,
             responds: AtomicBool::new(false),
             greets: AtomicBool::new(false),
             idle_reports: AtomicU64::new(0),
-            waiting: AtomicU64::new(0),
+            next_request: AtomicU64::new(0),
             unreported: Mutex::new(unreported),
         })
     }
 
-    pub(crate) fn begin_request(&self) {
-        self.waiting.fetch_add(1, Relaxed);
+    /// Returns the number of a new request.
+    pub(crate) fn begin_request(&self) -> u64 {
+        self.next_request.fetch_add(1, Relaxed)
     }
 
+    /// Records a connection.
     pub(crate) fn record(&self, latency: Option<Duration>, error: Option<LastError>) {
-        self.record_response(latency, error, false);
+        self.unreported.lock().batch.add(1, latency, error);
     }
 
-    pub(crate) fn record_response(
+    /// Records a request that has ended without a response of the next hop.
+    pub(crate) fn record_unanswered(
         &self,
+        request: u64,
         latency: Option<Duration>,
         error: Option<LastError>,
-        is_4xx: bool,
     ) {
-        let mut unreported = self.unreported.lock();
-        unreported.batch.counts.client_errors += u64::from(is_4xx && error.is_none());
-        self.waiting.store(0, Relaxed);
-        unreported.max_latency = unreported.max_latency.max(latency.unwrap_or_default());
-        unreported.batch.add(1, latency, error);
+        let Unreported { batch, stall } = &mut *self.unreported.lock();
+        if request < stall.first_new && stall.is_detected() {
+            stall.cause = error.clone().map(Box::new);
+        }
+        if stall.end(request) {
+            batch.add(1, latency, error);
+        }
+    }
+
+    /// Records the next hop's response. Returns `true` if it was counted as a success.
+    pub(crate) fn record_response(
+        &self,
+        request: u64,
+        latency: Duration,
+        error: Option<LastError>,
+        is_4xx: bool,
+    ) -> bool {
+        let Unreported { batch, stall } = &mut *self.unreported.lock();
+        stall.reports = 0;
+        stall.max_latency = stall.max_latency.max(latency);
+        if !stall.end(request) {
+            return false;
+        }
+        let is_success = error.is_none();
+        batch.counts.client_errors += u64::from(is_4xx && is_success);
+        batch.add(1, Some(latency), error);
+        is_success
     }
 
     /// Records the failure of a call that was counted as a success when its response began.
@@ -154,19 +223,8 @@ impl FlowStats {
     }
 
     fn take(&self) -> Option<Batch> {
-        let Unreported { batch, waiting, stalled_reports, max_latency } =
-            &mut *self.unreported.lock();
-        let earlier = std::mem::replace(waiting, self.waiting.load(Relaxed));
-        if batch.counts.calls > 0 {
-            *stalled_reports = 0;
-        } else if *waiting > earlier {
-            // Requests have no default timeout, so those to a hung application may never end.
-            *stalled_reports += 1;
-            if *stalled_reports >= STALLED_REPORTS + 2 * max_latency.as_secs() {
-                let detail = format!("{waiting} requests are waiting, and none gets a response");
-                batch.add(*waiting - earlier, None, Some(failure(Reason::Other, detail)));
-            }
-        }
+        let Unreported { batch, stall } = &mut *self.unreported.lock();
+        stall.count_waiting(self.next_request.load(Relaxed), batch);
         let empty =
             (batch.counts.calls > 0).then(|| Batch::new(batch.key.clone(), batch.is_http))?;
         Some(std::mem::replace(batch, empty))

@@ -16,6 +16,8 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Call {
     counted: Option<(Arc<FlowStats>, Instant)>,
+    /// The request's number in its flow.
+    number: u64,
     /// The endpoint of the current attempt.
     pub(super) target: Option<Target>,
     /// The failure of that attempt, if more is known about it than its [`LocalReply`] says.
@@ -24,22 +26,18 @@ pub(super) struct Call {
 
 impl Call {
     pub(super) fn begin(flow: Option<Arc<FlowStats>>) -> Self {
-        let flow = flow.inspect(|flow| flow.begin_request());
-        Self { counted: flow.map(|flow| (flow, Instant::now())), target: None, cause: None }
+        let number = flow.as_ref().map_or(0, |flow| flow.begin_request());
+        Self { counted: flow.map(|flow| (flow, Instant::now())), number, target: None, cause: None }
     }
 
     /// Counts the next hop's response. Returns the flow of a success, whose body may yet fail.
     pub(super) fn respond<B>(&mut self, response: &Response<B>) -> Option<Arc<FlowStats>> {
         let (flow, started_at) = self.counted.take()?;
         let error = status_failure(&flow, response.status().as_u16(), response.headers());
-        let is_success = error.is_none();
         let error = error.map(|error| self.locate(error));
-        flow.record_response(
-            Some(Instant::now().duration_since(started_at)),
-            error,
-            response.status().is_client_error(),
-        );
-        is_success.then_some(flow)
+        let latency = Instant::now().duration_since(started_at);
+        flow.record_response(self.number, latency, error, response.status().is_client_error())
+            .then_some(flow)
     }
 
     pub(super) fn reply(&mut self, reply: &LocalReply) {
@@ -49,7 +47,7 @@ impl Call {
             let error = self.cause.take().map_or_else(|| failure(reason, text), |cause| *cause);
             self.locate(LastError { http_status: Some(status.as_u16()), ..error })
         });
-        flow.record(Some(Instant::now().duration_since(started_at)), error);
+        flow.record_unanswered(self.number, Some(Instant::now().duration_since(started_at)), error);
     }
 
     fn locate(&self, error: LastError) -> LastError {
@@ -65,7 +63,11 @@ impl Drop for Call {
                 "the caller gave up after {:.1?}",
                 Instant::now().duration_since(started_at)
             );
-            flow.record(None, Some(self.locate(failure(Reason::Canceled, detail))));
+            flow.record_unanswered(
+                self.number,
+                None,
+                Some(self.locate(failure(Reason::Canceled, detail))),
+            );
         }
     }
 }

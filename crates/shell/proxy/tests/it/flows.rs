@@ -144,4 +144,20 @@ async fn requests_that_pile_up_fail_but_one_long_request_does_not() {
     let (client, _server) = waiting.remove(0);
     drop(client);
     assert_eq!(next_call(&proxy).await, Some(Reason::Canceled));
+
+    // A new request is counted on arrival with that reason, and not again when it ends.
+    let mut client = proxy.client().await;
+    client.get("/", "").await;
+    let mut server = proxy.server().await;
+    server.head().await;
+    assert_eq!(next_call(&proxy).await, Some(Reason::Canceled));
+    server.respond(200, "late").await;
+    client.response().await;
+    assert_eq!(proxy.counters.take_calls().unwrap().batches, []);
+
+    let (mut client, mut server) = waiting.remove(0);
+    server.head().await;
+    server.respond(200, "late").await;
+    client.response().await;
+    assert_eq!(next_call(&proxy).await, None);
 }
