@@ -18,6 +18,9 @@ use crate::report::Status;
 /// Maximum difference between the ages that two proxies report for the same call.
 const MAX_SKEW: Duration = Duration::from_secs(5);
 
+/// Number of calls from which one proxy's failures count apart from the sum.
+const MIN_CALLS: u64 = 3;
+
 /// The position of a proxy on the path of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -77,7 +80,7 @@ pub fn assess<'f>(flows: impl IntoIterator<Item = (Hop, &'f Flow)>) -> Assessmen
         first.attribute_responses(&destination.total, cause);
         cause = first.cause().and(cause);
     }
-    let mut state = first.total.state();
+    let mut state = first.state();
     // Failures long after the first hop's last call come from probes, or from calls that hang.
     let is_relevant = |Sum { total, .. }: &&Sum<'_>| {
         total.last_call_age.abs_diff(age) <= MAX_SKEW
@@ -87,8 +90,8 @@ pub fn assess<'f>(flows: impl IntoIterator<Item = (Hop, &'f Flow)>) -> Assessmen
         // A proxy that relays bytes cannot see that the call failed behind it. One that reads the
         // responses can, so it must have retried.
         let limit = if first.total.is_http { FlowState::Degraded } else { FlowState::Failing };
-        if sum.total.state().min(limit) > state && !sum.has_only_error_responses() {
-            state = sum.total.state().min(limit);
+        if sum.state().min(limit) > state && !sum.has_only_error_responses() {
+            state = sum.state().min(limit);
             cause = sum.cause().map(|effect| root_cause(effect, age, &all));
             if !first.total.is_http {
                 first = sum.clone();
@@ -131,6 +134,7 @@ impl Assessment {
         let is_current = self.last_call_age.is_some_and(|age| age <= CURRENT_AGE);
         let fails_most = self.latest.failed().saturating_mul(2) >= self.latest.calls;
         match self.state {
+            FlowState::Succeeding if self.has_mostly_client_errors() => Status::Warning,
             FlowState::Idle | FlowState::Succeeding => Status::Ok,
             FlowState::ApplicationErrors if fails_most && is_current => Status::Broken,
             FlowState::ApplicationErrors if fails_most => Status::Unknown,
@@ -144,6 +148,10 @@ impl Assessment {
     /// Returns `true` if the source has just made calls, and all of them succeeded.
     pub fn is_succeeding_now(&self) -> bool {
         self.measured_at == Some(Hop::Source) && self.latest.failed() == 0 && self.is_now()
+    }
+
+    pub const fn has_mostly_client_errors(&self) -> bool {
+        self.latest.client_errors > self.latest.calls / 2
     }
 
     /// Returns `true` if a call has just been made.
@@ -164,6 +172,10 @@ impl Assessment {
         let when = if age > MAX_SKEW { format!(" {}s ago", age.as_secs()) } else { String::new() };
         let total = self.latest.calls;
         match (self.cause, self.latest.failed()) {
+            (None, _) if self.has_mostly_client_errors() => {
+                let share = format!("{} of the latest {total} {calls}", self.latest.client_errors);
+                format!("the application answers {share} with a 4xx status")
+            }
             (None, _) => format!("the latest {calls} succeeded{when}"),
             (Some(cause), 0) => format!("some attempts failed{when}: {}", cause.describe()),
             (Some(cause), failed) => {
@@ -291,6 +303,27 @@ impl<'f> Sum<'f> {
         Some(sum)
     }
 
+    fn state(&self) -> FlowState {
+        let latest = &self.total.latest;
+        let is_cut_off = |Seen { flow, .. }: &Seen<'_>| {
+            let own =
+                flow.latest.failed().saturating_sub(flow.latest.failed_for(Reason::ErrorResponse));
+            flow.state() == FlowState::Failing && own >= flow.latest.calls.max(MIN_CALLS)
+        };
+        let canceled = latest.failed_for(Reason::Canceled);
+        match self.total.state() {
+            // The other callers' successes must not hide one whose calls all fail.
+            _ if self.hop == Hop::Source && self.current.iter().any(is_cut_off) => {
+                FlowState::Failing
+            }
+            // Callers also give up for reasons of their own, and such calls are reported late.
+            FlowState::Failing if canceled == latest.failed() && canceled <= latest.calls / 4 => {
+                FlowState::Degraded
+            }
+            state => state,
+        }
+    }
+
     fn cause(&self) -> Option<Cause> {
         // The mesh's failures come first if they alone make the flow fail.
         let blames_mesh = self.total.state() > FlowState::ApplicationErrors;
@@ -317,9 +350,11 @@ impl<'f> Sum<'f> {
         for (own, theirs) in [(recent, &destination.recent), (latest, &destination.latest)] {
             let Some(mut count) = own.failures.remove(&Reason::ErrorResponse) else { continue };
             // The destination counts the application's own 4xx responses as successes.
-            if status.is_some_and(is_client_error) {
-                let scaled = theirs.failed().saturating_mul(own.calls);
-                let ordinary = count.saturating_sub(scaled.div_ceil(theirs.calls.max(1)));
+            if status.is_some_and(is_client_error) && theirs.client_errors > 0 {
+                let scaled = |it: u64| it.saturating_mul(own.calls).div_ceil(theirs.calls.max(1));
+                // The two periods differ, so the shares agree only roughly.
+                let plausible = scaled(theirs.client_errors).saturating_mul(2);
+                let ordinary = count.saturating_sub(scaled(theirs.failed())).min(plausible);
                 own.client_errors = own.client_errors.saturating_add(ordinary);
                 count -= ordinary;
             }

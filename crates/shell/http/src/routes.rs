@@ -164,7 +164,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/agent/connect/proxy-config", [POST], proxy_config::stream_unregistered),
     endpoint!("/v1/agent/connect/proxy-config/", [GET], proxy_config::stream_registered),
     endpoint!("/v1/agent/connect/proxy-status/", [GET], proxy_config::status),
-    endpoint!("/v1/agent/troubleshoot/call", [GET], troubleshoot_call::trace),
+    endpoint!("/v1/agent/troubleshoot/call", [GET, PUT], troubleshoot_call::trace),
     endpoint!("/v1/agent/connect/proxy-upstreams/", [GET], proxy_config::upstreams),
     endpoint!("/v1/agent/connect/proxy-ack/", [PUT], proxy_config::acknowledge),
     endpoint!("/v1/agent/connect/proxy-traffic/", [PUT], proxy_config::record_traffic),

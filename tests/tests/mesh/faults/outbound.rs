@@ -34,6 +34,8 @@ fn trace_follows_real_calls_and_its_own_request() {
         expect(&flags, 3, &["was not sent", "service:write"]).unwrap();
     }
     expect("-path=forbidden", 2, &["must start with /"]).unwrap();
+    let route = "/v1/agent/troubleshoot/call?source=web&destination=api&path=/forbidden";
+    assert_eq!(cluster.agent().request("GET", route, "").unwrap().status, 400);
     assert!(!application.has_received("forbidden"));
     mesh::wait("the request succeeds", || expect("-path=/a?b=c", 0, &["got status 200"]));
     assert_eq!(application.find("/a?b=c").unwrap().method, "GET");

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use model::mesh::traffic::{Counts, Flow, FlowState, Reason};
+use model::mesh::traffic::{Flow, FlowState, Reason};
 
 use super::{
     reasons::{self, REWRITE_ADVICE, REWRITE_KEYS, TLS_ADVICE, TLS_KEYS},
@@ -307,13 +307,7 @@ impl Evidence {
     /// Reports requests that mostly get a 4xx status. That may be ordinary, unless a route changes
     /// what the application receives.
     fn client_errors(&self, seen: &Assessment) -> Option<Finding> {
-        let Counts { calls, client_errors, .. } = seen.latest;
-        if client_errors <= calls / 2 {
-            return None;
-        }
-        let summary = format!(
-            "the application answers {client_errors} of the latest {calls} requests with a 4xx status"
-        );
+        let summary = seen.has_mostly_client_errors().then(|| seen.summary())?;
         let details = self.settings.find(REWRITE_KEYS);
         let (status, advice) = if details.is_empty() {
             (

@@ -60,7 +60,11 @@ fn destination_shows_who_sent_an_error_response() {
         assert_eq!(found, (status, Some((Hop::Destination, reason))));
     }
     let forbidden = flow(100, Reason::ErrorResponse, 403);
-    assert_eq!(verdict(&forbidden, &healthy()), (Status::Ok, None));
+    let mut answered = healthy();
+    answered.latest.client_errors = 100;
+    assert_eq!(verdict(&forbidden, &answered), (Status::Warning, None));
+    assert_eq!(verdict(&flow(30, Reason::ErrorResponse, 401), &answered), (Status::Ok, None));
+    assert_eq!(verdict(&forbidden, &healthy()).0, Status::Unknown);
     assert_eq!(assess([(Hop::Source, &forbidden)]).status(), Status::Unknown);
     assert_eq!(verdict(&flow(100, Reason::ErrorResponse, 503), &healthy()).0, Status::Broken);
 }
@@ -102,4 +106,12 @@ fn hanging_calls_count_before_the_source_reports_them_and_probes_do_not() {
     let source = aged(Flow { is_http: false, ..healthy() }, 12);
     assert_eq!(verdict(&source, &flow(100, Reason::Canceled, 0)).0, Status::Broken);
     assert_eq!(verdict(&source, &flow(100, Reason::Denied, 0)).0, Status::Ok);
+}
+
+#[test]
+fn one_caller_that_is_cut_off_is_broken_and_a_few_cancellations_are_not() {
+    let mut flows = vec![healthy(); 20];
+    flows.push(flow(100, Reason::ConnectTimeout, 503));
+    assert_eq!(assess(flows.iter().map(|it| (Hop::Source, it))).status(), Status::Broken);
+    assert_eq!(verdict(&flow(20, Reason::Canceled, 0), &healthy()).0, Status::Warning);
 }

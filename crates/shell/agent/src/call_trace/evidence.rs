@@ -15,6 +15,7 @@ use troubleshoot::{
         evidence::{Evidence, is_not_forwarded, is_unexplained},
         request,
         settings::Settings,
+        source::MAX_SIDECARS,
     },
     proxies::ProxyStatusQuery,
 };
@@ -108,6 +109,22 @@ async fn gather(tracer: &mut Tracer<'_>) -> Evidence {
             evidence.unreported.push(name);
         }
     }
+    // The trace follows only some of many sidecars, but the calls of all of them count.
+    for report in reports.iter().filter(|_| request.node.is_empty()) {
+        if path.proxies.len() < MAX_SIDECARS
+            || path
+                .proxies
+                .iter()
+                .any(|it| it.node.node == report.node && *it.service.effective_id() == report.id)
+        {
+            continue;
+        }
+        let name = format!("{} on node {}", report.id, report.node);
+        let flows = report.traffic.iter().flat_map(|it| &it.flows);
+        let flows =
+            flows.filter(|it| it.key.direction == Direction::Outbound && leads_to(it, &ends));
+        evidence.outbound.extend(flows.map(|flow| (flow.clone(), name.clone())));
+    }
     for observed in tracer.destinations.values() {
         evidence
             .destinations
@@ -116,16 +133,17 @@ async fn gather(tracer: &mut Tracer<'_>) -> Evidence {
     evidence
 }
 
+fn leads_to(flow: &Flow, ends: &[FlowEnd]) -> bool {
+    flow.key.destination.as_ref().is_some_and(|to| ends.iter().any(|it| it.matches(to)))
+}
+
 async fn local_gateway_flows(tracer: &mut Tracer<'_>) -> Vec<(Flow, String)> {
     let ends: Vec<FlowEnd> = tracer.path.behind_gateways.iter().map(Target::flow_end).collect();
     let Some(partition) = ends.first().map(|end| &end.partition) else { return Vec::new() };
     let query = InstancesOfKind { scope: Scope::local(partition), kind: ServiceKind::MeshGateway };
     let gateways = tracer.try_read(&query).await.unwrap_or_default();
     let names: BTreeSet<_> = gateways.iter().map(|it| it.service.service.clone()).collect();
-    let is_relevant = |flow: &Flow| {
-        is_not_forwarded(flow)
-            && flow.key.destination.as_ref().is_some_and(|to| ends.iter().any(|it| it.matches(to)))
-    };
+    let is_relevant = |flow: &Flow| is_not_forwarded(flow) && leads_to(flow, &ends);
     let mut found = Vec::new();
     for name in names {
         let query =

@@ -1,5 +1,6 @@
 //! The trace of a call between two services.
 
+use http::Method;
 use model::{Str, Tenancy, intention::Service};
 use troubleshoot::call::{CallRequest, Target, request::RequestPath};
 
@@ -10,7 +11,8 @@ use super::{
 use crate::{call::Call, error::HttpError, response::reply::Reply};
 
 /// `GET /v1/agent/troubleshoot/call`. Requires no permission: the hops that the token may not read
-/// are reported as unknown.
+/// are reported as unknown. Only `PUT` takes a path, so
+/// that the restrictions on writes apply to it.
 pub(super) async fn trace(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     call.identity()?;
@@ -57,6 +59,9 @@ fn parse_request(call: &Call) -> Result<CallRequest, HttpError> {
     }
     let path = call.params.value("path").map(str::parse::<RequestPath>).transpose();
     let path = path.map_err(|error| HttpError::bad_request(error.to_string()))?;
+    if path.is_some() && call.method != Method::PUT {
+        return Err(HttpError::bad_request("path makes the agent send a request; use PUT"));
+    }
     if path.is_some() && !source.peer.is_empty() {
         return Err(HttpError::bad_request(
             "a request cannot be sent as a source at a peer; use path in the source's cluster",
@@ -69,7 +74,7 @@ fn parse_request(call: &Call) -> Result<CallRequest, HttpError> {
         destination,
         node: node.into(),
         uses_dns,
-path,
+        path,
     })
 }
 

@@ -12,6 +12,7 @@ use crate::output::terminal::escape_line;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
+const ROUTE: &str = "/v1/agent/troubleshoot/call";
 const CAVEAT: &str = " The application's responses were not seen: test them with -path.";
 
 #[derive(Default)]
@@ -20,7 +21,7 @@ pub(crate) struct Call {
     peer: String,
     node: String,
     dns: bool,
-path: String,
+    path: String,
     format: String,
 }
 
@@ -63,7 +64,11 @@ impl Subcommand for Call {
             "dns",
             "Trace a call that finds the destination through this agent's DNS, and uses no sidecar.",
         );
-set.string(&mut self.path, "path", "Also send a GET request for this path as the source, and report its status.");
+        set.string(
+            &mut self.path,
+            "path",
+            "Also send a GET request for this path as the source, and report its status.",
+        );
         set.string(&mut self.format, "format", "Output format: pretty (default) or json.");
     }
 
@@ -87,13 +92,13 @@ impl Call {
             _ => return Err(Failure::new("Invalid format, valid formats are {pretty|json}")),
         };
         let client = call.client(&self.http)?;
-        let request = client
-            .get("/v1/agent/troubleshoot/call")
+        let request = if self.path.is_empty() { client.get(ROUTE) } else { client.put(ROUTE) };
+        let request = request
             .query("source", source)
             .query("destination", destination)
             .query_if_set("peer", &self.peer)
             .query_if_set("node", &self.node)
-.query_if_set("path", &self.path)
+            .query_if_set("path", &self.path)
             .query_if_set("dns", if self.dns { "true" } else { "" });
         let response = request.send_ok().await.context(CONTEXT)?;
         let trace: CallReport = response.json().context(CONTEXT)?;
@@ -109,7 +114,7 @@ impl Call {
 fn format_trace(trace: &CallReport) -> String {
     let CallReport { source, destination, status, findings } = trace;
     let has_calls = findings.iter().any(|it| matches!(it.code.as_str(), "traffic" | "request"));
-let caveat = if has_calls { "" } else { CAVEAT };
+    let caveat = if has_calls { "" } else { CAVEAT };
     let verdict = match status {
         Status::Ok => format!("{source} can call {destination}.{caveat}"),
         Status::Warning => format!("{source} can call {destination}, with warnings."),
