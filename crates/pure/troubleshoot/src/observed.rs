@@ -22,6 +22,17 @@ pub fn proxy_traffic(
     proxy: &CheckServiceNode,
 ) -> Option<Traffic> {
     let mut traffic = leader.proxy_traffic(proxy)?;
+    // Any service's token can register a mesh gateway, but only an authorized one gets calls.
+    if proxy.service.kind == ServiceKind::MeshGateway {
+        let authorized = reader.mesh_gateways(&proxy.service.partition);
+        if !authorized.iter().any(|it| {
+            it.node.node == proxy.node.node
+                && it.service.namespace == proxy.service.namespace
+                && it.service.id == proxy.service.id
+        }) {
+            traffic.flows.clear();
+        }
+    }
     traffic.flows.retain_mut(|flow| {
         if !takes_part(reader, &proxy.service, &flow.key) {
             return false;
@@ -91,7 +102,9 @@ fn takes_part(reader: &Reader<'_>, proxy: &NodeService, key: &FlowKey) -> bool {
                         .any(|it| it.service == proxy.service && it.namespace == proxy.namespace)
             })
         }
-        (ServiceKind::MeshGateway, Direction::Inbound) => true,
+        (ServiceKind::MeshGateway, Direction::Inbound) => {
+            key.source.as_ref().is_none_or(|end| !end.peer.is_local())
+        }
         _ => false,
     }
 }

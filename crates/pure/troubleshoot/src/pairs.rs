@@ -235,10 +235,16 @@ pub struct PairTraffic {
 impl PairTraffic {
     /// Returns `None` for a pair without calls.
     fn new((source, destination): &Pair, found: Assessment) -> Option<Self> {
+        // A port scan also fails its handshake, or matches no service.
+        let may_be_no_call = source.is_none()
+            && found.status() == Status::Broken
+            && found
+                .cause
+                .is_some_and(|it| matches!(it.reason, Reason::CallerTls | Reason::NoRoute));
         Some(Self {
             source: source.as_ref().map(ToString::to_string),
             destination: destination.as_ref().map(ToString::to_string),
-            status: found.status(),
+            status: if may_be_no_call { Status::Unknown } else { found.status() },
             state: found.state,
             summary: found.summary(),
             measured_at: found.measured_at?,

@@ -169,9 +169,9 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     // The details of a peering without findings are printed only on request.
     if verdict == Verdict::Ok
         && found.inconclusive.is_empty()
-        && calls.as_ref().is_some_and(|it| it.is_idle)
+        && let Some(caveat) = calls.as_ref().and_then(|it| it.caveat)
     {
-        summary += "; no recent calls";
+        summary += &format!("; {caveat}");
     }
     details.extend(calls.map(|it| it.line));
     Diagnosis {

@@ -1,5 +1,7 @@
 //! Adds what proxies and agents observe to the facts that the store gives.
 
+use std::time::Duration;
+
 use model::{
     QualifiedName, Tenancy,
     intention::{Caller, Service},
@@ -36,6 +38,18 @@ impl Facts {
     /// Returns `true` if the source's calls pass through mesh gateways of the destination.
     pub const fn has_gateways(&self) -> bool {
         self.gateways.in_service > 0
+    }
+
+    /// Returns the facts with the ages that their calls have `elapsed` later.
+    #[must_use]
+    pub fn aged(mut self, elapsed: Duration) -> Self {
+        for flow in self.observations.listed.iter_mut().map(|it| &mut it.flow) {
+            flow.last_call_age = flow.last_call_age.saturating_add(elapsed);
+            if let Some(error) = &mut flow.last_error {
+                error.age = error.age.saturating_add(elapsed);
+            }
+        }
+        self
     }
 
     pub fn record_reachability(&mut self, reachability: Reachability) {

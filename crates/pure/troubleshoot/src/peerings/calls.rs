@@ -30,7 +30,8 @@ const MAX_FINDINGS: usize = 10;
 /// The use that the mesh has recently made of a peering.
 pub(super) struct Activity {
     pub(super) line: String,
-    pub(super) is_idle: bool,
+    /// The reason that the absence of failures says little, if there is one.
+    pub(super) caveat: Option<&'static str>,
 }
 
 /// A pair of services whose calls cross the peering.
@@ -139,15 +140,23 @@ pub(super) fn add_findings(
     let mut line = match (active, silent) {
         (0, 0) => "No recent calls through the mesh.".to_owned(),
         (0, _) => "No recent calls are reported.".to_owned(),
-        _ => format!("Pairs of services with recent calls: {active}; with failures: {failing}."),
+        _ => format!("Pairs of services with recent calls: {active}."),
     };
+    if failing > MAX_FINDINGS {
+        line += &format!(" Only {MAX_FINDINGS} of the {failing} with failures are listed.");
+    }
     if silent > 0 {
         line += &format!(" Proxies that do not report their calls: {silent}.");
     }
     if outgoing > MAX_INQUIRIES {
         line += &format!(" The peer was asked about {MAX_INQUIRIES} of {outgoing} upstreams.");
     }
-    (!involved.is_empty()).then_some(Activity { line, is_idle: active == 0 && silent == 0 })
+    let caveat = match (active, silent) {
+        (0, 0) => Some("no recent calls"),
+        (_, 0) => None,
+        _ => Some("some proxies do not report their calls"),
+    };
+    (!involved.is_empty()).then_some(Activity { line, caveat })
 }
 
 fn local_facts(reader: &Reader<'_>, input: &DiagnosisInput<'_>, subject: &Subject) -> Facts {
@@ -165,7 +174,10 @@ impl Crossing {
         let found =
             assess(remote.into_iter().chain(flows.of(&self.pair).filter(|_| !repeats_facts)));
         let cause = found.cause.filter(|_| found.status() != Status::Ok)?;
-        let explanation = facts.and_then(|facts| {
+        // The doctor requires read access only in the default namespace.
+        let ends = [&self.subject.source.service, &self.subject.destination];
+        let is_readable = ends.iter().all(|it| &*it.tenancy.namespace == model::tenancy::DEFAULT);
+        let explanation = facts.filter(|_| is_readable).and_then(|facts| {
             let predicted = facts.findings(&self.subject).into_iter().find(|it| it.is_broken());
             let observed = facts.explain(&self.subject, cause.flow, cause.reason);
             predicted.or_else(|| observed.filter(|_| cause.hop != Hop::Source))

@@ -55,7 +55,10 @@ impl ReplyCache {
         let mut entries = self.entries.lock();
         if let Some(entry) = entries.get_mut(&key) {
             entry.read_at = now;
-            return entry.reply.clone().filter(|(at, _)| now < *at + max_age).map(|(_, it)| it);
+            let (at, reply) = entry.reply.clone().filter(|(at, _)| now < *at + max_age)?;
+            drop(entries);
+            let facts = Facts::from_reply(&reply)?.aged(now.saturating_duration_since(at));
+            return Some(facts.to_reply().into());
         }
         if entries.len() < MAX_ENTRIES && Inquiry::decode(inquiry).is_some() {
             entries.insert(key, Entry { read_at: now, asked_at: None, reply: None });

@@ -150,6 +150,8 @@ fn sidecar_cannot_report_the_calls_of_other_services() {
     ] {
         east.2.push(("envoy-7", flow(direction, source, destination, Reason::Reset)));
     }
+    east.gateway("passing");
+    east.2.push(("gw", flow(Inbound, "web", "db", Reason::Reset)));
     assert_eq!(east.pairs(&Reader::new(&east.0)), ["api>db 4321 reset"]);
 }
 
