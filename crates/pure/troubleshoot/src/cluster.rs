@@ -85,8 +85,7 @@ pub struct ServerSummary {
 
 /// Evaluates the cluster.
 pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
-    let quorum::Quorum { leader, failure_tolerance, servers, mut findings } =
-        quorum::assess(&facts.agent, &facts.probes, &facts.running);
+    let quorum::Quorum { leader, failure_tolerance, servers, mut findings } = quorum::assess(facts);
     findings.extend(facts.probes.iter().flat_map(|probe| own_findings(probe, &facts.agent)));
     findings.extend(clients::findings(&facts.clients, &facts.agent));
     findings.extend(network::link_finding(&facts.probes));
@@ -106,7 +105,11 @@ pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
             || udp_blocked.contains(&facts.agent.as_str())
             || agents.iter().any(|probe| probe.name == name && probe.is_unreachable())
     };
-    findings.extend(pool::findings(&facts.pool, &listed, &is_explained));
+    let other_key = network::members_with_other_key(facts);
+    let mut pool = facts.pool.clone();
+    pool.failed.retain(|member| !other_key.contains(&member.name));
+    network::merge_key_findings(&mut findings, facts);
+    findings.extend(pool::findings(&pool, &listed, &is_explained));
     failures::drop_consequences(&mut findings);
     if leader.is_some() {
         sync::add_stale_agents(&mut findings, &facts.pool.stale, &agents);

@@ -45,8 +45,7 @@ pub fn run(agent: Agent, source: Arc<dyn WatchSource>) -> BoxFuture<'static, ()>
             }
             let changed = agent.stopping().run_until_cancelled(configs.changed()).await;
             replaced.cancel();
-            tracing::info!(target: "recovered", code = "failure.watch");
-            tracing::info!(target: "recovered", code = "failure.watch-handler");
+
             if !matches!(changed, Some(Ok(()))) {
                 return;
             }
@@ -87,6 +86,9 @@ async fn run_watch(watch: Watch, source: Arc<dyn WatchSource>, replaced: Cancell
             }
         }
     }
+    // This follows the last handler, which a reload lets finish.
+    tracing::info!(target: "recovered", code = "failure.watch", subject = id);
+    tracing::info!(target: "recovered", code = "failure.watch-handler", subject = id);
 }
 
 #[cfg(test)]

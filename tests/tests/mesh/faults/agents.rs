@@ -230,7 +230,14 @@ fn logged_failures_and_refused_joins_are_findings_until_they_end() {
     let files =
         r#"cert_file = "dc1-client-consul-0.pem"  key_file = "dc1-client-consul-0-key.pem""#;
     dc.add_client("dc-c3", &format!("tls {{ grpc {{ {files} }} }}"));
-    expect(dc.agent("dc-c1"), &["certificate.expiring"], &["consul reload on dc-c3"]);
+    let sidecar = json!({"Name": "web", "Port": 1, "Connect": {"SidecarService": {}}}).to_string();
+    dc.agent("dc-c3").request("PUT", "/v1/agent/service/register", &sidecar).unwrap();
+    expect(
+        dc.agent("dc-c1"),
+        &["certificate.expiring", "settings.no-grpc"],
+        &["consul reload on dc-c3", "dc-c3 has no gRPC port"],
+    );
+    dc.agent("dc-c3").request("PUT", "/v1/agent/service/deregister/web", "").unwrap();
 
     let outsider = dc.define("other-key", Role::Client);
     outsider.join_ports = vec![contact];

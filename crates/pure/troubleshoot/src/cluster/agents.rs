@@ -39,6 +39,9 @@ pub struct AgentReport {
     /// The target of each recent gossip probe that was acknowledged only over TCP.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub udp_failures: Vec<String>,
+    /// The IP addresses whose recent gossip could not be decrypted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub undecryptable: Vec<String>,
 }
 
 impl AgentReport {

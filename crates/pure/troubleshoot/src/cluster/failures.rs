@@ -78,11 +78,15 @@ impl FailureLog {
         entries.retain(|_, entry| !entry.has_ended(kind.rule, now));
         let mut subject = one_line(event.subject);
         if kind.rule == Rule::Repeating {
-            // One site may log unrelated incidents. Ports, counts and times vary within one.
-            subject.extend(one_line(event.text).chars().filter(|it| !it.is_ascii_digit()));
+            // One site may log unrelated incidents. Addresses, IDs and times vary within one.
+            let text = one_line(event.text);
+            subject.extend(
+                text.split(' ').filter(|word| !word.contains(|it: char| it.is_ascii_digit())),
+            );
         }
         if entries.len() >= MAX_ENTRIES && !entries.contains_key(&subject) {
-            let oldest = entries.iter().min_by_key(|(_, entry)| entry.last);
+            let oldest =
+                entries.iter().min_by_key(|(_, it)| (it.is_lasting(kind.rule, now), it.last));
             let oldest = oldest.map(|(subject, _)| subject.clone()).unwrap_or_default();
             entries.remove(&oldest);
         }

@@ -1,8 +1,8 @@
-//! Evaluates the connections between agents: RPC between servers, and UDP for gossip.
+//! Evaluates the connections between agents: RPC between servers, and gossip.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{MAX_LISTED, admission::connection_remedy, agents::Probe, list_names};
+use super::{ClusterFacts, MAX_LISTED, admission::connection_remedy, agents::Probe, list_names};
 use crate::report::Finding;
 
 /// Number of voters up to which every combination of failures is tried.
@@ -92,4 +92,36 @@ pub(super) fn udp_finding(blocked: &[&str]) -> Option<Finding> {
             .detail("Changes of membership arrive late, and events and keyring operations fail.")
             .detail("Allow UDP on the gossip port (ports.serf_lan, 8301) in both directions.")
     })
+}
+
+/// Returns the failed members that run with another gossip key than an agent that is not failed.
+pub(super) fn members_with_other_key(facts: &ClusterFacts) -> BTreeSet<&String> {
+    let is_failed = |name: &String| facts.pool.failed.iter().any(|it| it.name == *name);
+    let witnesses = facts.probes.iter().filter(|probe| !is_failed(&probe.name));
+    let senders = witnesses.filter_map(Probe::report).flat_map(|report| &report.undecryptable);
+    // An address that several members share identifies none of them.
+    let names = senders.filter_map(|ip| facts.pool.names_by_ip.get(ip)).filter(|it| it.len() == 1);
+    names.flatten().filter(|name| is_failed(name)).collect()
+}
+
+/// Reduces the findings about undecryptable gossip, which all agents on both sides have, to one.
+pub(super) fn merge_key_findings(findings: &mut Vec<Finding>, facts: &ClusterFacts) {
+    let all: Vec<Finding> =
+        findings.extract_if(.., |it| it.code == "gossip.undecryptable").collect();
+    let Some(mut finding) = all.first().cloned() else { return };
+    let others = Vec::from_iter(members_with_other_key(facts));
+    if others.is_empty() {
+        let more = all.iter().skip(1).take(MAX_LISTED);
+        finding.details.extend(more.map(|it| format!("Likewise, {}.", it.summary)));
+    } else {
+        let names = list_names(&others);
+        finding.summary = format!("the gossip key of {names} differs from that of {}", facts.agent);
+        finding.details = vec![
+            "Each side takes the other for failed, which makes its services critical.".to_owned(),
+            "On the side with the wrong key, set encrypt to the pool's key, delete \
+             serf/local.keyring in the data_dir, and restart the agent."
+                .to_owned(),
+        ];
+    }
+    findings.insert(0, finding);
 }

@@ -14,6 +14,8 @@ pub struct PoolFacts {
     pub failed: Vec<FailedMember>,
     /// Living members that the caller may read and that say that they cannot sync.
     pub stale: Vec<String>,
+    /// The members that the caller may read and that have not left.
+    pub names_by_ip: BTreeMap<String, Vec<String>>,
     /// Living HashiCorp Consul servers that the caller may read.
     pub consul_servers: Vec<String>,
     /// Living Consul client agents of an unsupported version that the caller may read.

@@ -3,7 +3,7 @@
 use model::autopilot::failure_tolerance;
 
 use super::{
-    ServerSummary,
+    ClusterFacts, ServerSummary,
     admission::connection_remedy,
     agents::{Outcome, Probe, RaftProblem, RaftServer, RaftView},
     format_span, list_names, network,
@@ -65,7 +65,8 @@ pub fn is_electing(probes: &[Probe]) -> bool {
     !probes.iter().any(may_lead) && probes.iter().filter_map(Probe::raft).any(has_quorum)
 }
 
-pub(super) fn assess(agent: &str, probes: &[Probe], running: &[String]) -> Quorum {
+pub(super) fn assess(facts: &ClusterFacts) -> Quorum {
+    let ClusterFacts { agent, probes, .. } = facts;
     let views = probes.iter().filter_map(|source| Some(Reference { source, view: source.raft()? }));
     // Of two clusters in one gossip pool, the larger one is taken for the intended one.
     let rank = |it: &Reference<'_>| {
@@ -75,7 +76,7 @@ pub(super) fn assess(agent: &str, probes: &[Probe], running: &[String]) -> Quoru
     };
     let mut quorum = match views.max_by_key(rank) {
         Some(reference) if !reference.view.servers.is_empty() => {
-            assess_configuration(agent, probes, reference, running)
+            assess_configuration(facts, reference)
         }
         reference => assess_without_configuration(agent, probes, reference.is_some()),
     };
@@ -113,12 +114,8 @@ fn assess_without_configuration(agent: &str, probes: &[Probe], has_response: boo
     quorum
 }
 
-fn assess_configuration(
-    agent: &str,
-    probes: &[Probe],
-    reference: Reference<'_>,
-    running: &[String],
-) -> Quorum {
+fn assess_configuration(facts: &ClusterFacts, reference: Reference<'_>) -> Quorum {
+    let ClusterFacts { agent, probes, running, pool, .. } = facts;
     // Followers still name a leader that has lost its lease.
     let is_deposed = |name: &&str| {
         probes.iter().any(|it| it.name == *name && it.raft().is_some_and(|view| !view.is_leader))
@@ -154,6 +151,12 @@ fn assess_configuration(
             // `server.link` has the cause of the lag.
             findings.retain(|finding| finding.code != "server.lagging");
             blocked.push(server.name.as_str());
+        }
+        if pool.failed.iter().any(|member| member.name == server.name)
+            && server.problem.as_ref().is_some_and(|problem| problem.missing_entries == 0)
+        {
+            // Autopilot also counts a failure in gossip, which has its own finding.
+            findings.retain(|finding| finding.code != "server.lagging");
         }
         voters += usize::from(server.is_voter);
         if server.is_voter && !is_working {

@@ -434,3 +434,21 @@ fn refused_token_has_only_its_own_remedy() {
         assert!(["Start the", "TLS", "10.0."].iter().all(|part| !text.contains(part)), "{text}");
     }
 }
+
+#[test]
+fn member_with_another_gossip_key_is_one_finding() {
+    let mut facts = cluster(5);
+    facts.pool.failed = failed("s3");
+    facts.pool.names_by_ip.insert("10.0.0.3".into(), vec!["s3".into()]);
+    set_unhealthy(&mut facts, 2, 30);
+    for (index, sender) in [(0, "10.0.0.3"), (1, "10.0.0.3"), (2, "10.0.0.1")] {
+        let report = report(&mut facts, index);
+        report.undecryptable = vec![sender.into()];
+        report.findings = vec![Finding::warning("gossip.undecryptable", sender)];
+    }
+    assert_eq!(outline(&facts), ["WARNING gossip.undecryptable"]);
+    assert_eq!(
+        diagnose(&facts).findings[0].summary,
+        "the gossip key of s3 differs from that of s1"
+    );
+}

@@ -188,6 +188,8 @@ fn own_report<'a>(
         let report = local::report(agent, caller, lookup);
         let (mut report, unreachable) = tokio::join!(report, remote::test_servers(agent));
         report.unreachable_servers = unreachable;
+        let senders = agent.pool().serf().undecryptable_senders();
+        report.undecryptable = senders.iter().map(ToString::to_string).collect();
         if report.raft.as_ref().is_some_and(|raft| raft.is_leader) {
             report.findings.extend(Box::pin(mesh::failing_peerings(agent, caller)).await);
         }
@@ -198,6 +200,7 @@ fn own_report<'a>(
                 .findings
                 .extend(agent.log().into_iter().flat_map(|it| it.failures().findings(name)));
             report.findings.extend(mesh::failing_proxies(agent));
+            report.findings.extend(mesh::missing_grpc_port(agent));
             report.udp_failures = agent.pool().serf().udp_failures();
         }
         report

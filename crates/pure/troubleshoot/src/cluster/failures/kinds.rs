@@ -45,7 +45,6 @@ const IGNORED_MODULES: &[&str] = &[
     "agent::agent::proxy_reports",
     "agent::local::blocked",
     "agent::local::sync",
-    "agent::tls::expiry",
     "openraft",
     "proxy_config::configs::status",
     "raft::clock",

@@ -152,12 +152,15 @@ async fn serve(state: &DoctorState, request: &[u8]) -> Result<Value, String> {
 async fn report(agent: &Agent, ticket: &Ticket) -> AgentReport {
     let name = &ticket.node;
     let mut report = own_report(agent, &Caller::Agent, TokenLookup::Cached).await;
-    if let Some(finding) = admission_errors(agent).disconnected(name) {
+    let is_empty = report.findings.is_empty() && report.udp_failures.is_empty();
+    let public = match admission_errors(agent).disconnected(name) {
+        None if is_empty => None,
+        None => ticket.redeem(agent).await.err().map(|cause| clients::withheld(name, &cause)),
+        disconnected => disconnected,
+    };
+    if let Some(finding) = public {
         report.findings = vec![finding];
-    } else if !report.findings.is_empty()
-        && let Err(cause) = ticket.redeem(agent).await
-    {
-        report.findings = vec![clients::withheld(name, &cause)];
+        report.udp_failures.clear();
     }
     report.bounded(name)
 }

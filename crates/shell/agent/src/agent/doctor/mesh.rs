@@ -43,6 +43,23 @@ pub(super) fn failing_proxies(agent: &Agent) -> Option<Finding> {
     listing(Finding::warning("failure.proxy", summary), &lines, "consul troubleshoot proxies")
 }
 
+/// Reports the proxies that have never connected to an agent to which Envoy cannot connect.
+pub(super) fn missing_grpc_port(agent: &Agent) -> Option<Finding> {
+    let listeners = &agent.startup_config().listeners;
+    if !listeners.grpc.is_empty() || !listeners.grpc_tls.is_empty() {
+        return None;
+    }
+    let mut ids = agent.local().proxies().ids().into_iter();
+    let id = ids.find(|id| agent.proxy_configs().status_for_leader(id).software.is_empty())?;
+    let summary = format!(
+        "{} has no gRPC port, and its proxy {id} has never connected",
+        agent.local().node().node
+    );
+    Some(Finding::warning("settings.no-grpc", summary).detail(
+        "For Envoy, set ports.grpc = 8502 and restart the agent. The built-in proxy needs no port.",
+    ))
+}
+
 fn listing(mut finding: Finding, lines: &[String], command: &str) -> Option<Finding> {
     finding.details.extend(lines.iter().take(MAX_LISTED).map(|line| one_line(line)));
     (!lines.is_empty()).then(|| finding.detail(format!("For the remedy, run {command}.")))

@@ -60,6 +60,9 @@ pub(super) async fn facts(
         if member.status == MemberStatus::Alive && member.tag(tag::STALE).is_some() {
             facts.stale.push(name());
         }
+        if member.status != MemberStatus::Left {
+            facts.names_by_ip.entry(member.address.ip().to_string()).or_default().push(name());
+        }
         match member.status {
             MemberStatus::Failed => {
                 let partition = member.partition().to_owned();
