@@ -63,7 +63,7 @@ struct Unreported {
 struct Stall {
     /// The number of the first request since the previous report.
     first_new: u64,
-    /// How many of the requests from `first_new` on have ended.
+    /// The count of ended requests, from `first_new` on.
     ended_new: u64,
     reports: u64,
     max_latency: Duration,
