@@ -182,29 +182,13 @@ fn only_the_operators_switch_changes_listeners() {
     let has = |text: &str| Ok(envoy.admin("/config_dump")?.contains(text));
     assert_eq!(has("consul_report"), Ok(false));
 
-    // As after an upgrade, the agent finds an Envoy whose listeners do not report.
-    envoy.process.send_signal("STOP").unwrap();
+    set_reporting(&dc, true);
+    wait_for_reporting(&dc, "web", true);
     let restart = |dc: &mut MeshCluster| {
         dc.datacenter.kill(&dc.node);
         dc.datacenter.launch(&dc.node);
         dc.datacenter.leader();
     };
-    restart(&mut dc);
-    set_reporting(&dc, true);
-    envoy.process.send_signal("CONT").unwrap();
-    let wait_for_plan = |dc: &MeshCluster, timeout: &str| {
-        dc.write_config(
-            &json!({"Kind": "service-resolver", "Name": "absent", "RequestTimeout": timeout}),
-        );
-        mesh::wait_eq("Envoy has the plan", true, || has(&format!("{timeout:?}")));
-    };
-    wait_for_plan(&dc, "41s");
-    wait_for_reporting(&dc, "web", false);
-    assert_eq!(listener_updates(&envoy), 0);
-    set_reporting(&dc, false);
-    wait_for_plan(&dc, "42s");
-    set_reporting(&dc, true);
-    wait_for_reporting(&dc, "web", true);
 
     // Neither a new key nor sampling changes a listener.
     let updates = listener_updates(&envoy);
@@ -221,6 +205,22 @@ fn only_the_operators_switch_changes_listeners() {
     });
     wait_for_flow(&dc, "web", "web>absent", Some(Reason::NoHealthyEndpoint));
     mesh::wait_eq("sampling ends with the flood", false, is_sampled);
+    assert_eq!(listener_updates(&envoy), updates);
+
+    // As after an upgrade, the agent finds an Envoy whose listeners do not report.
+    set_reporting(&dc, false);
+    mesh::wait_eq("Envoy has no cluster for reports", false, || {
+        Ok(envoy.admin("/clusters")?.contains("consul_report"))
+    });
+    let updates = listener_updates(&envoy);
+    restart(&mut dc);
+    wait_for_reporting(&dc, "web", false);
+    set_reporting(&dc, true);
+    dc.write_config(
+        &json!({"Kind": "service-resolver", "Name": "absent", "RequestTimeout": "41s"}),
+    );
+    mesh::wait_eq("Envoy has the plan", true, || has("\"41s\""));
+    assert_eq!(traffic(&dc, "web"), None);
     assert_eq!(listener_updates(&envoy), updates);
     envoy.assert_no_rejections();
 }

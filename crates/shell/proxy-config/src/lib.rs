@@ -27,7 +27,11 @@ mod leaf_certs;
 mod registry;
 mod wall_clock;
 
-pub use ads::{AdsStream, EnvoyProxy, report_keys::ReportKeys, reports::ReportingEnvoy};
+pub use ads::{
+    AdsStream, EnvoyProxy,
+    report_keys::{ReportKeys, ReportSink},
+    reports::ReportingEnvoy,
+};
 pub use configs::{CatalogProxy, ConfigWatch, Delivery, ProxyConfigs, ProxySource};
 pub use leaf_certs::{Leaf, LeafCertCache, run_renewals};
 pub use registry::{ProxyRegistration, ProxyRegistry};

@@ -54,14 +54,14 @@ async fn receive(
     let metadata = MetadataMap::from_headers(head.headers);
     let call = GrpcCall::admit("traffic reporting", &metadata, &head.extensions)?;
     let key = metadata.get(KEY_HEADER).and_then(|value| value.to_str().ok());
-    let stream = keys.admit(key.unwrap_or_default())?;
-    call.permit.keep_connection();
+    let sink = keys.admit(key.unwrap_or_default())?;
+    call.permit.keep_connection(&sink.connections);
     let report = match head.uri.path() {
         EXPORT_PATH => framing::read_request(body).await?,
         CHECK_PATH => Vec::new(),
         _ => return Err(Status::unimplemented("only the method Export is served")),
     };
-    stream.send(report).await.map_err(|_| Status::unavailable("the xDS stream has ended"))?;
+    sink.reports.send(report).await.map_err(|_| Status::unavailable("the xDS stream has ended"))?;
     Ok(framing::respond(stream::iter([Ok(Vec::new())]).boxed(), call.permit))
 }
 

@@ -7,7 +7,10 @@ use std::{collections::HashMap, sync::Arc};
 use model::Secret;
 use parking_lot::Mutex;
 use throttle::TokenBucket;
-use tokio::{sync::mpsc, time::Instant};
+use tokio::{
+    sync::{Semaphore, mpsc},
+    time::Instant,
+};
 use tonic::Status;
 
 use super::turns::Schedule;
@@ -16,6 +19,10 @@ use super::turns::Schedule;
 const MAX_STREAM_RATE: f64 = 256.0;
 /// Maximum number of reports per second from all of them.
 const MAX_TOTAL_RATE: f64 = 2_048.0;
+/// Reports per second of each Envoy that are outside that limit, so that others cannot silence it.
+const RESERVED_RATE: f64 = 8.0;
+/// Maximum number of idle connections that one key authorizes. Each worker has one or two.
+const MAX_CONNECTIONS: usize = 256;
 
 /// The keys of an agent's xDS streams.
 #[derive(Debug)]
@@ -33,21 +40,31 @@ impl Default for ReportKeys {
     }
 }
 
-type Streams = HashMap<String, (mpsc::Sender<Vec<u8>>, TokenBucket)>;
+/// The sink of each key, with its maximum and its reserved rate.
+type Streams = HashMap<String, (ReportSink, [TokenBucket; 2])>;
+
+/// The access that a key grants.
+#[derive(Clone, Debug)]
+pub struct ReportSink {
+    /// An empty report proves that Envoy reaches the agent.
+    pub reports: mpsc::Sender<Vec<u8>>,
+    /// Permits for connections that stay open between reports. It closes with the stream.
+    pub connections: Arc<Semaphore>,
+}
 
 impl ReportKeys {
-    /// Returns the channel for one report. An empty report proves that Envoy reaches the agent.
+    /// Admits one report.
     ///
     /// # Errors
     /// Fails if no stream has the key, or if a rate limit is exceeded.
-    pub fn admit(&self, key: &str) -> Result<mpsc::Sender<Vec<u8>>, Status> {
+    pub fn admit(&self, key: &str) -> Result<ReportSink, Status> {
         let now = Instant::now();
         let mut streams = self.streams.expose().lock();
-        let (sender, rate) = streams.get_mut(key).ok_or_else(|| {
+        let (sink, [rate, reserved]) = streams.get_mut(key).ok_or_else(|| {
             Status::unauthenticated("the report has no key of an xDS stream of this agent")
         })?;
-        if rate.try_take(now) && self.total.lock().try_take(now) {
-            Ok(sender.clone())
+        if rate.try_take(now) && (reserved.try_take(now) || self.total.lock().try_take(now)) {
+            Ok(sink.clone())
         } else {
             Err(Status::resource_exhausted("too many reports; this one is dropped"))
         }
@@ -56,8 +73,11 @@ impl ReportKeys {
     pub(super) fn issue(self: &Arc<Self>) -> IssuedKey {
         let key = format!("{:032x}", rand::random::<u128>());
         let (sender, reports) = mpsc::channel(1);
-        let rate = TokenBucket::full(MAX_STREAM_RATE, MAX_STREAM_RATE, Instant::now());
-        self.streams.expose().lock().insert(key.clone(), (sender, rate));
+        let sink =
+            ReportSink { reports: sender, connections: Arc::new(Semaphore::new(MAX_CONNECTIONS)) };
+        let rates = [MAX_STREAM_RATE, RESERVED_RATE]
+            .map(|rate| TokenBucket::full(rate, rate, Instant::now()));
+        self.streams.expose().lock().insert(key.clone(), (sink, rates));
         IssuedKey { keys: Arc::clone(self), key: Secret::new(key), reports }
     }
 }
@@ -72,7 +92,9 @@ pub(super) struct IssuedKey {
 
 impl Drop for IssuedKey {
     fn drop(&mut self) {
-        self.keys.streams.expose().lock().remove(self.key.expose());
+        if let Some((sink, _)) = self.keys.streams.expose().lock().remove(self.key.expose()) {
+            sink.connections.close();
+        }
     }
 }
 
@@ -87,14 +109,21 @@ mod tests {
         let keys = Arc::new(ReportKeys::default());
         let [mut own, mut other] = [keys.issue(), keys.issue()];
         let key = own.key.expose().clone();
-        keys.admit(&key).unwrap().try_send(vec![1]).unwrap();
+        let sink = keys.admit(&key).unwrap();
+        sink.reports.try_send(vec![1]).unwrap();
         assert_eq!(own.reports.try_recv(), Ok(vec![1]));
         assert!(other.reports.try_recv().is_err());
         assert!(!format!("{own:?}").contains(&key));
 
         assert_eq!((0..9_000).filter(|_| keys.admit(&key).is_ok()).count(), 255);
-        assert!(keys.admit(other.key.expose()).is_ok());
+        let admitted =
+            |it: &IssuedKey| (0..300).filter(|_| keys.admit(it.key.expose()).is_ok()).count();
+        for _ in 0..10 {
+            admitted(&keys.issue());
+        }
+        assert_eq!(admitted(&other), 8);
         drop(own);
+        assert!(sink.connections.is_closed());
         for key in [&*key, ""] {
             assert_eq!(keys.admit(key).unwrap_err().code(), Code::Unauthenticated);
         }

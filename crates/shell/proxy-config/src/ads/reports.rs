@@ -58,7 +58,7 @@ pub(super) struct Reports {
     sampler: Sampler,
     measured_since: Option<Instant>,
     phase: Phase,
-    /// The failures that ended a wait. Without the next successes they would look like an outage.
+    /// The failures during a wait. Without the next successes they would look like an outage.
     held: Option<(Instant, Vec<Batch>)>,
 }
 
@@ -101,9 +101,7 @@ impl Reports {
     }
 
     pub(super) fn set_plan(&mut self, plan: &Arc<Plan>) {
-        // An operator who turns reporting on accepts the drain.
         if self.plan.is_none() && plan.destinations.is_some() {
-            self.is_withheld = false;
             self.next_address_at = Instant::now() + ADDRESS_TIMEOUT;
         }
         self.plan = plan.destinations.is_some().then(|| Arc::clone(plan));
@@ -190,12 +188,9 @@ impl Reports {
         if !decoded.is_failure_log || (!was_paused && self.held.is_none()) {
             return Some(decoded.batches);
         }
-        // If the proxy still waits, its next turn stands for these failures too.
-        if !self.phase.pauses_calls() {
-            let (_, held) = self.held.get_or_insert_with(|| (now + PERIOD, Vec::new()));
-            held.extend(decoded.batches);
-            held.truncate(Traffic::MAX_FLOWS);
-        }
+        let (_, held) = self.held.get_or_insert_with(|| (now + PERIOD, Vec::new()));
+        held.extend(decoded.batches);
+        held.truncate(Traffic::MAX_FLOWS);
         None
     }
 

@@ -18,7 +18,7 @@ const MAX_FAILING: usize = 64;
 /// Envoy's interval between reports, so a turn has one from each worker.
 const TURN: Duration = Duration::from_secs(1);
 /// Time between the starts of two turns. Each of 5,000 proxies gets one within the window.
-const TURN_SPACING: Duration = Duration::from_millis(10);
+const TURN_SPACING: Duration = Duration::from_millis(9);
 /// Time for which a proxy keeps its permit without using it.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -159,7 +159,7 @@ mod tests {
                         phase.on_report(&schedule, all_fail, now);
                     }
                 }
-                assert!(second < 2 || reports <= 400, "{reports} reports in second {second}");
+                assert!(second < 2 || reports <= 420, "{reports} reports in second {second}");
             }
             assert!(proxies.iter().all(|(_, calls)| (150..=205).contains(calls)));
 

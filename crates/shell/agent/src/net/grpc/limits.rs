@@ -79,7 +79,8 @@ pub(super) struct Connection {
 struct Usage {
     calls: usize,
     authorized_calls: usize,
-    is_kept: bool,
+    /// Authorizes the connection between calls, until its semaphore closes.
+    kept: Option<OwnedSemaphorePermit>,
     slot: Option<Reservation>,
     memory: Option<Reservation>,
 }
@@ -90,7 +91,7 @@ impl Connection {
         let usage = &mut *self.usage.lock();
         change(usage);
         let reserve = |budget: &Budget| budget.reserve(self.ip, self.revoked.clone());
-        if usage.authorized_calls > 0 || usage.is_kept {
+        if usage.authorized_calls > 0 || usage.kept.is_some() {
             usage.slot = None;
         } else if usage.slot.is_none() {
             // A failure cancels `revoked`.
@@ -106,6 +107,11 @@ impl Connection {
     }
 
     fn charge(&self, bytes: usize) {
+        // An idle connection gets here too, when it answers a keepalive.
+        let expired = self.usage.lock().kept.take_if(|permit| permit.semaphore().is_closed());
+        if expired.is_some() {
+            self.update(|_| {});
+        }
         if let Some(memory) = &self.usage.lock().memory {
             // A failure cancels `revoked`.
             _ = memory.grow(bytes);
@@ -135,8 +141,10 @@ impl CallPermit {
     }
 
     /// Counts the connection as authorized between its calls too. Envoy reuses it for each report.
-    pub(crate) fn keep_connection(&self) {
-        self.connection.update(|usage| usage.is_kept = true);
+    pub(crate) fn keep_connection(&self, permits: &Arc<Semaphore>) {
+        self.connection.update(|usage| {
+            usage.kept = usage.kept.take().or_else(|| Arc::clone(permits).try_acquire_owned().ok());
+        });
     }
 
     /// Accounts for memory that decoding has added to the received bytes.
