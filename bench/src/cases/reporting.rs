@@ -55,7 +55,7 @@ async fn measure(
     let off = start(false).await?;
     let load = async |time| tokio::try_join!(on.rate_per_core(time), off.rate_per_core(time));
     // Envoy's sampling adapts to the load during the first period.
-    Box::pin(load(2 * harness.window)).await?;
+    Box::pin(load((2 * harness.window).max(Duration::from_secs(envoy.map_or(0, |_| 5))))).await?;
     let (with, without) = Box::pin(load(5 * harness.window)).await?;
     wait_until("the calls are reported", async || on.has_state("succeeding").await).await?;
     if off.has_state("succeeding").await? {
