@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    Scope, ServiceKind, Str,
+    PeerName, Scope, ServiceKind, Str, Tenancy,
     acl::Required,
     mesh::traffic::{Direction, Flow, FlowEnd, FlowState, Latency, Reason},
 };
@@ -21,6 +21,7 @@ use state::{
 use crate::{
     destination::{Subject, cached_peer_facts},
     observed::proxy_traffic,
+    proxies::ProxyStatusQuery,
     report::Status,
     traffic::{Assessment, Hop, assess},
 };
@@ -64,7 +65,9 @@ impl PairFlows {
             let row = &proxy.service;
             let traffic = proxy_traffic(reader, leader, &proxy);
             this.proxies += 1;
-            if traffic.as_ref().is_none_or(|it| it.is_truncated) {
+            // The calls of a proxy that has stopped fail without being counted.
+            let is_gone = leader.proxy_status(&proxy).is_some_and(|it| !it.status.connected);
+            if is_gone || traffic.as_ref().is_none_or(|it| it.is_truncated) {
                 let name = if row.kind.is_gateway() {
                     &row.service
                 } else {
@@ -84,6 +87,19 @@ impl PairFlows {
                 );
                 this.flows.entry(pair).or_default().push((hop, flow));
             }
+        }
+        let all = ProxyStatusQuery {
+            tenancy: Tenancy::all_namespaces(&Str::from(partition)),
+            service: None,
+        };
+        for proxy in all.withdrawn(reader, leader) {
+            this.proxies += 1;
+            this.unreported.push(FlowEnd::new(
+                &PeerName::local(),
+                partition,
+                &proxy.namespace,
+                &proxy.service,
+            ));
         }
         this.follow_chains(reader, datacenter);
         this

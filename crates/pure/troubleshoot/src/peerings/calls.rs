@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use mesh::DefaultPolicy;
 use model::{
     PeerName, Scope, ServiceKind, Str,
-    mesh::traffic::{FlowEnd, FlowState},
+    mesh::traffic::{CURRENT_AGE, FlowEnd, FlowState},
     peering::{Finding, Peering},
 };
 use state::{
@@ -151,8 +151,10 @@ pub(super) fn add_findings(
     if outgoing > MAX_INQUIRIES {
         line += &format!(" The peer was asked about {MAX_INQUIRIES} of {outgoing} upstreams.");
     }
+    let last_call = all.iter().filter_map(|it| it.assessment.last_call_age).min();
     let caveat = match (active, silent) {
         (0, 0) => Some("no recent calls"),
+        (_, 0) if last_call.is_some_and(|age| age > CURRENT_AGE) => Some("calls have paused"),
         (_, 0) => None,
         _ => Some("some proxies do not report their calls"),
     };

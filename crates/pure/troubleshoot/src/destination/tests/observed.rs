@@ -243,6 +243,16 @@ fn notes_a_failing_check_of_another_port() {
     }
 }
 
+#[test]
+fn stopped_proxy_is_not_idle() {
+    let mut east = East::healthy();
+    let query = TrafficQuery { partition: "default".into(), ..TrafficQuery::default() };
+    for (connected, silent) in [(true, 0), (false, 1)] {
+        east.1 = Some(ProxyStatus { connected, ..ProxyStatus::default() });
+        assert_eq!(query.run(&Reader::new(&east.0), &east).proxies_not_reporting, silent);
+    }
+}
+
 proptest! {
     #[test]
     fn any_numbers_in_a_reply_are_assessed_without_a_panic(
