@@ -230,11 +230,15 @@ impl Dials<'_> {
             Outcome::NoHandshake => {
                 let summary =
                     format!("{at} accepts connections from node {from}, but no handshake");
-                let finding = Finding::broken("reach.no-handshake", summary).actor(owner).detail(
-                    "A proxy does this if it is frozen or out of file descriptors, and a gateway \
-                     also if it cannot reach the next hop. See the proxy's log and `consul \
-                     troubleshoot proxies`, and check that no other program has the port.",
-                );
+                let mut finding =
+                    Finding::broken("reach.no-handshake", summary).actor(owner).detail(
+                        "The process on that port is frozen, or out of file descriptors if its log \
+                     says so. Restart it, in the latter case with a higher limit (LimitNOFILE).",
+                    );
+                if !target.is_local() {
+                    finding =
+                        finding.detail("A gateway also does this if it cannot reach the next hop.");
+                }
                 return Verdict::symptom(finding);
             }
             Outcome::Alert(alert) => {

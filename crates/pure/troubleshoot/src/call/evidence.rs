@@ -132,7 +132,9 @@ impl Evidence {
     pub fn conclude(&self, request: &CallRequest, mut findings: Vec<Finding>) -> Vec<Finding> {
         let seen = self.assess();
         let is_explained = seen.status() == Status::Broken && !seen.cause.is_some_and(is_effect);
-        if is_explained && seen.cause.is_some_and(|cause| cause.hop != Hop::Source) {
+        // Callers that give up are one more effect of a stalled handshake.
+        let is_behind = |cause: Cause| cause.hop != Hop::Source && cause.reason != Reason::Canceled;
+        if is_explained && seen.cause.is_some_and(is_behind) {
             findings.pop_if(|last| is_unexplained(last));
         } else if findings.iter().any(is_unexplained)
             && let Some(cause) = self.explain_probe()

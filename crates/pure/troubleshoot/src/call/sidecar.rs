@@ -53,6 +53,8 @@ pub struct SidecarFacts<'f> {
     pub liveness: &'f Liveness,
     pub vantage: Vantage<'f>,
     pub acls_enabled: bool,
+    /// Set if the sidecar's agent is known to have no gRPC listener.
+    pub lacks_grpc: bool,
 }
 
 impl SidecarFacts<'_> {
@@ -107,6 +109,18 @@ impl SidecarFacts<'_> {
             "proxy.closed" => finding.status = Status::Broken,
             // The upstream's hop is broken if the rejection names its listener.
             "proxy.rejected" => finding.status = Status::Unknown,
+            "proxy.never-connected" if self.lacks_grpc => {
+                finding.summary.push_str(", which has no gRPC port");
+                finding.details = vec![
+                    "Envoy needs one. Set ports.grpc = 8502, restart the agent, and start Envoy."
+                        .to_owned(),
+                    format!(
+                        "The built-in proxy needs none: consul connect proxy{} -proxy-id {}",
+                        self.source.tenancy_flags(),
+                        quoted(&self.sidecar.service.id)
+                    ),
+                ];
+            }
             "proxy.never-connected" if self.acls_enabled => finding.details.push(
                 "Without a token, ACLs may hide the registration from the proxy, which then \
                  reports that no sidecar is registered. Give it one with -token-file."

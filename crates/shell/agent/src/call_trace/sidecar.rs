@@ -342,6 +342,7 @@ fn running<'r>(
             (None, vec![Finding::unknown("proxy.unreported", summary)])
         }
     };
+    let listeners = &agent.startup_config().listeners;
     let facts = SidecarFacts {
         source: &source,
         sidecar: row,
@@ -349,6 +350,7 @@ fn running<'r>(
         liveness,
         vantage: tracer.vantage(),
         acls_enabled: agent.cluster().acls_enabled(),
+        lacks_grpc: is_own && listeners.grpc.is_empty() && listeners.grpc_tls.is_empty(),
     };
     let findings = facts.evaluate(findings);
     let tenancy = source.service.tenancy;

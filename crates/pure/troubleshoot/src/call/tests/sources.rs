@@ -37,6 +37,7 @@ fn in_state(state: ConfigState) -> ProxyStatus {
 
 fn evaluate_sidecar(status: &ProxyStatus, liveness: &Liveness) -> Vec<Finding> {
     let facts = SidecarFacts {
+        lacks_grpc: false,
         source: &target("", "web"),
         sidecar: &Cluster::with_upstreams(&json!([])).instances("web", true).remove(0),
         status: Some(status),
@@ -138,4 +139,19 @@ fn network_of_another_machine_is_unknown() {
     let synthetic: model::Node = serde_json::from_value(synthetic).unwrap();
     let finding = ELSEWHERE.untested(&request, [&*node, &synthetic], &[&node]).unwrap();
     assert_eq!((finding.status, finding.commands.len()), (Status::Unknown, 0));
+}
+
+#[test]
+fn names_the_missing_grpc_port_of_a_sidecar_that_never_connected() {
+    let facts = SidecarFacts {
+        source: &target("", "web"),
+        sidecar: &Cluster::with_upstreams(&json!([])).instances("web", true)[0],
+        status: None,
+        liveness: &Liveness::Unproven(String::new()),
+        vantage: HERE,
+        acls_enabled: true,
+        lacks_grpc: true,
+    };
+    let found = facts.evaluate(vec![Finding::broken("proxy.never-connected", "")]);
+    assert!(found[0].details[0].contains("ports.grpc"), "{found:?}");
 }
