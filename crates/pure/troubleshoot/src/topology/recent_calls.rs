@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, rc::Rc};
 
 use model::{
     CheckServiceNode, ServiceKind,
-    mesh::traffic::{Counts, Direction, Flow, FlowEnd, FlowState, Latency, Reason},
+    mesh::traffic::{Direction, Flow, FlowEnd, FlowState, Latency, Reason},
 };
 use serde::{Deserialize, Serialize};
 use state::{Reader, ServiceQuery, query::LeaderView};
@@ -47,17 +47,10 @@ impl RecentCalls {
         reason = "the cast saturates"
     )]
     fn new(assessment: &Assessment, is_exact: bool) -> Self {
-        let Counts { calls, client_errors, .. } = assessment.latest;
-        let (status, summary) = if assessment.cause.is_none() && client_errors > calls / 2 {
-            let share = format!("{client_errors} of the latest {calls} requests");
-            (Status::Warning, format!("the application answers {share} with a 4xx status"))
-        } else {
-            (assessment.status(), assessment.summary())
-        };
         Self {
             state: assessment.state,
-            status,
-            summary,
+            status: assessment.status(),
+            summary: assessment.summary(),
             is_succeeding: is_exact && assessment.is_succeeding_now(),
             is_http: assessment.is_http,
             calls: assessment.recent.calls,
@@ -75,7 +68,8 @@ type Flows = Vec<(Hop, Flow)>;
 struct Reports {
     flows: BTreeMap<Option<ServiceRef>, BTreeMap<Option<ServiceRef>, Flows>>,
     is_reporting: bool,
-    is_truncated: bool,
+    /// `true` if a proxy does not report, or has omitted flows.
+    has_gaps: bool,
 }
 
 fn service_of(end: &FlowEnd) -> ServiceRef {
@@ -87,9 +81,12 @@ impl Reports {
         let mut reports = Self::default();
         let key = |end: Option<&FlowEnd>| end.map(|end| service_of(end).key());
         for proxy in proxies.iter().filter(|it| !it.service.kind.is_typical()) {
-            let Some(traffic) = proxy_traffic(reader, leader, proxy) else { continue };
+            let Some(traffic) = proxy_traffic(reader, leader, proxy) else {
+                reports.has_gaps = true;
+                continue;
+            };
             reports.is_reporting = true;
-            reports.is_truncated |= traffic.is_truncated;
+            reports.has_gaps |= traffic.is_truncated;
             for flow in traffic.flows.into_iter().filter(|it| it.state() != FlowState::Idle) {
                 let hop = match (flow.key.direction, &proxy.service.kind) {
                     (Direction::Outbound, _) => Hop::Source,
@@ -105,7 +102,7 @@ impl Reports {
 
     /// Returns `true` if a pair without a flow had no calls.
     const fn is_complete(&self) -> bool {
-        self.is_reporting && !self.is_truncated
+        self.is_reporting && !self.has_gaps
     }
 
     /// Returns the pair's flows at one hop, and those of unidentified callers.
@@ -250,7 +247,7 @@ impl<'l> FlowIndex<'l> {
         let may_fail_here = sent.cause.is_some_and(|it| it.flow < own_flows) && !is_standby;
         if may_fail_here && sent.state > arrived.state {
             Some(RecentCalls::new(&sent, false))
-        } else if destination_reports {
+        } else if destination_reports || arrived.state != FlowState::Idle {
             Some(RecentCalls::new(&arrived, true))
         } else {
             (!is_failover).then(|| RecentCalls::new(&sent, false))

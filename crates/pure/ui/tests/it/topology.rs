@@ -348,3 +348,17 @@ fn fault_of_many_local_calls_is_spelled_out_once() {
     assert_eq!(html.matches("class=\"edge\"").count(), 12);
     assert_eq!((rows(&html).len(), html.matches("<summary>Down<").count()), (40, 39));
 }
+
+#[test]
+fn idle_sidecar_does_not_speak_for_one_that_does_not_report() {
+    let mut sample = web_and_db();
+    let old = json!({"ID": "old", "Service": "web-sidecar-proxy", "Kind": "connect-proxy",
+        "Port": 21_001, "Proxy": {"DestinationServiceName": "web"}});
+    register(&mut sample, old, "passing");
+    sample.proxies.insert("old".to_owned(), running());
+    report(&mut sample, "web", &[]);
+    assert_call(&sample.html("fra1/topology"), "web → calls db", "Available", "Not reported");
+    let failing = flow(Inbound, ["web", "db"], &[(Reason::ConnectFailed, 100)]);
+    report(&mut sample, "db", &[Flow { is_http: false, ..failing }]);
+    assert_call(&sample.html("fra1/topology"), "web → calls db", "Broken", "cannot connect");
+}

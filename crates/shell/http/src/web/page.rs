@@ -36,6 +36,14 @@ impl UiRequest {
     async fn render(&self, caller: &Caller, shell: &Shell, page: Page) -> Result<Reply, HttpError> {
         self.api.agent().rate_limiter().admit(agent::Rpc::Read("Internal.UIPage"))?;
         if let Some(kind) = ReportKind::requested(&page.topic, &self.query) {
+            let access = &self.api.agent().startup_config().http_access;
+            if self.headers.contains_key(TEST_PATH_HEADER)
+                && access.restricts_writes()
+                && !access.allows_write_from(self.client)
+            {
+                let text = "a test request needs an address in http_config.allow_write_http_from";
+                return Err(HttpError::new(StatusCode::FORBIDDEN, text));
+            }
             return Ok(Box::pin(self.render_with_report(caller, shell, page, kind)).await);
         }
         let read = query_page(&self.api, caller, &page).await?;
