@@ -171,7 +171,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         && found.inconclusive.is_empty()
         && let Some(caveat) = calls.as_ref().and_then(|it| it.caveat)
     {
-        summary += &format!("; {caveat}");
+        summary += &format!(", {caveat}");
     }
     details.extend(calls.map(|it| it.line));
     Diagnosis {
