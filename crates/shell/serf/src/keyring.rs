@@ -31,10 +31,22 @@ pub(crate) async fn run(
     Ok(KeyReport::new(ask(&operation).await?.responses.expose()))
 }
 
+/// Gossip may miss a member, so a query that is still incomplete after a while is sent again.
 pub(crate) async fn list(shared: &Shared, limit: Duration) -> Result<KeyReport, QueryError> {
-    let (name, payload) = KeyOperation::List.to_query();
-    let options = QueryOptions { relay_factor: 0, wants_ack: false };
-    Ok(KeyReport::new(shared.query(name, payload, options, limit).await?.responses.expose()))
+    let ask = |limit| {
+        let (name, payload) = KeyOperation::List.to_query();
+        shared.query(name, payload, QueryOptions { relay_factor: 0, wants_ack: false }, limit)
+    };
+    let mut first = Box::pin(ask(limit));
+    if let Ok(result) = tokio::time::timeout(limit / 3, &mut first).await {
+        return Ok(KeyReport::new(result?.responses.expose()));
+    }
+    let (first, second) = tokio::join!(first, ask(limit - limit / 3));
+    let mut responses = first?.responses.expose().clone();
+    if let Ok(second) = second {
+        responses.extend(second.responses.expose().clone().into_iter().filter(|it| it.1.is_some()));
+    }
+    Ok(KeyReport::new(&responses))
 }
 
 /// Applies key queries in order. Consul sends no other queries that need a response.

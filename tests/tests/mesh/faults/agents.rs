@@ -229,7 +229,7 @@ fn logged_failures_and_refused_joins_are_findings_until_they_end() {
     }
     let files =
         r#"cert_file = "dc1-client-consul-0.pem"  key_file = "dc1-client-consul-0-key.pem""#;
-    dc.add_client("dc-c3", &format!("tls {{ grpc {{ {files} }} }}"));
+    dc.add_client("dc-c3", &format!("tls {{ grpc {{ {files} }} }}\nports {{ grpc_tls = -1 }}"));
     let sidecar = json!({"Name": "web", "Port": 1, "Connect": {"SidecarService": {}}}).to_string();
     dc.agent("dc-c3").request("PUT", "/v1/agent/service/register", &sidecar).unwrap();
     expect(
