@@ -12,14 +12,14 @@ mod change;
 mod pair;
 mod tally;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use product_tests::cluster::WAIT_TIMEOUT;
 use product_tests::random::Random;
 use product_tests::scratch::Scratch;
 use product_tests::{poll, print_notice};
 
-use agreement::{Observation, Outcome, Timing, Verdict};
+use agreement::{Observation, Outcome, TRACE_INTERVAL, Timing, Verdict};
 use change::{Generator, Step};
 use pair::{Layout, Pair};
 use tally::Tally;
@@ -107,6 +107,8 @@ fn apply_next(generator: &mut Generator, pair: &mut Pair, log: fn(&str)) -> Step
 /// Rules out a pair that stays broken, and a trace that never says OK.
 fn wait_until_working(pair: &Pair) -> Result<(), String> {
     poll::until(WAIT_TIMEOUT, || {
+        // Traces without a pause would take the cores from the proxies that are starting.
+        pair.caller.wait_for_call_after(Instant::now() + TRACE_INTERVAL);
         let seen = Observation::take(pair);
         let is_working = seen.outcome == Outcome::AllSucceed && seen.verdict == Verdict::Ok;
         if is_working { Ok(()) } else { Err(seen.to_string()) }

@@ -14,7 +14,7 @@ const LOOKBACK: Duration = Duration::from_secs(2);
 /// Part of the deadline that a change may use to reach the calls. If it takes longer, as when a
 /// proxy backs off, the deadline moves by the excess.
 const PROPAGATION: Duration = Duration::from_secs(2);
-const TRACE_INTERVAL: Duration = Duration::from_millis(2_500);
+pub(super) const TRACE_INTERVAL: Duration = Duration::from_millis(2_500);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Timing {
