@@ -38,7 +38,7 @@ async fn dial(address: SocketAddr) -> DialResult {
     let start = Instant::now();
     match timeout(CONNECT_TIMEOUT, connector::connect_routable(address)).await {
         // After a slow connection, too little of the request's time remains for the next test.
-        Ok(Ok(_)) if start.elapsed() > CONNECT_TIMEOUT / 5 => DialResult::Connected,
+        Ok(Ok(_)) if Instant::now() > start + CONNECT_TIMEOUT / 5 => DialResult::Connected,
         Ok(Ok(mut stream)) => {
             // A running proxy closes a connection that ends before the handshake.
             drop(stream.shutdown().await);

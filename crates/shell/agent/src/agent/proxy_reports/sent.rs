@@ -192,11 +192,14 @@ mod tests {
         sent.traffic_due(ready(())).await;
         assert_eq!(report(&mut sent, traffic(0)), 0);
         sent.traffic_due(pending()).await;
-        assert_eq!((report(&mut sent, traffic(0)), start.elapsed().as_secs()), (1, 15));
+        assert_eq!((report(&mut sent, traffic(0)), (Instant::now() - start).as_secs()), (1, 15));
         sent.traffic_due(ready(())).await;
-        assert_eq!((report(&mut sent, traffic(9)), start.elapsed().as_secs()), (1, 15));
+        assert_eq!((report(&mut sent, traffic(9)), (Instant::now() - start).as_secs()), (1, 15));
         sent.traffic_due(pending()).await;
-        assert_eq!((report(&mut sent, Traffic::default()), start.elapsed().as_secs()), (1, 18));
+        assert_eq!(
+            (report(&mut sent, Traffic::default()), (Instant::now() - start).as_secs()),
+            (1, 18)
+        );
         assert!(timeout_at(start + 99 * MAX_REFRESH, sent.traffic_due(pending())).await.is_err());
     }
 
