@@ -15,6 +15,7 @@ mod delivery;
 mod disclosure;
 mod evidence;
 mod explanation;
+mod export_dials;
 mod facts;
 mod findings;
 mod gather;
@@ -29,6 +30,7 @@ mod wording;
 
 pub(crate) use delivery::{ProxyCondition, delivery_findings};
 pub use disclosure::Inquiry;
+pub use export_dials::ExportDials;
 pub use facts::{Facts, Host};
 pub use gather::DestinationQuery;
 pub use no_reply::{NoReply, Unchecked};

@@ -79,6 +79,8 @@ pub struct Observations {
     pub is_dns_required: bool,
     /// Results of dialing the [`imported_endpoints`].
     pub dials: Vec<(ImportedEndpoint, DialOutcome)>,
+    /// A failure of the connections from the mesh gateways to the exports.
+    pub unreachable_exports: Option<Finding>,
 }
 
 /// The findings about one peering.
@@ -143,6 +145,8 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         let breaks_dns = is_dns_denied && observed.is_dns_required;
         found.conclusive.extend(breaks_dns.then_some(Finding::DnsTokenDenied));
         delivery::add_findings(&reader, input, &mut found);
+        // A gateway may retry at another instance, so only failed calls change the verdict.
+        found.inconclusive.extend(observed.unreachable_exports.clone());
         calls = calls::add_findings(&reader, input, &mut found);
         if found.conclusive.iter().all(is_informational) { Verdict::Ok } else { Verdict::Impaired }
     });

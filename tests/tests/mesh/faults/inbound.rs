@@ -104,6 +104,8 @@ fn both_peers_name_the_faults_that_the_destination_observes() {
     proxies.push(east.start_sidecar(&holder, Proxy::BuiltIn));
     call::wait_for_http(holder.upstream("full"), "/", "healthy");
     east.request("PUT", "/v1/catalog/register", &unreachable_sidecar());
+    let unreachable = ["twice: the mesh gateway", "cannot reach the proxy of an export"];
+    wait(&|| expect_output(east.agent(), "peering doctor", Some(0), &unreachable));
     let make_calls = || {
         // The gateway would retry a call to `twice` at its other instance.
         for (name, ..) in FAULTS.iter().filter(|(name, ..)| *name != "twice") {

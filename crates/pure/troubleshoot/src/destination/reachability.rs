@@ -150,6 +150,12 @@ impl Reachability {
         self.pairs > 0 && self.tested == self.pairs && self.failed == 0
     }
 
+    /// Returns `true` if one of the listed failures is among `dials`.
+    pub(super) fn affects(&self, dials: &GatewayDials) -> bool {
+        let mut addresses = self.listed.iter().filter_map(|it| it.address);
+        self.frozen_gateway.is_some() || addresses.any(|it| dials.endpoints.contains_key(&it))
+    }
+
     /// Says how much was tested, if a test was requested.
     pub(super) fn coverage(&self) -> Option<String> {
         let Self { pairs, tested, failed, .. } = self;

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join3};
 use model::{
     PeerName, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
@@ -11,6 +11,7 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use state::{Store, query};
+use troubleshoot::destination::ExportDials;
 use troubleshoot::peerings::{
     ConnectionProbe, DiagnosisInput, Observations, diagnose, diagnose_unknown_peer, inquiries,
 };
@@ -120,11 +121,16 @@ async fn diagnose_peering(
     row: &Arc<StoredPeering>,
 ) -> Diagnosis {
     let probe = probe_connection(peerings, row).await;
-    let dials = match probe {
+    let (dials, (), unreachable_exports) = match probe {
         ConnectionProbe::Responsive => {
-            join(dial_imports(&peerings.replica, row), ask_peer(peerings, row)).await.0
+            join3(
+                dial_imports(&peerings.replica, row),
+                ask_peer(peerings, row),
+                dial_exports(peerings, row),
+            )
+            .await
         }
-        _ => Vec::new(),
+        _ => (Vec::new(), (), None),
     };
     let link = peerings.streams.record(&row.peering.id).and_then(|record| record.link);
     let takeovers = peerings.streams.takeovers(&row.peering.id);
@@ -136,6 +142,7 @@ async fn diagnose_peering(
         is_dns_denied: params.is_dns_denied,
         is_dns_required: params.is_dns_required,
         dials,
+        unreachable_exports,
     };
     let store = peerings.replica.store();
     // Reload the row: the probe may have revealed that the peer terminated the peering.
@@ -156,6 +163,17 @@ async fn diagnose_peering(
         default_allow: params.default_allow,
         now: peerings.replica.now(),
     })
+}
+
+async fn dial_exports(peerings: &PeeringManager, row: &StoredPeering) -> Option<Finding> {
+    let options = peerings.replica.options();
+    let dials = ExportDials::read(
+        &peerings.replica.store(),
+        &*peerings.leader_view(),
+        &row.peering,
+        &options.datacenter,
+    );
+    dials.finding(&options.links.node_dials.run(&dials.all).await)
 }
 
 /// Updates the cached replies that the diagnosis reads.
