@@ -172,8 +172,9 @@ impl Subscription {
         self.last_sent = Some((view, identity));
         // The Topology page evaluates every call of the cluster.
         let is_costly = self.page.topic == PageKind::Mesh(MeshPage::Topology);
-        let pause = if is_costly { started_at.elapsed() * PAUSE_FACTOR } else { Duration::ZERO };
-        self.next_update = Instant::now() + pause.clamp(MIN_UPDATE_INTERVAL, MAX_UPDATE_INTERVAL);
+        let now = Instant::now();
+        let pause = if is_costly { (now - started_at) * PAUSE_FACTOR } else { Duration::ZERO };
+        self.next_update = now + pause.clamp(MIN_UPDATE_INTERVAL, MAX_UPDATE_INTERVAL);
         Some(events)
     }
 }
