@@ -198,11 +198,15 @@ fn only_the_operators_switch_changes_listeners() {
         let routes = envoy.admin("/config_dump?resource=dynamic_route_configs")?;
         Ok(routes.contains("consul_report_sampling"))
     };
-    let mut connection = HttpConnection::http1(web.upstream("absent")).unwrap();
-    mesh::wait_eq("a flood of failures is sampled", true, || {
-        (0..500).try_for_each(|_| connection.send(&HttpCall::get("/")).map(drop))?;
-        is_sampled()
+    // Many callers keep Envoy busy on a loaded machine too.
+    let flood = [(); 16].map(|()| {
+        let mut connection = HttpConnection::http1(web.upstream("absent")).unwrap();
+        mesh::Traffic::start(move || {
+            (0..20).try_for_each(|_| connection.send(&HttpCall::get("/")).map(drop))
+        })
     });
+    mesh::wait_eq("a flood of failures is sampled", true, is_sampled);
+    drop(flood);
     wait_for_flow(&dc, "web", "web>absent", Some(Reason::NoHealthyEndpoint));
     mesh::wait_eq("sampling ends with the flood", false, is_sampled);
     assert_eq!(listener_updates(&envoy), updates);

@@ -25,8 +25,8 @@ const MAX_FLOWS: usize = 512;
 /// Decodes the reports of one Envoy.
 #[derive(Debug, Default)]
 pub struct Decoder {
-    /// The TCP filter chains on which a response was seen. On the others, a connection without a
-    /// response is not counted, because their protocol may have none.
+    /// The TCP filter chains on which a response was seen. On the others,
+    /// [`Outcome::Unanswered`] is not counted, because their protocol may have no responses.
     answering: BTreeSet<Str>,
 }
 

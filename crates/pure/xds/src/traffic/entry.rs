@@ -17,6 +17,9 @@ pub(crate) const OPEN_CONNECTION_MILLIS: u32 = 1_000;
 /// Prefixes of the names of the filter chains that may close a connection without logging it.
 pub(crate) const CLOSED_CHAIN: &str = "closed:";
 pub(crate) const LIMITED_CHAIN: &str = "limited:";
+/// A caller that leaves without a response after a second, but within this time, has given up.
+/// Protocols without responses usually close at once, or keep their connections for longer.
+const MAX_CALLER_TIMEOUT: Duration = Duration::from_secs(35);
 const FIELDS: usize = 18;
 /// The caller that a mesh gateway names. The ID follows the certificate's quoted subject, within
 /// which quotes are escaped.
@@ -194,6 +197,7 @@ impl<'a> Entry<'a> {
             _ if self.has_tls_error() => Some(Outcome::Failed(Reason::Tls)),
             _ if !self.has_request || self.is_open => None,
             _ if is_first => Some(Outcome::Unanswered(Reason::Reset)),
+            _ if self.duration < MAX_CALLER_TIMEOUT => Some(Outcome::Failed(Reason::Canceled)),
             _ => Some(Outcome::Unanswered(Reason::Canceled)),
         }
     }

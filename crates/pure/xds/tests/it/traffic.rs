@@ -61,6 +61,7 @@ fn entries_become_weighted_calls_with_a_reason() {
         ("c;;;;-;-;-;h;500;998;TcpPeriodic;5;5 c;;;;-;-;-;h;500;1200;End;5;5", 1, None),
         ("c;;;;-;-;-;h;500;3;End;5;0 c;;;;-;-;-;h;500;3;End;5;5", 1, None),
         ("c;;;;-;-;-;h;500;3;End;5;5 c;;;;-;-;-;h;500;3;End;5;0", 2, Some(Reset)),
+        ("c;;;;;;;;;4000;End;5;0 c;;;;;;;;;90000;End;5;0", 1, Some(Canceled)),
         (
             "c;;;;;;;;;3;End;5;5 c;;;;;;;;;999;TcpPeriodic;5;0 c;;;;;;;;;4000;End;5;0",
             2,
