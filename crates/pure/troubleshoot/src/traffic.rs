@@ -230,7 +230,16 @@ impl Cause {
     fn may_follow_from(self, reason: Reason) -> bool {
         use Reason::{CallerTls, ConnectFailed, ConnectTimeout, ConnectionLimit, Denied};
         match self.reason {
-            Reason::Canceled => reason != Reason::Application,
+            // A rejection comes at once, so no caller waits for it.
+            Reason::Canceled => matches!(
+                reason,
+                Reason::Canceled
+                    | ConnectTimeout
+                    | Reason::RequestTimeout
+                    | Reason::IdleTimeout
+                    | Reason::Protocol
+                    | Reason::Other
+            ),
             Reason::ErrorResponse | Reason::Application => reason != Reason::Canceled,
             Reason::Reset | Reason::Protocol | Reason::Other => {
                 !matches!(reason, Reason::Canceled | Reason::Application)
