@@ -216,6 +216,8 @@ pub struct TrafficQuery {
 pub struct TrafficList {
     pub pairs: Vec<PairTraffic>,
     pub omitted_pairs: usize,
+    /// Number of pairs whose assessment lacks a peer's report that could change it.
+    pub pairs_without_peer_reply: u32,
     /// Number of proxies in the partition that the caller may read.
     pub proxies: usize,
     /// Number of those that report none, or only some, of their calls.
@@ -304,8 +306,13 @@ impl Query for TrafficQuery {
         let all = PairFlows::read(reader, leader, &self.partition, &self.datacenter);
         let (known, unknown): (Vec<_>, Vec<_>) =
             all.pairs().filter(|it| self.selects(it)).partition(|it| it.0.is_some());
-        let mut found: Vec<_> =
-            known.into_iter().map(|pair| (pair, assess_pair(reader, leader, &all, pair))).collect();
+        let mut pairs_without_peer_reply = 0;
+        let mut found: Vec<_> = known
+            .into_iter()
+            .map(|pair| {
+                (pair, assess_pair(reader, leader, &all, pair, &mut pairs_without_peer_reply))
+            })
+            .collect();
         // The failed calls of unknown sources are probably those that a source reports.
         let explained: BTreeSet<_> = found
             .iter()
@@ -323,6 +330,7 @@ impl Query for TrafficQuery {
         TrafficList {
             pairs,
             omitted_pairs,
+            pairs_without_peer_reply,
             proxies: all.proxies,
             proxies_not_reporting: all.unreported.len(),
         }
@@ -352,6 +360,7 @@ fn assess_pair(
     leader: &dyn LeaderView,
     all: &PairFlows,
     pair: &Pair,
+    without_reply: &mut u32,
 ) -> Assessment {
     let own = assess(all.of(pair));
     // A proxy that relays bytes does not see every failure behind it.
@@ -362,6 +371,9 @@ fn assess_pair(
     let at_peer = all.targets(destination).find(|it| !it.peer.is_local());
     match at_peer.and_then(|it| cached_peer_facts(reader, leader, &Subject::between(source, it))) {
         Some(facts) => assess(all.of(pair).chain(facts.flows())),
-        None => own,
+        None => {
+            *without_reply += u32::from(at_peer.is_some());
+            own
+        }
     }
 }

@@ -1,9 +1,15 @@
 //! The recent calls between services.
 
+use std::time::Duration;
+
 use model::{Str, tenancy::ALL_NAMESPACES};
 use troubleshoot::pairs::TrafficQuery;
 
 use crate::{call::Call, error::HttpError, response::reply::Reply};
+
+/// Time in which a server sends one more inquiry to a peer, with a margin.
+const INQUIRY_TIME: Duration = Duration::from_millis(300);
+const MAX_AWAITED_INQUIRIES: u32 = 6;
 
 /// `GET /v1/connect/traffic`. It does not block, because the figures have no index.
 pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
@@ -23,6 +29,12 @@ pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
             _ => return Err(HttpError::bad_request("invalid status; use failing, or omit it")),
         },
     };
-    let (list, meta) = call.read_non_blocking(&query).await?.into_parts();
+    let (mut list, mut meta) = call.read_non_blocking(&query).await?.into_parts();
+    if list.pairs_without_peer_reply > 0 {
+        // The first read has made the server ask the peers.
+        let inquiries = list.pairs_without_peer_reply.min(MAX_AWAITED_INQUIRIES);
+        tokio::time::sleep(INQUIRY_TIME * (inquiries + 1)).await;
+        (list, meta) = call.read_non_blocking(&query).await?.into_parts();
+    }
     Ok(call.json(&list)?.with_meta(&meta))
 }
