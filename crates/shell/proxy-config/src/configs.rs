@@ -128,6 +128,11 @@ impl ProxyConfigs {
         self.shared.feeds.has_inline_plan(service)
     }
 
+    /// Returns `true` if a proxy of `service` was deregistered, and has recently been running.
+    pub fn has_deregistered_proxy(&self, service: &Service) -> bool {
+        self.shared.statuses.has_deregistered_proxy(service)
+    }
+
     /// Returns the status of a local proxy. It is empty until the proxy connects.
     pub fn status(&self, id: &ScopedId) -> ProxyStatus {
         let mut status = self.status_for_leader(id);

@@ -22,6 +22,8 @@ pub struct SourceFacts {
     pub may_be_filtered: bool,
     /// Set if a proxy that is configured by flags gets its configuration from this agent.
     pub has_unregistered_proxy: bool,
+    /// Set if a sidecar that was deregistered from this agent still asks for its configuration.
+    pub has_deregistered_proxy: bool,
     /// The names of the local services that the token may read.
     pub local_names: Vec<Str>,
 }
@@ -53,13 +55,13 @@ pub fn check(
         .proxies
         .retain(|it| is_selected(&it.node.node) && it.service.kind == ServiceKind::ConnectProxy);
     facts.has_unregistered_proxy &= is_selected(vantage.node);
+    facts.has_deregistered_proxy &= is_selected(vantage.node);
     let mut role = "sidecar";
     if facts.proxies.is_empty() {
-        let gateways =
-            facts.instances.iter().filter(|it| gateway::is_caller(it));
+        let gateways = facts.instances.iter().filter(|it| gateway::is_caller(it));
         facts.proxies.extend(gateways.cloned());
         let is_api = facts.proxies.iter().any(|it| it.service.kind == ServiceKind::ApiGateway);
-role = if is_api { "API gateway instance" } else { "ingress gateway instance" };
+        role = if is_api { "API gateway instance" } else { "ingress gateway instance" };
     }
     if facts.proxies.is_empty() {
         let (finding, next) = without_sidecar(request, vantage, &facts);
@@ -140,6 +142,13 @@ fn without_sidecar(
     }
     if facts.may_be_filtered {
         return (hidden(&source, "a"), through_chain);
+    }
+    if facts.has_deregistered_proxy {
+        let summary = format!("the sidecar of {source} was deregistered while it was running");
+        let finding = Finding::unknown("source.no-sidecar", summary)
+            .detail("Until it stops, it uses its last configuration, and reports no calls.")
+            .detail("Register it again with `consul services register`.");
+        return (finding, through_chain);
     }
     // Only its own agent knows of a proxy that is configured by flags.
     let is_here = |node: &str| NodeName::of(node).matches_ascii(vantage.node);

@@ -252,10 +252,18 @@ async fn check_source(tracer: &mut Tracer<'_>) -> Result<Next, Stopped> {
     let local_names =
         if instances.is_empty() { tracer.nearby(&source).await?.local_names } else { Vec::new() };
     let local_names = local_names.into_iter().map(Into::into).collect();
+    let has_deregistered_proxy =
+        tracer.agent.proxy_configs().has_deregistered_proxy(&request.source);
     let has_unregistered_proxy =
         tracer.agent.proxy_configs().has_unregistered_proxy(&request.source);
-    let facts =
-        SourceFacts { instances, proxies, may_be_filtered, has_unregistered_proxy, local_names };
+    let facts = SourceFacts {
+        instances,
+        proxies,
+        may_be_filtered,
+        has_unregistered_proxy,
+        has_deregistered_proxy,
+        local_names,
+    };
     let (findings, next) = source::check(request, tracer.vantage(), facts);
     tracer.trail.extend(findings)?;
     Ok(next)

@@ -23,8 +23,9 @@ use mesh::plan::{
     Update,
 };
 use model::{
-    CheckStatus, Str,
+    CheckStatus, ServiceName, Str, Tenancy,
     agent::ScopedId,
+    intention::Service,
     mesh::proxy_status::{ConfigState, LastRejection, ProxyStatus, StreamDenial},
 };
 use parking_lot::Mutex;
@@ -74,6 +75,17 @@ struct Records {
     by_proxy: BTreeMap<ProxyKey, Record>,
     /// Size at which the records of deregistered proxies are next removed.
     prune_at: usize,
+    still_running: BTreeMap<ProxyKey, StillRunning>,
+}
+
+/// A local proxy that was deregistered while it was connected. It keeps its configuration.
+#[derive(Debug)]
+struct StillRunning {
+    service: (Tenancy, ServiceName),
+    /// Fingerprint of its token.
+    token: Str,
+    /// Extended by each of its attempts to reconnect.
+    until: Instant,
 }
 
 #[derive(Debug, Default)]
@@ -112,6 +124,8 @@ pub(super) struct Reporter {
     /// Fingerprint of the stream's token.
     token: Str,
     software: String,
+    /// The service of the last plan.
+    service: Option<(Tenancy, ServiceName)>,
     pub(super) ack_key: Option<u64>,
     is_authorized: bool,
     /// The last values passed to [`Self::set_state`] and [`Self::set_stalled`].
@@ -254,6 +268,15 @@ impl StatusBoard {
         }
     }
 
+    pub(super) fn has_deregistered_proxy(&self, service: &Service) -> bool {
+        self.records.lock().still_running.values().any(|proxy| {
+            let (tenancy, name) = &proxy.service;
+            Instant::now() < proxy.until
+                && *tenancy == service.tenancy
+                && name.matches_ascii(&service.name)
+        })
+    }
+
     pub(super) fn has_connected_proxy(&self) -> bool {
         self.records.lock().by_proxy.values().any(|record| record.status.connected)
     }
@@ -271,6 +294,7 @@ impl StatusBoard {
             stream,
             token,
             software,
+            service: None,
             ack_key: None,
             is_authorized: false,
             state: None,
@@ -288,6 +312,7 @@ impl Reporter {
     pub(super) fn observe(&mut self, update: &Update) {
         if !std::mem::replace(&mut self.is_authorized, true) {
             let mut records = self.board.records.lock();
+            records.still_running.remove(&self.proxy);
             let record = self.board.record(&mut records, &self.proxy);
             let progress = Progress::new(self.software.clone(), self.ack_key);
             record.streams.insert(self.stream, Box::new(progress));
@@ -295,6 +320,7 @@ impl Reporter {
         }
         self.edit_progress(|progress| progress.observe(update, Instant::now()));
         if let Some(plan) = &update.plan {
+            self.service = Some((plan.tenancy.clone(), plan.service.clone()));
             self.closed = closed_chains(plan);
             if !self.unsigned.is_empty() {
                 let needed = plan.identities();
@@ -354,6 +380,17 @@ impl Reporter {
         if let StreamError::NotRegistered(_) = error {
             if self.board.is_deregistered(&self.proxy) {
                 records.by_proxy.remove(&self.proxy);
+                let now = Instant::now();
+                let until = now + DENIAL_LIFETIME;
+                records.still_running.retain(|_, proxy| now < proxy.until);
+                if let Some(service) = self.service.take() {
+                    let proxy = StillRunning { service, token: self.token.clone(), until };
+                    records.still_running.insert(self.proxy.clone(), proxy);
+                } else if let Some(proxy) = records.still_running.get_mut(&self.proxy)
+                    && proxy.token == self.token
+                {
+                    proxy.until = until;
+                }
             }
         } else if self.board.is_proxy_token(
             &self.proxy,

@@ -58,6 +58,8 @@ fn absent_sidecar_is_broken_only_if_nothing_can_stand_in_for_it() {
     assert_eq!(evaluate(HERE, registered.clone()), "BROKEN source.no-sidecar");
     assert_eq!(evaluate(ELSEWHERE, registered.clone()), "UNKNOWN source.no-sidecar");
     assert_eq!(evaluate(HERE, SourceFacts::default()), "UNKNOWN source.missing");
+    let running = SourceFacts { has_deregistered_proxy: true, ..registered.clone() };
+    assert_eq!(evaluate(HERE, running), "UNKNOWN source.no-sidecar");
     let by_flags = SourceFacts { has_unregistered_proxy: true, ..registered.clone() };
     assert_eq!(evaluate(HERE, by_flags), "UNKNOWN source.not-a-sidecar");
     let filtered = SourceFacts { may_be_filtered: true, ..registered };
