@@ -229,8 +229,14 @@ impl Evidence {
             finding.details.extend(self.settings.find(REWRITE_KEYS));
         }
         let is_old = seen.last_call_age.is_some_and(|age| age > REPAIR_AGE);
-        if is_old && self.is_disproved(cause, earlier) {
-            finding.status = if finding.is_broken() { Status::Unknown } else { Status::Warning };
+        // A caller that retries until its destination has started leaves such a mixture.
+        let has_successes = seen.latest.failed() < seen.latest.calls;
+        if (is_old || has_successes) && self.is_disproved(cause, earlier) {
+            finding.status = if finding.is_broken() && !has_successes {
+                Status::Unknown
+            } else {
+                Status::Warning
+            };
             finding.commands.clear();
             finding.details = Vec::from_iter(self.last_error(cause));
             finding.details.push("That hop passes the checks of this trace now.".to_owned());

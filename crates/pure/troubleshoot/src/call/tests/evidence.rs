@@ -50,6 +50,8 @@ fn failure_that_a_probe_disproves_fades_with_its_age() {
         let failed = aged(flow(100, Reason::ConnectFailed, 503), age);
         assert_eq!(Status::of(&conclude(failed, Finding::ok("certificate", ""))), status, "{age}");
     }
+    let retried = flow(50, Reason::NoHealthyEndpoint, 503);
+    assert_eq!(Status::of(&conclude(retried, Finding::ok("reach", ""))), Status::Warning);
 }
 
 #[test]
