@@ -10,7 +10,6 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 
 use crate::access::TokenStatus;
 use crate::agent_client::AgentClient;
-use crate::errors::ApiError;
 use crate::transport::ApiRequest;
 
 /// Capacity of the queue of pending authorization requests.
@@ -73,7 +72,7 @@ pub(crate) async fn serve_requests(
             Ok(AuthorizeResponse { authorized, reason }) => {
                 Some(Decision { allowed: authorized, reason, rule: None })
             }
-            Err(error) if is_token_rejected(&error) => {
+            Err(error) if error.is_auth_error() => {
                 token_status.suspend();
                 token_status.recheck.notify_one();
                 let reason = format!("the agent rejects the proxy's token: {error}");
@@ -92,26 +91,8 @@ pub(crate) async fn serve_requests(
     }
 }
 
-/// Returns `false` for a denial by `acl.down_policy`, which no server has confirmed. Only the
-/// accessor ID in Consul's error text tells the two apart.
-fn is_token_rejected(error: &ApiError) -> bool {
-    const UNRESOLVED: &str = "Permission denied: token with AccessorID 'primary-dc-down'";
-    error.is_auth_error()
-        && !matches!(error, ApiError::Status { body, .. } if body.starts_with(UNRESOLVED))
-}
-
 async fn next_request(
     requests: &Mutex<mpsc::Receiver<AuthorizeRequest>>,
 ) -> Option<AuthorizeRequest> {
     requests.lock().await.recv().await
-}
-
-#[test]
-fn agent_without_servers_does_not_reject_the_token() {
-    let denial = |accessor: &str| {
-        let body =
-            format!("Permission denied: token with AccessorID '{accessor}' lacks permission");
-        is_token_rejected(&ApiError::Status { code: 403, body })
-    };
-    assert_eq!(["primary-dc-down", "7e57f00d"].map(denial), [false, true]);
 }
