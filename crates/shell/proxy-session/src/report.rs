@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::Method;
 use mesh::traffic::Report;
 use tokio::sync::watch::Receiver;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::acknowledge::Position;
 use crate::agent_client::ClientFactory;
@@ -15,10 +15,12 @@ use crate::transport::ApiRequest;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Interval until the first update, so that a new proxy is soon known to report.
 const STARTUP_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval of empty reports. The agent gives up on a proxy after three of them.
+const IDLE_INTERVAL: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Reports the calls of the registered proxy `id`. The first report of each stream is sent even if
-/// it is empty, which tells an idle proxy from one that cannot report.
+/// Reports the calls of the registered proxy `id`. Empty reports, at the start of a stream and
+/// periodically, tell an idle proxy from one that cannot report.
 ///
 /// A report that fails is dropped, because the agent would take its calls for current ones later.
 /// If it had failures, the next one says that calls are missing, so that they do not read as idle.
@@ -33,6 +35,7 @@ pub(crate) async fn report_calls(
     let mut ignored_stream = None;
     let mut cached_client = None;
     let mut has_lost_failures = false;
+    let mut idle_until = Instant::now();
     loop {
         let is_starting = position.borrow().total == 0;
         sleep(if is_starting { STARTUP_INTERVAL } else { INTERVAL }).await;
@@ -40,10 +43,12 @@ pub(crate) async fn report_calls(
         let Some(report) = take_calls() else { continue };
         let is_known = accepted_stream == Some(stream);
         let is_truncated = report.is_truncated || is_known && has_lost_failures;
-        if ignored_stream == Some(stream) || is_known && report.batches.is_empty() && !is_truncated
-        {
+        let now = Instant::now();
+        let can_wait = is_known && report.batches.is_empty() && !is_truncated && now < idle_until;
+        if ignored_stream == Some(stream) || can_wait {
             continue;
         }
+        idle_until = now + IDLE_INTERVAL;
         has_lost_failures |= report.batches.iter().any(|batch| batch.counts.failed() > 0);
         let Ok(body) = serde_json::to_value(Report { stream, is_truncated, ..report }) else {
             continue;
@@ -121,7 +126,8 @@ mod tests {
         let take =
             || Some(Report { batches: calls.next().unwrap_or_default(), ..Report::default() });
         let (_sender, position) = tokio::sync::watch::channel(Position::default());
-        timeout(30 * INTERVAL, report_calls(&connect, "p", position, take)).await.unwrap_err();
-        assert_eq!(*received.borrow(), [false, false, true]);
+        timeout(10 * INTERVAL, report_calls(&connect, "p", position, take)).await.unwrap_err();
+        // The last two are the periodic reports of an idle proxy.
+        assert_eq!(*received.borrow(), [false, false, true, false, false]);
     }
 }

@@ -90,6 +90,8 @@ struct StillRunning {
 
 #[derive(Debug, Default)]
 struct Record {
+    /// Time of the latest report of calls, since the board's start.
+    reported_at: Duration,
     status: ProxyStatus,
     /// The stream that may write the record while it is connected. During a hot restart of Envoy,
     /// that is the newer one.

@@ -162,3 +162,23 @@ async fn denied_stream_of_another_token_is_noted_only_while_no_proxy_is_connecte
     drop(stream);
     assert_eq!(board.get(&id()).denied_stream, None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn built_in_proxy_whose_reports_stop_is_not_idle() {
+    // Envoy has no key, and sends nothing while it is idle.
+    for (ack_key, stays_idle) in [(Some(7), false), (None, true)] {
+        let registry = Arc::new(OneProxy::default());
+        let board =
+            Arc::new(StatusBoard::new(registry, TaskTracker::new(), CancellationToken::new()));
+        let mut stream = reconnect(&board, 1, "token");
+        stream.observe(&Update::default());
+        stream.edit_progress(|progress| progress.ack_key = ack_key);
+        let proxy = ProxyKey::Local(id());
+        for _ in 0..2 {
+            assert!(board.record_traffic(&proxy, ack_key, mesh::traffic::Report::default()));
+            assert!(board.traffic(&proxy).is_some());
+            tokio::time::advance(Duration::from_secs(10)).await;
+            assert_eq!(board.traffic(&proxy).is_some(), stays_idle);
+        }
+    }
+}

@@ -9,10 +9,21 @@ use tokio::time::Instant;
 use super::{Record, Reporter, StatusBoard};
 use crate::configs::proxy_key::ProxyKey;
 
+/// Silence after which a built-in proxy, which also reports while idle, is not reporting.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(9);
+
 impl Record {
     fn traffic(&mut self, now: Duration) -> Option<Traffic> {
-        let traffic = self.calls.traffic(now);
-        let is_reporting = self.streams.last_key_value().is_some_and(|(_, it)| it.is_reporting());
+        let mut traffic = self.calls.traffic(now);
+        let stream = self.streams.values().next_back().filter(|it| it.is_reporting());
+        let is_overdue = stream.is_some_and(|it| it.ack_key.is_some())
+            && now > self.reported_at + REPORT_TIMEOUT;
+        if is_overdue {
+            // Earlier successes say nothing about the calls that the proxy fails to report.
+            traffic.flows.retain(|flow| flow.latest.main_reason().is_some());
+            traffic.is_truncated = true;
+        }
+        let is_reporting = stream.is_some() && !is_overdue;
         (is_reporting || !traffic.flows.is_empty()).then_some(traffic)
     }
 }
@@ -33,7 +44,8 @@ impl StatusBoard {
         report: Report,
     ) -> bool {
         let mut records = self.records.lock();
-        let Some(Record { streams, calls, .. }) = records.by_proxy.get_mut(proxy) else {
+        let Some(Record { streams, calls, reported_at, .. }) = records.by_proxy.get_mut(proxy)
+        else {
             return false;
         };
         let Some(stream) = streams.values_mut().rfind(|it| it.ack_key == ack_key) else {
@@ -44,7 +56,8 @@ impl StatusBoard {
             calls.mark_truncated(now);
         }
         let is_first = !std::mem::replace(&mut stream.can_report, true);
-        if calls.record(report.batches, now) || is_first {
+        let was_overdue = now > std::mem::replace(reported_at, now) + REPORT_TIMEOUT;
+        if calls.record(report.batches, now) || is_first || was_overdue && ack_key.is_some() {
             self.traffic_changed.notify_one();
         }
         true
