@@ -155,12 +155,22 @@ fn omissions(list: &TrafficList, response: &Response, has_token: bool) -> Vec<Fi
 }
 
 fn format_table(pairs: &[PairTraffic]) -> String {
-    let header =
-        ["Source", "Destination", "Status", "Rate", "Success", "P50", "P95", "P99", "Main Failure"];
+    let header = [
+        "Source",
+        "Destination",
+        "Status",
+        "Rate",
+        "Success",
+        "P50",
+        "P95",
+        "P99",
+        "Last Call",
+        "Main Failure",
+    ];
     columns::table([header.map(str::to_owned)].into_iter().chain(pairs.iter().map(format_row)))
 }
 
-fn format_row(pair: &PairTraffic) -> [String; 9] {
+fn format_row(pair: &PairTraffic) -> [String; 10] {
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let millis =
         |micros: Option<u32>| or_dash(micros.map(|it| format!("{:.1} ms", f64::from(it) / 1e3)));
@@ -177,6 +187,7 @@ fn format_row(pair: &PairTraffic) -> [String; 9] {
         millis(latency.map(|it| it.p50)),
         millis(latency.map(|it| it.p95)),
         millis(latency.map(|it| it.p99)),
+        format!("{} s ago", pair.last_call_seconds),
         or_dash(pair.reason.map(|reason| reason.to_string()).or(earlier)),
     ]
 }
