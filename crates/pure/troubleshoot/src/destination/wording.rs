@@ -122,6 +122,10 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (String, String, String
     let hop = path.kind.hop();
     let kind = path.kind.label();
     let (node, on_node) = match &*path.node {
+        // A peer is not told which of the two nodes has the fault.
+        "" if path.kind == PathKind::TerminatingGateway => {
+            ("the service's node or the gateway's".to_owned(), String::new())
+        }
         "" => ("its node".to_owned(), String::new()),
         node => (format!("node {node}"), format!(" on node {node}")),
     };
