@@ -22,7 +22,7 @@ use model::Caller;
 use server::RpcError;
 use tokio::time::{Instant, timeout};
 use troubleshoot::{
-    call::{CallReport, CallRequest, Stopped, source},
+    call::{CallReport, CallRequest, Stopped, Target, source},
     report::Finding,
 };
 
@@ -66,6 +66,12 @@ async fn follow_path(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     let request = tracer.request;
     if !request.source_peer.is_empty() {
         tracer.trail.push(source::at_peer(request))?;
+        let caller = Target { peer: request.source_target().peer, ..request.destination.clone() };
+        // Calls outlast a stream that is down, but not the deletion of the peering.
+        let peering = tracer.peering(&caller, true).await?;
+        if matches!(peering.code.as_str(), "peering.missing" | "peering.ended") {
+            tracer.trail.push(peering)?;
+        }
         tracer.check_quota_at_source().await?;
         return tracer.check_destination(&request.destination).await;
     }

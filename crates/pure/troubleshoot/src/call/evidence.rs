@@ -142,6 +142,7 @@ impl Evidence {
             findings.retain(|finding| !is_unexplained(finding));
             findings.extend((Status::of(&findings) != Status::Broken).then_some(cause));
         }
+        confirm_bind_address(&mut findings);
         if let Some(last) = findings.last_mut().filter(|last| last.is_broken()) {
             self.revise(last, &seen);
             return findings;
@@ -186,6 +187,9 @@ impl Evidence {
             .iter()
             .any(|alert| broken.summary.contains(alert));
         if hop_of(broken) == "certificate" && is_negotiation {
+            if tls.iter().any(|setting| setting.contains("TLS.Outgoing")) {
+                broken.actor.clear();
+            }
             broken.details = tls;
             broken.details.push(TLS_ADVICE.to_owned());
         }
@@ -355,6 +359,17 @@ impl Evidence {
 /// Returns `true` if `cause` is only what the source's proxy sees of a failure behind it.
 fn is_effect(cause: Cause) -> bool {
     cause.hop == Hop::Source && matches!(cause.reason, Reason::ErrorResponse | Reason::Reset)
+}
+
+/// Makes a sidecar's suspect `bind_address` the cause, once a connection to a sidecar has failed.
+fn confirm_bind_address(findings: &mut Vec<Finding>) {
+    let is_effect = |it: &mut Finding| it.is_broken() && it.code == "gateway.cannot-reach";
+    if let Some(position) = findings.iter().position(|it| it.code == "sidecar.bind-address")
+        && let Some(effect) = findings.pop_if(is_effect)
+    {
+        let cause = Finding { status: Status::Broken, ..findings.remove(position) };
+        findings.push(cause.detail(format!("Effect: {}.", effect.summary)));
+    }
 }
 
 fn count_failures(seen: &Assessment) -> Option<String> {

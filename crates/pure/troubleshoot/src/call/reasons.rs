@@ -29,7 +29,7 @@ pub(super) fn at_local_gateway(name: &str, flow: &Flow, reason: Reason) -> Findi
     let endpoint = endpoint.filter(|it| !it.is_empty()).unwrap_or("the address that it exports");
     let (result, advice) = match reason {
         Reason::ConnectTimeout => ("times out", "A firewall or a missing route drops the packets."),
-        Reason::ConnectFailed => ("fails", "A firewall rejects it, or nothing listens there."),
+        Reason::ConnectFailed => ("fails", "A firewall or a route rejects it, or nothing listens."),
         _ => {
             let summary = format!("the local gateway {name} does not forward the calls: {reason}");
             return Finding::broken("local-gateway.not-forwarded", summary).detail(
@@ -39,7 +39,9 @@ pub(super) fn at_local_gateway(name: &str, flow: &Flow, reason: Reason) -> Findi
     };
     let summary =
         format!("the connection from the local gateway {name} to the peer at {endpoint} {result}");
-    Finding::broken("local-gateway.cannot-reach", summary).detail(advice).detail(
+    let errors = flow.last_error.iter().filter(|error| !error.detail.is_empty());
+    let details = errors.map(|error| format!("Last error: {}", error.detail)).collect();
+    Finding { details, ..Finding::broken("local-gateway.cannot-reach", summary) }.detail(advice).detail(
         "Allow TCP from the gateway's node to that address. If the address is wrong, the peer must \
          correct the -wan-address of its gateway.",
     )

@@ -8,6 +8,8 @@ use model::{Str, config_entry::HttpRouteMatch};
 use super::target::Target;
 use crate::report::Finding;
 
+/// Start of the detail that ties a fault to a branch.
+pub(super) const CONTEXT: &str = "The discovery chain of";
 /// The weight of a split that takes all of a route's requests.
 const FULL_WEIGHT: u32 = 10_000;
 
@@ -67,10 +69,7 @@ impl Branch {
         };
         let first = self.members.first().filter(|first| !is_plain(first));
         let line = |first: &Member| {
-            format!(
-                "The discovery chain of {destination} sends {share} to {}.",
-                first.cluster.description
-            )
+            format!("{CONTEXT} {destination} sends {share} to {}.", first.cluster.description)
         };
         first.map(line).into_iter().collect()
     }

@@ -4,7 +4,7 @@ use model::{Str, intention::Service};
 use serde::{Deserialize, Serialize};
 use syntax::shell::quote_arguments;
 
-use super::{request::RequestPath, target::Target};
+use super::{request::RequestPath, route, target::Target};
 use crate::report::{Finding, Status};
 
 /// Code of a connection that the destination closes after the handshake.
@@ -120,6 +120,10 @@ pub fn explain(mut symptom: Finding, may_be_denial: bool, mut hops: Vec<Finding>
         return hops;
     };
     cause.details.push(format!("Effect on the caller: {}.", symptom.summary));
+    if let Some(line) = symptom.details.iter().find(|line| line.starts_with(route::CONTEXT)) {
+        let advice = "If that is a mistake, correct its service-resolver, -splitter or -router.";
+        cause.details.push(format!("{line} {advice}"));
+    }
     hops
 }
 
@@ -178,8 +182,8 @@ impl Trail {
     }
 
     pub fn findings(&self) -> &[Finding] {
-&self.findings
-}
+        &self.findings
+    }
 
     pub fn is_broken(&self) -> bool {
         self.findings.last().is_some_and(Finding::is_broken)

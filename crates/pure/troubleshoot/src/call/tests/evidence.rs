@@ -68,6 +68,14 @@ fn report_of_the_local_gateway_replaces_the_guesses_about_a_probe() {
 }
 
 #[test]
+fn refused_connection_confirms_a_suspect_bind_address() {
+    let suspect = Finding::unknown("sidecar.bind-address", "");
+    let hops = vec![suspect, Finding::broken("gateway.cannot-reach", "")];
+    let found = Evidence::default().conclude(&request(), hops);
+    assert_eq!((codes(&found), Status::of(&found)), (vec!["sidecar.bind-address"], Status::Broken));
+}
+
+#[test]
 fn proxy_that_does_not_report_is_not_idle() {
     let silent = Evidence { unreported: vec!["web-1".into()], ..Evidence::default() };
     assert_eq!(codes(&silent.conclude(&request(), vec![])), ["traffic.unreported"]);
