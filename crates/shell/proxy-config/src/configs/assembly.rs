@@ -255,4 +255,4 @@ impl Assembly {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -40,7 +40,7 @@ fn identity(service: &str) -> Identity {
 }
 
 /// Returns a plan with a cluster for each pair of upstream and client identity.
-fn plan(upstreams: &[(&str, &str)]) -> Plan {
+pub(in crate::configs) fn plan(upstreams: &[(&str, &str)]) -> Plan {
     let cluster = |(upstream, client): &(&str, &str)| {
         let mut cluster = Cluster::new((*upstream).into(), Discovery::Query(query(upstream)));
         let (peer, sni, spiffe_ids) = Default::default();

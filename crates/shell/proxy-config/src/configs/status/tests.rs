@@ -3,7 +3,7 @@
 use model::{Node, mesh::proxy_status::WithdrawnProxy};
 
 use super::*;
-use crate::registry::ProxyRegistration;
+use crate::{configs::assembly::tests::plan, registry::ProxyRegistration};
 
 #[derive(Debug, Default)]
 struct OneProxy {
@@ -171,7 +171,8 @@ async fn built_in_proxy_whose_reports_stop_is_not_idle() {
         let board =
             Arc::new(StatusBoard::new(registry, TaskTracker::new(), CancellationToken::new()));
         let mut stream = reconnect(&board, 1, "token");
-        stream.observe(&Update::default());
+        let plan = Plan { destinations: Some(Default::default()), ..plan(&[]) };
+        stream.observe(&Update { plan: Some(Arc::new(plan)), ..Update::default() });
         stream.edit_progress(|progress| progress.ack_key = ack_key);
         let proxy = ProxyKey::Local(id());
         for _ in 0..2 {
