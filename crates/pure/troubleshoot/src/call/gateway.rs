@@ -11,7 +11,10 @@ use model::{
     mesh::discovery_chain::{Chain, ChainNode},
 };
 
-use super::{listener::Entrance, route::Branch, sidecar::dialable, target::Target, upstream::Found, vantage::Vantage};
+use super::{
+    listener::Entrance, route::Branch, sidecar::dialable, target::Target, upstream::Found,
+    vantage::Vantage,
+};
 use crate::{extensions, report::Finding};
 
 /// Maximum number of routes or problems that a finding lists.
@@ -95,7 +98,7 @@ impl GatewayFacts<'_> {
                     && self.add_branches([cluster], &mut branches)
                 {
                     entrance.get_or_insert_with(|| Entrance::new(listener, chain, "*"));
-ways.push(format!("All connections on {address}"));
+                    ways.push(format!("All connections on {address}"));
                 }
                 for (host, route) in routes(&chain.forwarding) {
                     if self.add_branches(route.clusters.iter().map(|it| &it.cluster), &mut branches)
@@ -105,7 +108,7 @@ ways.push(format!("All connections on {address}"));
                         let needed = route.jwt.iter().map(mesh::jwt::describe);
                         tokens.extend(needed.map(|token| format!("{way} need {token}.")));
                         ways.push(way);
-entrance.get_or_insert_with(|| Entrance::new(listener, chain, host));
+                        entrance.get_or_insert_with(|| Entrance::new(listener, chain, host));
                     }
                 }
                 if ways.len() > earlier {
@@ -132,7 +135,15 @@ entrance.get_or_insert_with(|| Entrance::new(listener, chain, host));
         let finding = Finding::ok("upstream", format!("gateway {source} routes to {destination}"));
         let finding = with_lines(finding, ways);
         // A gateway cannot override a backend's protocol, so none is named for comparison.
-        Some(Found { finding, conditions, branches, listener: None, protocol: Protocol::Tcp, entrance, upstream: None })
+        Some(Found {
+            finding,
+            conditions,
+            branches,
+            listener: None,
+            protocol: Protocol::Tcp,
+            entrance,
+            upstream: None,
+        })
     }
 
     /// Explains that [`Self::find`] found nothing. `is_complete` is set if ACLs cannot have removed
@@ -151,8 +162,8 @@ entrance.get_or_insert_with(|| Entrance::new(listener, chain, host));
         let summary = format!("gateway {source} has no working route to {destination}");
         let causes = self.failures().into_iter().chain(self.plan.warnings.iter().cloned());
         let advice = if destination.is_local() && self.plan.kind == ProxyKind::IngressGateway {
-"Add the service to a listener of the gateway's ingress-gateway entry."
-} else if destination.is_local() {
+            "Add the service to a listener of the gateway's ingress-gateway entry."
+        } else if destination.is_local() {
             "An http-route or tcp-route must name the gateway as a parent, and the service as a \
              backend."
         } else {

@@ -79,7 +79,8 @@ pub fn missing_socket(path: &str) -> Finding {
 pub fn shared(bound: SocketAddr, public_port: u16, sockets: &[SocketAddr]) -> Option<Finding> {
     let own = sockets.iter().filter(|it| it.port() == public_port).count();
     (own > 0 && sockets.iter().filter(|it| **it == bound).count() > own).then(|| {
-        let summary = format!("another process also listens on {bound}, and gets some of the calls");
+        let summary =
+            format!("another process also listens on {bound}, and gets some of the calls");
         Finding::unknown("upstream.shared-port", summary).detail(format!(
             "Find it with `ss -ltnp sport = :{}`. Stop it, or give the upstream another \
              local_bind_port.",

@@ -18,8 +18,16 @@ pub enum Answer {
     Disabled,
     /// The name cannot be encoded.
     InvalidName,
-    Failed { server: SocketAddr, reason: String },
-    Received { server: SocketAddr, code: u8, addresses: Vec<String>, aliases: Vec<String> },
+    Failed {
+        server: SocketAddr,
+        reason: String,
+    },
+    Received {
+        server: SocketAddr,
+        code: u8,
+        addresses: Vec<String>,
+        aliases: Vec<String>,
+    },
 }
 
 /// Returns the name of a `service` or `virtual` lookup at an agent of `partition`.
@@ -63,8 +71,9 @@ impl Lookup<'_> {
             Answer::InvalidName => return self.misnamed(format!("{name} is not a valid DNS name")),
             Answer::Failed { server, reason } => {
                 let summary = format!("the query for {name} to {server} failed: {reason}");
-                return Finding::broken("dns.no-answer", summary)
-                    .detail(format!("The agent listens there. Allow UDP to {server} on its node."));
+                return Finding::broken("dns.no-answer", summary).detail(format!(
+                    "The agent listens there. Allow UDP to {server} on its node."
+                ));
             }
             Answer::Received { server, code, addresses, aliases } => {
                 (server, *code, addresses, aliases)
@@ -99,8 +108,9 @@ impl Lookup<'_> {
     fn misnamed(&self, summary: String) -> Finding {
         let mut finding = Finding::broken("dns.name", summary).actor(&*self.target.peer);
         if let Some((tag, service)) = self.target.service.name.rsplit_once('.') {
-            finding = finding
-                .detail(format!("Because of the dot, DNS looks up service {service} with tag {tag}."));
+            finding = finding.detail(format!(
+                "Because of the dot, DNS looks up service {service} with tag {tag}."
+            ));
         }
         finding.detail(format!(
             "Register the service under a name of at most {MAX_LABEL_BYTES} letters, digits and \
@@ -115,13 +125,15 @@ impl Lookup<'_> {
                  require. Run `consul doctor`.",
             );
         }
-        if self.only_passing && self.instances.iter().all(|it| it.status() != CheckStatus::Passing) {
+        if self.only_passing && self.instances.iter().all(|it| it.status() != CheckStatus::Passing)
+        {
             let details = failing_checks(self.instances, CheckStatus::Warning);
             return Finding { details, ..Finding::broken("dns.only-passing", summary) }.detail(
                 "dns_config.only_passing omits instances with a warning. Fix the check, or unset it.",
             );
         }
-        Finding::broken("dns.empty", summary)
-            .detail("Register an instance with a valid address, on a node that the DNS token may read.")
+        Finding::broken("dns.empty", summary).detail(
+            "Register an instance with a valid address, on a node that the DNS token may read.",
+        )
     }
 }

@@ -4,7 +4,10 @@ use std::{fmt, str::FromStr, time::Duration};
 
 use mesh::HostPort;
 
-use super::{reasons::{REWRITE_ADVICE, REWRITE_KEYS}, settings::Settings};
+use super::{
+    reasons::{REWRITE_ADVICE, REWRITE_KEYS},
+    settings::Settings,
+};
 use crate::report::Finding;
 
 /// Maximum wait for the response's headers. It exceeds a route's default timeout.
@@ -26,7 +29,8 @@ impl FromStr for RequestPath {
     type Err = InvalidPath;
 
     fn from_str(text: &str) -> Result<Self, InvalidPath> {
-        let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-._~!$&'()*+,;=:@/?%".contains(it);
+        let is_allowed =
+            |it: char| it.is_ascii_alphanumeric() || "-._~!$&'()*+,;=:@/?%".contains(it);
         let is_valid =
             text.starts_with('/') && text.len() <= MAX_PATH_BYTES && text.chars().all(is_allowed);
         is_valid.then(|| Self(text.to_owned())).ok_or(InvalidPath)

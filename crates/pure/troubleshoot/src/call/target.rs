@@ -4,8 +4,11 @@ use std::fmt;
 
 use mesh::plan::EndpointsQuery;
 use model::{
-    PeerName, Scope, ServiceName, Str, Tenancy, catalog::SIDECAR_SUFFIX, intention::Service,
-    mesh::{discovery_chain::ChainTarget, traffic::FlowEnd}, tenancy::DEFAULT,
+    PeerName, Scope, ServiceName, Str, Tenancy,
+    catalog::SIDECAR_SUFFIX,
+    intention::Service,
+    mesh::{discovery_chain::ChainTarget, traffic::FlowEnd},
+    tenancy::DEFAULT,
 };
 use syntax::{shell::quoted, spelling::closest};
 

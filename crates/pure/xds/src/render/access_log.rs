@@ -82,7 +82,7 @@ impl AccessLogs {
             name: "Consul Listener Log".into(),
             filter: Some(proto::AccessLogFilter {
                 response_flag_filter: response_flag_filter.clone(),
-..Default::default()
+                ..Default::default()
             }),
             typed_config: Some(logger.clone()),
         });

@@ -58,8 +58,16 @@ pub(super) fn render_all(
 ) {
     let logs = AccessLogs::new(&plan.access_logs, output);
     let validators = BTreeMap::new();
-    let mut renderer =
-        ListenerRenderer { plan, secrets, denies_all, revocations, logs, reporting, validators, output };
+    let mut renderer = ListenerRenderer {
+        plan,
+        secrets,
+        denies_all,
+        revocations,
+        logs,
+        reporting,
+        validators,
+        output,
+    };
     for listener in &plan.listeners {
         renderer.listener(listener);
     }
@@ -89,7 +97,9 @@ impl<'a> ListenerRenderer<'a> {
                     .warn(format!("listener {} closes connections: {reason}", listener.name));
                 proto::FilterChain::default()
             });
-            if let Some((reporting, flow)) = self.reporting.zip(self.plan.flow(listener, Some(chain))) {
+            if let Some((reporting, flow)) =
+                self.reporting.zip(self.plan.flow(listener, Some(chain)))
+            {
                 traffic::extend_chain(&mut rendered, chain, &flow, reporting, self.output);
             }
             chains.push(rendered);
@@ -113,7 +123,8 @@ impl<'a> ListenerRenderer<'a> {
         };
         let exact_balance = proto::ConnectionBalanceConfig { exact_balance: Some(Empty {}) };
         let mut access_log = self.logs.of_listener();
-        access_log.extend(self.reporting.and_then(|it| traffic::listener_log(self.plan, listener, it)));
+        access_log
+            .extend(self.reporting.and_then(|it| traffic::listener_log(self.plan, listener, it)));
         let message = proto::Listener {
             name: listener.name.to_string(),
             address: Some(address),
@@ -157,7 +168,7 @@ impl<'a> ListenerRenderer<'a> {
                     cluster: Some(cluster.to_string()),
                     access_log: self.logs.of_filter(),
                     idle_timeout: idle_timeout.map(proto::duration),
-access_log_options: None,
+                    access_log_options: None,
                 };
                 let config =
                     Any::pack("envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy", &config);

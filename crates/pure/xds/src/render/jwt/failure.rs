@@ -22,8 +22,9 @@ pub(in crate::render) fn local_reply(providers: &[Provider]) -> Option<LocalRepl
         return None;
     }
     let value = Some(RuntimeUInt32 { default_value: 403, runtime_key: "consul.jwt_status".into() });
-    let status_code_filter =
-        Some(StatusCodeFilter { comparison: Some(ComparisonFilter { value, ..Default::default() }) });
+    let status_code_filter = Some(StatusCodeFilter {
+        comparison: Some(ComparisonFilter { value, ..Default::default() }),
+    });
     let filter = Some(AccessLogFilter { status_code_filter, ..Default::default() });
     Some(LocalReplyConfig { mappers: vec![ResponseMapper { filter, headers_to_add }] })
 }
