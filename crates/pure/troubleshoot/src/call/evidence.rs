@@ -153,7 +153,8 @@ impl Evidence {
                 self.client_errors(&seen).unwrap_or_else(|| self.without_failure(request, &seen))
             }
         };
-        if let Some(cause) = seen.cause.filter(|_| is_explained) {
+        // Failures that this trace has disproved settle nothing about the unchecked hops.
+        if let Some(cause) = seen.cause.filter(|_| is_explained && verdict.is_broken()) {
             findings.retain(|finding| {
                 let suspicion = SUSPICIONS.iter().find(|(code, _)| *code == finding.code);
                 if suspicion.is_some_and(|(_, reasons)| reasons.contains(&cause.reason)) {
