@@ -55,6 +55,14 @@ fn failure_that_a_probe_disproves_fades_with_its_age() {
 }
 
 #[test]
+fn disproved_failure_leaves_an_unchecked_hop_unknown() {
+    let outbound = vec![(flow(50, Reason::NoHealthyEndpoint, 503), String::new())];
+    let hops = vec![Finding::ok("reach", ""), Finding::unknown("intention.l7", "")];
+    let found = Evidence { outbound, ..Evidence::default() }.conclude(&request(), hops);
+    assert_eq!(Status::of(&found), Status::Unknown);
+}
+
+#[test]
 fn report_of_the_local_gateway_replaces_the_guesses_about_a_probe() {
     let mut blocked = Flow { is_http: false, ..flow(100, Reason::ConnectTimeout, 0) };
     blocked.key.source = None;
