@@ -97,7 +97,7 @@ async fn topology_loads_rates_only_from_prometheus() {
         .await;
         let page = cluster.get("/ui/dc1/services/consul/topology").await.body;
         assert_eq!(page.contains("data-rates-script="), has_rates, "{page}");
-        assert_eq!(page.contains("No request or error rates"), !has_rates, "{page}");
+        assert_eq!(page.contains("Rates from Prometheus are not loaded"), has_rates, "{page}");
     }
 }
 
