@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Destinations {
-    /// By the `stat_prefix` of a filter chain.
+    /// Destinations keyed by filter chain `stat_prefix`.
     pub chains: BTreeMap<Str, FlowEnd>,
-    /// By the name of a virtual host, in a chain that serves several services.
+    /// Destinations keyed by virtual host name, for filter chains that serve several services.
     pub hosts: BTreeMap<Str, FlowEnd>,
-    /// By the name of a cluster, where neither of the others decides.
+    /// Destinations keyed by cluster name. The fallback if no filter chain or virtual host matches.
     pub clusters: BTreeMap<Str, FlowEnd>,
 }
 

@@ -173,7 +173,7 @@ fn header(name: &str, pattern: Option<MatchPattern>, invert_match: bool) -> Acce
 }
 
 fn connection_logs(format: Format) -> [AccessLog; 2] {
-    // Of the periodic entries, only the first passes.
+    // The access log filter accepts only the first periodic entry of a connection.
     let duration_filter = compare(Op::Le, OPEN_CONNECTION_MILLIS * 3 / 2);
     let is_due =
         any(vec![not_periodic(), AccessLogFilter { duration_filter, ..Default::default() }]);
