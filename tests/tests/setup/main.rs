@@ -1,0 +1,1 @@
+//! Cluster set-up with join tokens, on hosts in network namespaces.
