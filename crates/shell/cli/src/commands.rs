@@ -2,6 +2,7 @@
 
 pub(crate) mod acl;
 pub(crate) mod catalog;
+pub(crate) mod cluster;
 pub(crate) mod config_entry;
 pub(crate) mod connect;
 pub(crate) mod debug;

@@ -2,6 +2,7 @@
 
 use crate::commands::acl;
 use crate::commands::catalog::{self, Datacenters, Nodes};
+use crate::commands::cluster;
 use crate::commands::config_entry;
 use crate::commands::connect::{self, CaGetConfig, CaSetConfig};
 use crate::commands::debug::Debug;
@@ -83,6 +84,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<Datacenters>(),
     CommandEntry::command::<Nodes>(),
     CommandEntry::command::<catalog::Services>(),
+    CommandEntry::group(cluster::GROUP),
     CommandEntry::group(config_entry::GROUP),
     CommandEntry::command::<config_entry::Delete>(),
     CommandEntry::command::<config_entry::List>(),

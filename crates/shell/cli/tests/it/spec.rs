@@ -234,6 +234,7 @@ const FLAG_CHECK_EXEMPTIONS: &[&str] = &[
     "acl token",
     "agent",
     "catalog",
+    "cluster",
     "config",
     "connect",
     "connect ca",

@@ -1,0 +1,16 @@
+//! `consul cluster`: sets up a secure cluster, and manages its join tokens and agent CA.
+
+use crate::help::HelpPage;
+
+pub(crate) const GROUP: HelpPage = HelpPage {
+    path: "cluster",
+    synopsis: "Create a secure cluster, and add hosts to it",
+    usage: &["<subcommand> [options] [args]"],
+    about: &[
+        "Create a cluster with mutual TLS, gossip encryption and ACLs on one host, and add the \
+         other hosts with join tokens. The commands write ordinary configuration files, and can be \
+         repeated safely.",
+        "$ consul cluster init -datacenter east -servers 3",
+        "$ consul cluster join TOKEN",
+    ],
+};
