@@ -10,6 +10,7 @@ mod audit;
 mod auto_config;
 mod auto_encrypt;
 mod autopilot;
+mod backup;
 mod bootstrap;
 mod client;
 mod cluster;
@@ -54,6 +55,7 @@ pub use self::agent_tokens::{AgentTokenConfig, AgentTokenKind};
 pub use self::audit::AuditSink;
 pub use self::auto_config::{AutoConfig, AutoConfigClient};
 pub use self::auto_encrypt::AutoEncrypt;
+pub use self::backup::BackupConfig;
 pub use self::bootstrap::{BootstrapMode, RaftConfig};
 pub use self::client::ClientConfig;
 pub use self::cluster::ClusterAddresses;
@@ -145,6 +147,8 @@ pub struct AgentConfig {
     pub audit: Vec<AuditSink>,
     /// `autopilot`: initial Autopilot configuration of a new cluster.
     pub autopilot: AutopilotConfig,
+    /// `backup`: `None` if scheduled backups are disabled.
+    pub backup: Option<BackupConfig>,
     /// `encrypt`: gossip encryption settings.
     pub gossip_keys: GossipKeys,
     pub gossip: GossipConfig,
@@ -250,6 +254,7 @@ impl AgentConfig {
             telemetry: TelemetryConfig::build(&settings, &mut warnings)?,
             audit: audit::build(&settings, &mut warnings)?,
             autopilot: autopilot::build(&settings, bootstrap_expect)?,
+            backup: BackupConfig::build(&settings)?,
             gossip_keys: GossipKeys::build(&settings)?,
             gossip: GossipConfig::build(&settings)?,
             join: JoinConfig::build(&resolved, &mut warnings)?,

@@ -4,6 +4,7 @@ mod acl;
 mod addresses;
 mod agent;
 mod auto_config;
+mod backup;
 mod checks;
 mod connect;
 mod deprecated;
@@ -45,6 +46,7 @@ pub static SECTIONS: &[Section] = &[
     Section { title: "Joining a cluster", keys: join::KEYS },
     Section { title: "Gossip", keys: gossip::KEYS },
     Section { title: "Raft and autopilot", keys: raft::KEYS },
+    Section { title: "Backups", keys: backup::KEYS },
     Section { title: "TLS", keys: tls::KEYS },
     Section { title: "Auto-config", keys: auto_config::KEYS },
     Section { title: "Access control", keys: acl::KEYS },

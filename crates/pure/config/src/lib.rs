@@ -64,8 +64,8 @@ pub use agent_config::{
     TlsConfig, TlsFile, TlsIdentity, TlsSection, TlsVersion, UiConfig,
 };
 pub use agent_config::{AutoConfig, AutoConfigClient, AutoEncrypt, HttpAccess, UnixSockets};
+pub use agent_config::{BackupConfig, GossipConfig, JoinConfig, JoinTarget};
 pub use agent_config::{BootstrapMode, ClientConfig, RaftConfig, RequestLimitMode, RequestLimits};
-pub use agent_config::{GossipConfig, JoinConfig, JoinTarget};
 pub use discovery::{Discovery, DiscoveryError, Provider};
 pub use environment::Environment;
 pub use error::{AddressError, ConfigError, NodeMetaError, RejectedSetting, TlsSettingError};
