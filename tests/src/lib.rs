@@ -9,7 +9,7 @@
 //!   SIGKILL.
 //! - `http`, `dns` and `dig` are minimal clients; `poll` waits for conditions with a timeout.
 //! - `mesh` runs services with sidecars and gateways, as Envoy or as the built-in proxy.
-//! - `namespace` runs a test in a network namespace of its own.
+//! - `namespace` runs a test in a network namespace of its own, and `hosts` adds hosts to it.
 //! - `mirror` checks that imported services match what the peer exports.
 //! - `walkthrough`, `storm` and `soak` are the long scenarios: the documented tutorial, crash
 //!   recovery and leak detection.
@@ -29,6 +29,7 @@ pub mod dig;
 pub mod dns;
 pub mod ecosystem;
 pub mod failover;
+pub mod hosts;
 pub mod http;
 pub mod lint;
 pub mod log;

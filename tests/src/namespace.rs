@@ -80,7 +80,7 @@ fn current_namespace() -> PathBuf {
 }
 
 /// Returns `true`, and brings up the loopback interface, in a process that [`run_again`] started.
-fn is_isolated() -> bool {
+pub(crate) fn is_isolated() -> bool {
     let Some(outer) = std::env::var_os(OUTER_NAMESPACE_ENV) else { return false };
     assert_ne!(current_namespace(), outer, "the test is not in a new network namespace");
     shell("ip link set lo up");

@@ -9,7 +9,11 @@ use std::time::Duration;
 
 /// Serves on a loopback port until the process exits.
 pub fn run(port: u16) -> io::Result<()> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
+    serve(&TcpListener::bind((Ipv4Addr::LOCALHOST, port))?)
+}
+
+pub(crate) fn serve(listener: &TcpListener) -> io::Result<()> {
+    let port = listener.local_addr()?.port();
     let healthy = Arc::new(AtomicBool::new(true));
     for stream in listener.incoming() {
         let (stream, healthy) = (stream?, Arc::clone(&healthy));

@@ -1,1 +1,3 @@
-//! Cluster set-up with join tokens, on hosts in network namespaces.
+//! Tests of the commands that set up clusters and services, on hosts in network namespaces.
+
+mod harness;
