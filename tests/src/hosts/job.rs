@@ -84,7 +84,8 @@ impl Job {
     /// Waits until the command has printed its report and keeps running, or has succeeded.
     #[track_caller]
     pub fn wait_ready(&self) -> Output {
-        let output = self.wait_until(|output| output.stdout.contains("Next"));
+        // A command prints its report with one write.
+        let output = self.wait_until(|output| output.stdout.ends_with('\n'));
         let is_ready = self.is_running() || self.output().code == Some(0);
         assert!(is_ready, "`{}` failed:\n{}", self.line, output.text());
         output

@@ -29,6 +29,7 @@ const SLOW_SUITES: &[&str] = &[
     "tests it",
     MESH_SUITE,
     "tests migration",
+    "tests setup",
     "sim lib",
     "bench smoke",
     "fuzz replay",
