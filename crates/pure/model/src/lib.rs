@@ -56,6 +56,7 @@ pub mod envoy_extension;
 pub mod event;
 pub mod import_quota;
 pub mod intention;
+pub mod join;
 pub mod keyring;
 pub mod kv;
 pub mod member;

@@ -12,10 +12,12 @@ use crate::{
     trust::{ClusterInfo, Trust},
 };
 
-/// One of the two methods that an agent without a required certificate may call.
+/// One of the methods that an agent without a required certificate may call.
 pub const AUTO_ENCRYPT_METHOD: &str = "AutoEncrypt.Sign";
-/// The other method that needs no certificate. Its request carries a JWT.
+/// A method that needs no certificate. Its request carries a JWT.
 pub const AUTO_CONFIG_METHOD: &str = "AutoConfig.InitialConfiguration";
+/// A method that needs no certificate. Its request carries a join token.
+pub const JOIN_METHOD: &str = "Cluster.Join";
 
 /// The methods of a server.
 pub trait Handler: Send + Sync + 'static {

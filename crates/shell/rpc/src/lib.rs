@@ -41,7 +41,9 @@ pub use client::{Client, Lane};
 pub use consul_agent::{ConsulConnection, ConsulHandler, ConsulProtocol};
 pub use dial::{Dial, Io, TcpDial};
 pub use error::{BodyError, CallError, Rejection, RejectionKind};
-pub use handler::{AUTO_CONFIG_METHOD, AUTO_ENCRYPT_METHOD, Handler, LocalServer, Peer};
+pub use handler::{
+    AUTO_CONFIG_METHOD, AUTO_ENCRYPT_METHOD, Handler, JOIN_METHOD, LocalServer, Peer,
+};
 pub use handshake::Hello;
 pub use keep_alive::SILENCE_TIMEOUT;
 pub use proof::{Mac, Nonce};

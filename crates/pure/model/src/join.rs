@@ -1,0 +1,26 @@
+//! Join tokens, with which a new host obtains its credentials.
+//!
+//! An operator describes a token with a [`JoinTokenSpec`]. The servers store a
+//! [`StoredJoinToken`], and return the text of a [`JoinToken`] once. The host sends a
+//! [`JoinRequest`], and gets a [`JoinGrant`] or a [`JoinError`]. A [`JoinedHost`] records the
+//! outcome.
+//!
+//! The text only tells the host how to find and verify the servers. The stored row alone decides
+//! what the host is granted.
+
+mod error;
+mod host;
+mod request;
+mod stored;
+mod text;
+mod workloads;
+
+pub use error::{JoinError, NameOwner};
+pub use host::{HostToken, JoinedHost, TokenPurpose, validate_node_name};
+pub use request::{JoinAccepted, JoinGrant, JoinRequest, JoinResponse, MAX_CLOCK_SKEW};
+pub use stored::{
+    CreatedJoinToken, JoinRole, JoinTokenInfo, JoinTokenSpec, JoinTokenStatus, MAX_JOIN_TOKENS,
+    StoredJoinToken,
+};
+pub use text::{InvalidJoinToken, JoinToken};
+pub use workloads::{GATEWAY_SERVICE, Workloads, split_service};

@@ -1,0 +1,58 @@
+//! The reasons for which the servers reject a new host.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Str, Timestamp};
+
+const CREATE: &str = "create another on a server with `consul cluster token create`";
+
+/// The holder of a node name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum NameOwner {
+    #[error("a host that joined earlier")]
+    JoinedHost,
+    #[error("a node in the catalog")]
+    Catalog,
+    #[error("a member of the cluster")]
+    Gossip,
+    #[error("the node identity of an ACL token or role")]
+    NodeIdentity,
+}
+
+/// A rejection, with its cause and its remedy. Only `Unavailable` is worth a retry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum JoinError {
+    /// The ID or the secret is wrong. A caller without the secret learns nothing else.
+    #[error("the cluster does not know this join token, which may have expired; {}", CREATE)]
+    UnknownToken,
+    #[error("the join token expired at {at}; {}", CREATE)]
+    Expired { at: Timestamp },
+    #[error("the join token was revoked; {}", CREATE)]
+    Revoked,
+    #[error("the join token is used up ({uses} of {uses} uses); {}", CREATE)]
+    Used { uses: u32 },
+    #[error(
+        "the node name {node:?} is in use by {owner}; choose another with -node, or, if that host \
+         is gone, run `consul cluster remove {node}` on a server"
+    )]
+    NameInUse { node: Str, owner: NameOwner },
+    #[error(
+        "a client's join token cannot add a server; create a token with \
+         `consul cluster token create -role server`"
+    )]
+    ServerNotAllowed,
+    #[error(
+        "the join token does not allow a mesh gateway; omit -gateway, or create a token with \
+         `consul cluster token create -gateway`"
+    )]
+    GatewayNotAllowed,
+    #[error(
+        "this host's clock shows {host_time} and the leader's {server_time}, so certificates \
+         would be rejected; synchronize the clocks, for example with NTP"
+    )]
+    ClockSkew { host_time: Timestamp, server_time: Timestamp },
+    #[error("{0}")]
+    Invalid(String),
+    #[error("the servers cannot admit a host now: {0}; run `consul doctor` on a server, and retry")]
+    Unavailable(String),
+}
