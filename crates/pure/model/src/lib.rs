@@ -47,6 +47,7 @@ pub mod time;
 
 pub mod acl;
 pub mod agent;
+pub mod agent_ca;
 pub mod autopilot;
 pub mod catalog;
 pub mod config_entry;

@@ -95,10 +95,21 @@ pub fn issue_agent_certificate(
     spec: &AgentCertParams,
     now: u64,
 ) -> Result<CertAndKey, SignError> {
-    let issuer = leaf::load_issuer(ca_pem, ca_key)?;
     let key = KeyPair::generate()?;
+    let certificate = sign_agent_key(ca_pem, ca_key, &key, spec, now)?;
+    Ok(CertAndKey { certificate, private_key: Secret::new(key.serialize_pem()) })
+}
+
+pub(crate) fn sign_agent_key(
+    ca_pem: &str,
+    ca_key: &Secret<String>,
+    key: &impl PublicKeyData,
+    spec: &AgentCertParams,
+    now: u64,
+) -> Result<String, SignError> {
+    let issuer = leaf::load_issuer(ca_pem, ca_key)?;
     let serial = fingerprint::random_serial(64).map_err(|_| SignError::Random)?;
-    let mut params = base_params(&key, spec.common_name.clone(), serial);
+    let mut params = base_params(key, spec.common_name.clone(), serial);
     for name in &spec.dns_names {
         params.subject_alt_names.push(SanType::DnsName(name.as_str().try_into()?));
     }
@@ -110,11 +121,10 @@ pub fn issue_agent_certificate(
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     }
     set_validity(&mut params, now, spec.lifetime)?;
-    let certificate = params.signed_by(&key, &issuer)?;
-    Ok(CertAndKey { certificate: certificate.pem(), private_key: Secret::new(key.serialize_pem()) })
+    Ok(params.signed_by(key, &issuer)?.pem())
 }
 
-fn base_params(key: &KeyPair, common_name: String, serial: u64) -> CertificateParams {
+fn base_params(key: &impl PublicKeyData, common_name: String, serial: u64) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);

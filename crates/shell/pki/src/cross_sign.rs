@@ -24,7 +24,7 @@ const CROSS_SIGNED_LIFETIME: Duration = Duration::from_secs(7 * 86_400);
 
 /// Maximum number of cross-signed certificates sent with a leaf. rustls-webpki accepts at most six
 /// intermediates in a chain, so additional certificates would be useless.
-const MAX_CROSS_SIGNED_CERTS: usize = 6;
+pub(crate) const MAX_CROSS_SIGNED_CERTS: usize = 6;
 
 /// Cross-signs the root `new` with the root `old`, and stores the result as the first intermediate
 /// of `new`. The unexpired intermediates of `old` are stored after it.
@@ -64,8 +64,18 @@ pub(crate) fn cross_sign(
     old_key: &Secret<String>,
     now: u64,
 ) -> Result<String, SignError> {
-    let issuer = leaf::load_issuer(&old.root_cert, old_key)?;
-    let der = cert_info::first_certificate(&new.root_cert)?;
+    cross_sign_pem(&new.root_cert, &old.root_cert, old_key, now, CROSS_SIGNED_LIFETIME)
+}
+
+pub(crate) fn cross_sign_pem(
+    new: &str,
+    old: &str,
+    old_key: &Secret<String>,
+    now: u64,
+    lifetime: Duration,
+) -> Result<String, SignError> {
+    let issuer = leaf::load_issuer(old, old_key)?;
+    let der = cert_info::first_certificate(new)?;
     let root = cert_info::parse(&der)?;
     let mut params = CertificateParams::default();
     params.distinguished_name = copy_subject(root.subject()).ok_or(SignError::Subject)?;
@@ -73,8 +83,8 @@ pub(crate) fn cross_sign(
     params.use_authority_key_identifier_extension = true;
     let serial = fingerprint::random_serial(53).map_err(|_| SignError::Random)?;
     params.serial_number = Some(SerialNumber::from(serial));
-    validity::set_period(&mut params, now, CROSS_SIGNED_LIFETIME)
-        .ok_or(SignError::Validity { now, seconds: CROSS_SIGNED_LIFETIME.as_secs() })?;
+    validity::set_period(&mut params, now, lifetime)
+        .ok_or(SignError::Validity { now, seconds: lifetime.as_secs() })?;
     let key = SubjectPublicKeyInfo::from_der(root.public_key().raw)?;
     let signed = params.signed_by(&key, &issuer)?;
     // Verifiers compare names byte for byte when they build a chain, so the copied subject must

@@ -11,7 +11,8 @@
 //! - **Operator certificates.** [`ListenerTls`] holds the reloadable configurations of the HTTPS
 //!   and gRPC listeners, and [`issue_agent_certificate`] backs `consul tls`.
 //! - **RPC between agents.** [`RpcTlsConfig`] configures both ends and derives a role from the
-//!   caller's certificate. [`LeafCsr`] signs the certificates of client agents.
+//!   caller's certificate. [`LeafCsr`] signs the certificates of client agents, and
+//!   [`agent_ca`] those of servers. A joining host verifies them with a [`PinVerifier`].
 //!
 //! [`external_ca`] checks and chains the certificates that Vault signs in place of a local key.
 //!
@@ -61,6 +62,10 @@ mod operator_check;
 mod rpc_tls;
 mod server_verifier;
 
+// The agent CA that the servers manage.
+pub mod agent_ca;
+mod pinned;
+
 // HTTPS and JWT support for external identity providers.
 mod https_client;
 mod jwt_key;
@@ -83,6 +88,7 @@ pub use listener::{ListenerConfigs, ListenerSettings, ListenerTls};
 pub use name::{ServerNameError, parse_server_name, peering_server_name, trust_domain};
 pub use operator::{ClientCaBundle, OperatorChain, OperatorError, OperatorIdentity};
 pub use operator_check::{Defect, Requirements, issue_command};
+pub use pinned::{PinError, PinVerifier};
 pub use root::{NewRoot, RootError, new_root, vault_root};
 pub use root_key::RootKeyError;
 pub use rpc_tls::{RpcRole, RpcSettings, RpcTlsConfig, RpcTlsError};
@@ -97,3 +103,4 @@ pub use service_tls::{
     PeerCertRejection, ServiceIdentity, TlsOptions, describe_handshake_error, leaf_uri, sni,
 };
 pub use tls::{PeeringCertificate, TlsError, peering_client_config};
+pub use validity::BACKDATE_SECONDS;

@@ -30,6 +30,7 @@ use crate::{
     listener::provider_with_suites,
     name_constraints,
     operator::{ClientCaBundle, OperatorIdentity},
+    pinned::PinVerifier,
     server_verifier::check_validity,
 };
 
@@ -120,6 +121,28 @@ impl RpcTlsConfig {
             operator_verifier,
             verify_server_hostname: settings.verify_server_hostname,
             allow_auto_encrypt: settings.allow_auto_encrypt,
+        })
+    }
+
+    /// Creates the configuration of a joining host, which only dials and has no certificate.
+    ///
+    /// # Errors
+    /// Fails if `server_name` is not a DNS name.
+    pub fn pinned(verifier: &Arc<PinVerifier>, server_name: &str) -> Result<Self, RpcTlsError> {
+        let mut client = ClientConfig::builder_with_provider(Arc::new(crate::tls::provider()))
+            .with_protocol_versions(&[&version::TLS13])?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::<PinVerifier>::clone(verifier))
+            .with_no_client_auth();
+        client.resumption = Resumption::disabled();
+        Ok(Self {
+            server: None,
+            client: Some(Arc::new(client)),
+            server_name: ServerName::try_from(server_name.to_owned())
+                .map_err(|_| RpcTlsError::ServerName(server_name.to_owned()))?,
+            operator_verifier: None,
+            verify_server_hostname: true,
+            allow_auto_encrypt: false,
         })
     }
 

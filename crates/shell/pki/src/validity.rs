@@ -6,7 +6,7 @@ use rcgen::CertificateParams;
 
 /// Amount by which certificates are backdated, to tolerate verifiers with slow clocks
 /// (`peering/T-45` in `tests/inventory/peering.md`).
-const BACKDATE_SECONDS: u64 = 60;
+pub const BACKDATE_SECONDS: u64 = 60;
 
 /// The latest Unix time that an X.509 date can represent: the end of the year 9999.
 const MAX_UNIX_SECONDS: u64 = 253_402_300_799;

@@ -1,0 +1,128 @@
+//! The agent CA, which certifies the servers of a cluster with `agent_ca.enabled`.
+//!
+//! A rotation has two steps. The first replaces the CA and keeps trusting the previous one. The
+//! second, once every server presents a certificate of the new CA, ends that trust.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Secret, Str, Timestamp};
+
+/// The directory of the following files, within `data_dir`.
+pub const DIRECTORY: &str = "agent-tls";
+/// The trusted CAs, in the format of [`TrustedCas::to_file`].
+pub const CA_FILE: &str = "ca.pem";
+/// A server's certificate chain and key. One file holds both, so that one rename replaces them.
+pub const SERVER_FILE: &str = "server.pem";
+/// The key of a new CA, until the first leader has imported it.
+pub const CA_KEY_FILE: &str = "ca-key.pem";
+
+/// The default of `agent_ca.cert_ttl`, and the lifetime of each server's first certificate.
+pub const DEFAULT_CERT_TTL: Duration = Duration::from_secs(30 * 86_400);
+/// The default of `agent_ca.ca_ttl`, and the lifetime of the first CA.
+pub const DEFAULT_CA_TTL: Duration = Duration::from_secs(3_650 * 86_400);
+
+const REVISION_PREFIX: &str = "# Managed by agent_ca. Revision ";
+
+/// The stored CA. Certificates are in PEM format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct AgentCa {
+    /// 1 for the first CA, and one more after each rotation.
+    pub generation: u64,
+    /// The only name that the CA certifies: `server.<datacenter>.<domain>`.
+    pub server_name: String,
+    pub certificate: String,
+    pub private_key: Secret<String>,
+    pub created_at: Timestamp,
+    pub not_after: Timestamp,
+    /// The certificates that servers present after their own: those of this CA and of its
+    /// predecessors, each signed by the next.
+    pub chain: Vec<String>,
+    /// The certificate of the previous CA, while a rotation is unfinished.
+    pub previous: Option<String>,
+    /// Lowercase names of the servers that a rotation waits for. Unlike the Raft configuration, the
+    /// set keeps a server that is down, which the end of a rotation would lock out.
+    pub servers: BTreeSet<Str>,
+}
+
+impl AgentCa {
+    pub fn trusted(&self) -> TrustedCas {
+        let is_rotating = self.previous.is_some();
+        TrustedCas {
+            revision: self.generation.saturating_mul(2).saturating_sub(is_rotating.into()),
+            pem: format!("{}{}", self.certificate, self.previous.as_deref().unwrap_or_default()),
+        }
+    }
+}
+
+/// The CAs against which agents verify servers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct TrustedCas {
+    /// Rises with each step of a rotation, so that an outdated store cannot revive an old CA.
+    pub revision: u64,
+    /// The current CA, followed by the previous one during a rotation.
+    pub pem: String,
+}
+
+impl TrustedCas {
+    pub fn to_file(&self) -> String {
+        format!("{REVISION_PREFIX}{}\n{}", self.revision, self.pem)
+    }
+
+    /// Parses [`CA_FILE`]. Plain PEM has revision 0.
+    pub fn from_file(text: &str) -> Self {
+        let parts = text.strip_prefix(REVISION_PREFIX).and_then(|rest| rest.split_once('\n'));
+        let parts = parts.and_then(|(revision, pem)| Some((revision.parse().ok()?, pem)));
+        let (revision, pem) = parts.unwrap_or((0, text));
+        Self { revision, pem: pem.to_owned() }
+    }
+
+    /// Returns the generation of the current CA.
+    pub const fn generation(&self) -> u64 {
+        self.revision.div_ceil(2)
+    }
+}
+
+/// The response of `/v1/operator/agent-ca`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct AgentCaStatus {
+    pub generation: u64,
+    pub certificate: String,
+    pub created_at: Timestamp,
+    pub not_after: Timestamp,
+    /// `true` while the previous CA is still trusted.
+    pub rotating: bool,
+    pub servers: Vec<ServerProgress>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ServerProgress {
+    pub name: Str,
+    /// `false` if the server is no longer in the Raft configuration.
+    pub member: bool,
+    /// The reason why the server is not up to date, as a predicate of its name.
+    pub pending: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revision_rises_with_each_step_and_survives_the_file() {
+        let steps = [(1, None), (2, Some("old\n".to_owned())), (2, None)];
+        let revisions = steps.map(|(generation, previous)| {
+            let trusted = AgentCa { generation, previous, ..AgentCa::default() }.trusted();
+            assert_eq!(TrustedCas::from_file(&trusted.to_file()), trusted);
+            assert_eq!(trusted.generation(), generation);
+            trusted.revision
+        });
+        assert_eq!(revisions, [2, 3, 4]);
+        assert_eq!(TrustedCas::from_file("pem"), TrustedCas { revision: 0, pem: "pem".into() });
+    }
+}
