@@ -16,6 +16,7 @@ mod config_files;
 mod environment;
 mod flags;
 mod help;
+mod host;
 mod input;
 mod manual;
 mod output;
@@ -32,5 +33,6 @@ pub mod report;
 
 pub use commands::lock::{SUPERVISOR_ARGV0, supervise};
 pub use environment::Environment;
+pub use host::{CHILD_ARGV0, exec_child};
 pub use reference::reference;
 pub use run::{command_paths, run, run_in};

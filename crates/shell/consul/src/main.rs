@@ -5,7 +5,8 @@
 //! `cli` crate.
 //!
 //! The binary also re-executes itself as a helper process, selected by `argv[0]`: the launcher of
-//! script checks, the supervisor of `consul lock`, and the profiler's observer.
+//! script checks, the supervisor of `consul lock`, the children of `consul cluster init` and
+//! `join`, and the profiler's observer.
 
 mod agent_command;
 mod banner;
@@ -33,6 +34,9 @@ fn main() -> ExitCode {
     if name == cli::SUPERVISOR_ARGV0 {
         return exit_code(cli::supervise(args));
     }
+    if name == cli::CHILD_ARGV0 {
+        return exit_code(cli::exec_child(args));
+    }
     if name == profiles::OBSERVER_ARGV0 {
         return exit_code(profiles::observer_main(args));
     }
@@ -50,7 +54,10 @@ fn main() -> ExitCode {
         _ => {
             // Raise the open file limit for the proxy, because each proxied connection uses two
             // sockets.
-            if argv.starts_with(&["connect".to_owned(), "proxy".to_owned()]) {
+            if let [group, verb, ..] = argv.as_slice()
+                && group == "connect"
+                && matches!(verb.as_str(), "proxy" | "run")
+            {
                 checks::raise_open_file_limit();
             }
             cli::run(argv, agent::list_interfaces)

@@ -25,6 +25,8 @@ pub(crate) struct ClientFlags {
     pub(crate) address: Option<String>,
     pub(crate) token: Option<String>,
     pub(crate) token_file: Option<String>,
+    /// `true` if the command must not fall back to the token that `cluster init` saved.
+    pub(crate) ignores_saved_token: bool,
     pub(crate) ca_file: Option<String>,
     pub(crate) ca_path: Option<String>,
     pub(crate) client_cert: Option<String>,
@@ -71,8 +73,9 @@ const HTTP_ADDR_HELP: &str = "Address of the agent's HTTP API: host:port, http:/
     https://host:port or unix:///path. TCP addresses may include a path prefix. Default: \
     127.0.0.1:8500. Environment: CONSUL_HTTP_ADDR. To use HTTPS, you can also set \
     CONSUL_HTTP_SSL=true.";
-const TOKEN_HELP: &str = "ACL token to send with the request. If unset, the agent uses its \
-    default token. Environment: CONSUL_HTTP_TOKEN.";
+const TOKEN_HELP: &str = "ACL token to send with the request. Default: the token that \
+    `consul cluster init` saved for the local agent (never for a proxy), or the agent's default \
+    token. Environment: CONSUL_HTTP_TOKEN.";
 const TOKEN_FILE_HELP: &str = "Path to a file containing the ACL token. Takes precedence over \
     -token. Environment: CONSUL_HTTP_TOKEN_FILE.";
 const CA_FILE_HELP: &str = "Path to a PEM file of CA certificates used to verify the agent's TLS \

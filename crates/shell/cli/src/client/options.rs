@@ -10,6 +10,7 @@ use super::address::Address;
 use super::error::ClientError;
 use crate::client::flags::ClientFlags;
 use crate::environment::Environment;
+use crate::host::SavedTokens;
 use crate::input::describe_io_error;
 
 /// Resolved connection options for a client.
@@ -69,11 +70,12 @@ impl ClientOptions {
             ("ns", flag_or_env(&flags.namespace, "CONSUL_NAMESPACE")),
             ("partition", flag_or_env(&flags.partition, "CONSUL_PARTITION")),
         ];
+        let address = Address::parse(address.as_deref().unwrap_or("127.0.0.1:8500"), tls)?;
+        let token =
+            token(flags, environment)?.or_else(|| saved_token(flags, environment, &address));
         Ok(Self {
-            address: Address::parse(address.as_deref().unwrap_or("127.0.0.1:8500"), tls)?,
-            token: token(flags, environment)?
-                .map(|token| sensitive_header(&token, "token"))
-                .transpose()?,
+            address,
+            token: token.map(|token| sensitive_header(&token, "token")).transpose()?,
             authorization: environment
                 .variable("CONSUL_HTTP_AUTH")
                 .map(|auth| sensitive_header(&basic_auth(auth), "value of CONSUL_HTTP_AUTH"))
@@ -154,6 +156,25 @@ pub(crate) fn token(
         return Ok(Some(token));
     }
     Ok(environment.variable("CONSUL_HTTP_TOKEN").map(str::to_owned))
+}
+
+/// Returns the management token that `cluster init` saved for the agent at `address`. A token that
+/// is given but empty selects the anonymous token, so a script's mistake never gains permissions.
+fn saved_token(
+    flags: &ClientFlags,
+    environment: &Environment,
+    address: &Address,
+) -> Option<String> {
+    let variables = ["CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"];
+    let is_given = flags.token.is_some()
+        || flags.token_file.is_some()
+        || variables.iter().any(|name| environment.variables.contains_key(*name));
+    if is_given || flags.ignores_saved_token {
+        return None;
+    }
+    let address = address.host.replace("localhost:", "127.0.0.1:").parse().ok()?;
+    let token = SavedTokens::locate(environment).ok()?.management_for(address)?;
+    Some(token.expose().clone())
 }
 
 fn read_token_file(environment: &Environment, path: &str) -> Result<Option<String>, ClientError> {

@@ -45,6 +45,7 @@ impl Subcommand for Login {
     const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.ignores_saved_token = true;
         self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.string(
             &mut self.method,

@@ -24,6 +24,7 @@ impl Subcommand for Logout {
     const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.ignores_saved_token = true;
         self.http.bind(set, FlagGroups::SERVER);
     }
 

@@ -66,6 +66,7 @@ impl Subcommand for Envoy {
     const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.ignores_saved_token = true;
         self.http.bind(set, FlagGroups::CLIENT_TENANCY);
         self.gateway.bind(set);
         self.grpc.bind(set);

@@ -91,6 +91,7 @@ impl Subcommand for Proxy {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.ignores_saved_token = true;
         self.http.bind(set, FlagGroups::SERVER_TENANCY);
         set.string(
             &mut self.sidecar_for,

@@ -1,0 +1,19 @@
+//! The files and processes of an agent that `cluster init` or `cluster join` sets up.
+//!
+//! [`Host`] chooses between the package's layout under systemd and the user's XDG directories.
+//! Every file goes through a [`Directory`], which never overwrites, and [`Processes`] starts the
+//! agent and the mesh gateway. [`SavedTokens`] holds the tokens that later commands use.
+
+mod account;
+mod child;
+mod directory;
+mod layout;
+mod processes;
+mod saved_tokens;
+mod systemd;
+
+pub use child::{CHILD_ARGV0, exec_child};
+pub(crate) use directory::Directory;
+pub(crate) use layout::Host;
+pub(crate) use processes::Processes;
+pub(crate) use saved_tokens::SavedTokens;
