@@ -95,6 +95,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} is almost full or does not respond. Run consul doctor."
+      - alert: ConsulBackupFailing
+        expr: consul_doctor_findings{code=~"backup[.].+"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backup of {{ $labels.instance }} fails or is overdue. Run consul doctor."
       - alert: ConsulClockSkew
         expr: abs(consul_agent_clock - timestamp(consul_agent_clock)) >= 10
         for: 5m

@@ -209,6 +209,23 @@ tests:
               summary: "The disk of s1 is almost full or does not respond. Run consul doctor."
   - interval: 1m
     input_series:
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="backup.failing"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="backup.overdue"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s3", code="backup.overdue"}', values: 0+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s3", code="disk.low"}', values: 1+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulBackupFailing, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulBackupFailing
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1, code: backup.failing }
+            exp_annotations:
+              summary: "The backup of s1 fails or is overdue. Run consul doctor."
+          - exp_labels: { severity: warning, job: a, instance: s2, code: backup.overdue }
+            exp_annotations:
+              summary: "The backup of s2 fails or is overdue. Run consul doctor."
+  - interval: 1m
+    input_series:
       - { series: 'consul_agent_clock{job="a", instance="s1"}', values: 30+60x90 }
       - { series: 'consul_agent_clock{job="a", instance="s2"}', values: 2+60x90 }
     alert_rule_test:

@@ -7,6 +7,7 @@
 
 pub mod admission;
 pub mod agents;
+pub mod backup;
 pub mod catalog;
 pub mod clients;
 mod clock;

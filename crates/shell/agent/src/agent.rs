@@ -43,6 +43,7 @@ use self::cluster_node::ClusterNode;
 use crate::{
     AgentTokens, AuditLog, Connections, Events, LanPool, LogFeed, WanPool,
     ads::StreamCounts,
+    backups::Backups,
     cutover::coordinator::Coordinator,
     local::Local,
     net::{
@@ -101,6 +102,7 @@ struct Shared {
     events: Events,
     rate_limiter: RateLimiter,
     audit: AuditLog,
+    backups: Backups,
     started_at: Instant,
     log: OnceLock<LogFeed>,
 }

@@ -25,6 +25,7 @@ mod agent;
 mod agent_tokens;
 mod auto_config;
 mod auto_encrypt;
+mod backups;
 mod call_trace;
 mod cluster_catalog;
 mod configuration;

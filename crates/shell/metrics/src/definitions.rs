@@ -361,6 +361,7 @@ pub const GROUPS: &[Group] = &[
             .with_labels(&["kind", "id"]),
             gauge("agent.disk.available_bytes", "Free space on the file system of `data_dir`"),
             gauge("agent.disk.total_bytes", "Size of the file system of `data_dir`"),
+            gauge("backup.age", "Seconds since this server's newest verified scheduled backup"),
             gauge("agent.clock", "The agent's system clock, in seconds since the Unix epoch"),
             gauge("agent.gossip_keys", "Number of installed gossip keys"),
             gauge("agent.release", "Always 1. The label holds Proconsul's version and commit.")

@@ -248,6 +248,11 @@ impl Server {
         self.replica.consensus().subscribe()
     }
 
+    /// Returns `None` until this server belongs to a cluster.
+    pub fn cluster_id(&self) -> Option<raft::ClusterId> {
+        self.replica.consensus().identity().cluster_id
+    }
+
     /// Returns `true` if no Raft log existed at startup and a new one was created.
     pub fn has_new_log(&self) -> bool {
         self.replica.consensus().has_new_log()

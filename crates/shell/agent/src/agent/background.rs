@@ -201,6 +201,14 @@ pub(super) fn spawn_cluster_choice(agent: &Agent) {
     }
 }
 
+pub(super) fn spawn_backups(agent: &Agent) {
+    spawn(agent, |agent| async move {
+        let Some(server) = agent.server() else { return };
+        let run = Box::pin(agent.shared.backups.run(server, agent.subscribe_config()));
+        agent.stopping().run_until_cancelled(run).await;
+    });
+}
+
 pub(super) fn spawn_cutover(agent: &Agent) {
     spawn(agent, |agent| async move {
         let Some(coordinator) = agent.coordinator() else { return };

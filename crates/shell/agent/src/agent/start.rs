@@ -131,6 +131,7 @@ impl Agent {
             background::spawn_last_seen_updates(&agent);
             background::spawn_coordinate_updates(&agent);
             background::spawn_proxy_reports(&agent);
+            background::spawn_backups(&agent);
             background::spawn_cutover(&agent);
             background::spawn_event_delivery(&agent);
             agent.pool().start_joining(leads_alone(&agent));
@@ -203,6 +204,7 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
         coordinator: node.server.as_ref().map(|server| Coordinator::new(server, &node.links)),
         xds_streams: Arc::default(),
         availability: Availability::new(node.server.clone(), node.links.gossip.members()),
+        backups: Default::default(),
         bootstrap_cancel: Mutex::default(),
         args,
         node_id,

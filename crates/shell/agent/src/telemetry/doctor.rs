@@ -3,7 +3,7 @@
 use futures_util::future::BoxFuture;
 use model::Caller;
 use server::ServerHealth;
-use troubleshoot::cluster::{NO_TOLERANCE, node::GAUGE_CODES, stored_data};
+use troubleshoot::cluster::{NO_TOLERANCE, backup, node::GAUGE_CODES, stored_data};
 
 use super::gauges::Gauge;
 use crate::{
@@ -20,14 +20,16 @@ pub(super) fn collect_doctor_gauges(agent: &Agent) -> BoxFuture<'_, Vec<Gauge>> 
 }
 
 async fn collect(agent: &Agent) -> Vec<Gauge> {
-    let Inspection { disk, status, findings } =
+    let Inspection { disk, status, backup_age, findings } =
         local::inspect(agent, &Caller::Agent, TokenLookup::Cached).await;
     let mut gauges = vec![
         Gauge::new("agent.release", 1_u64).with_label("release", &local::release()),
         Gauge::new("agent.clock", local::clock_ms() / 1_000),
         Gauge::new("agent.gossip_keys", agent.pool().serf().key_count()),
     ];
-    gauges.extend(GAUGE_CODES.into_iter().chain(stored_data::GAUGE_CODES).map(|code| {
+    gauges.extend(backup_age.map(|age| Gauge::new("backup.age", age.as_secs())));
+    let codes = GAUGE_CODES.into_iter().chain(stored_data::GAUGE_CODES).chain(backup::GAUGE_CODES);
+    gauges.extend(codes.map(|code| {
         let count = findings.iter().filter(|finding| finding.code == code).count();
         Gauge::new("doctor.findings", count).with_label("code", code)
     }));

@@ -21,6 +21,7 @@ const NOT_EXERCISED: &[&str] = &[
     "agent.disk.available_bytes",
     "agent.disk.total_bytes",
     "agent.tls.cert.expiry",
+    "backup.age",
     "client.rpc",
     "client.rpc.delta",
     "client.rpc.delta_mismatch",

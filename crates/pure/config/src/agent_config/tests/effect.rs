@@ -78,7 +78,7 @@ fn base_settings() -> Settings {
         Format::Hcl,
         "data_dir = \"/d\" server = true ports { https = 8501 grpc = 8502 }
          log_file = \"/l\" connect { ca_config { private_key = \"k\" } }
-         locality { region = \"r\" } enable_syslog = true
+         locality { region = \"r\" } enable_syslog = true backup { directory = \"/b\" }
          audit { enabled = true sink \"s\" { path = \"/a\" } }
          tls { defaults { ca_path = \"/ca\" cert_file = \"/c\" key_file = \"/k\" } }",
     )

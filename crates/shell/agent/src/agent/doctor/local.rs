@@ -14,7 +14,7 @@ use state::query::{CaRootsGet, NamespaceList, PartitionList};
 use troubleshoot::{
     cluster::{
         agents::{AgentReport, RaftProblem, RaftServer, RaftView},
-        dataplanes,
+        backup, dataplanes,
         node::{self, Configuration, Disk, Exposure, NodeFacts, OpenFiles, TokenState, Validity},
         tokens, vault,
     },
@@ -60,6 +60,8 @@ pub(crate) struct Inspection {
     pub(crate) disk: Option<Disk>,
     /// `None` on a client agent.
     pub(crate) status: Option<LocalStatus>,
+    /// Age of the newest scheduled backup.
+    pub(crate) backup_age: Option<Duration>,
     pub(crate) findings: Vec<Finding>,
 }
 
@@ -154,7 +156,10 @@ pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup)
         findings.extend(troubleshoot::cluster::sync::finding(&facts.name, &blocked));
         findings.extend(super::stored_data::findings(agent));
     }
-    Inspection { disk: facts.disk.and_then(Result::ok), status, findings }
+    let backups = agent.shared.backups.facts(&agent.config());
+    findings.extend(backups.as_ref().and_then(|it| backup::finding(&facts.name, it, may_read)));
+    let backup_age = backups.and_then(|it| it.age);
+    Inspection { disk: facts.disk.and_then(Result::ok), status, backup_age, findings }
 }
 
 fn acl_settings(agent: &Agent) -> String {

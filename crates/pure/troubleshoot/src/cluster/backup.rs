@@ -1,0 +1,93 @@
+//! Evaluates the scheduled backups of one server.
+
+use std::time::Duration;
+
+use super::{format_span, one_line};
+use crate::report::Finding;
+
+const FAILING: &str = "backup.failing";
+const OVERDUE: &str = "backup.overdue";
+
+/// The codes for which every agent reports a gauge.
+pub const GAUGE_CODES: [&str; 2] = [FAILING, OVERDUE];
+
+/// Bounds of the delay after which a backup is overdue. Within them, it is one interval.
+const MIN_DELAY: Duration = Duration::from_secs(5);
+const MAX_DELAY: Duration = Duration::from_secs(600);
+
+/// The cause of a failed attempt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BackupError {
+    /// No leader confirmed that the server's data is current.
+    NoLeader,
+    Storage(String),
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct BackupFacts {
+    pub interval: Duration,
+    /// Age of the newest verified backup.
+    pub age: Option<Duration>,
+    /// Time for which the server has been trying to save the next one.
+    pub delay: Duration,
+    pub error: Option<BackupError>,
+}
+
+/// Reports a failing or overdue backup. A storage error names paths from the configuration, so it
+/// is quoted only if the caller `may_read_agent`.
+pub fn finding(node: &str, facts: &BackupFacts, may_read_agent: bool) -> Option<Finding> {
+    let overdue = || Finding::warning(OVERDUE, format!("the backup of {node} is overdue"));
+    let finding = match &facts.error {
+        Some(BackupError::Storage(cause)) => {
+            let cause = if may_read_agent { cause.as_str() } else { "shown with agent:read" };
+            Finding::warning(FAILING, format!("the backups of {node} fail"))
+                .detail(format!("Cause: {}.", one_line(cause)))
+                .detail("It retries every minute, and at once after consul reload.")
+        }
+        _ if facts.delay < facts.interval.clamp(MIN_DELAY, MAX_DELAY) => return None,
+        Some(BackupError::NoLeader) => overdue().detail(
+            "No leader confirms that its data is current. Restore the quorum or its connection to \
+             the leader. To save its data as it is, run consul snapshot save -stale on it.",
+        ),
+        None => overdue().detail(
+            "The backup has not finished. Check that the file system of backup.directory \
+             responds, or raise backup.interval.",
+        ),
+    };
+    Some(finding.detail(match facts.age {
+        Some(age) => format!("Its newest backup is {} old.", format_span(age.as_secs())),
+        None => "It has no verified backup.".to_owned(),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backup_is_overdue_after_one_interval_or_ten_minutes() {
+        for (interval, limit) in [(1, 5), (60, 60), (86_400, 600)] {
+            for error in [None, Some(BackupError::NoLeader)] {
+                let code = |delay| {
+                    let interval = Duration::from_secs(interval);
+                    let delay = Duration::from_secs(delay);
+                    let facts = BackupFacts { interval, age: None, delay, error: error.clone() };
+                    finding("s1", &facts, true).map(|finding| finding.code)
+                };
+                assert_eq!(code(limit - 1), None);
+                assert_eq!(code(limit).as_deref(), Some(OVERDUE));
+            }
+        }
+    }
+
+    #[test]
+    fn storage_error_is_reported_at_once_and_quoted_only_with_agent_read() {
+        let error = Some(BackupError::Storage("/mnt is full".to_owned()));
+        let facts = BackupFacts { error, ..BackupFacts::default() };
+        for may_read in [false, true] {
+            let finding = finding("s1", &facts, may_read).unwrap();
+            assert_eq!(finding.code, FAILING);
+            assert_eq!(finding.details.concat().contains("/mnt"), may_read);
+        }
+    }
+}
