@@ -53,7 +53,7 @@ struct Newest {
 
 impl Newest {
     fn age(self) -> Duration {
-        self.age_when_seen.saturating_add(self.seen.elapsed())
+        self.age_when_seen.saturating_add(Instant::now() - self.seen)
     }
 }
 
@@ -64,7 +64,7 @@ impl Backups {
         Some(BackupFacts {
             interval: config.backup.as_ref().filter(|_| config.server)?.interval,
             age: progress.newest.map(Newest::age),
-            delay: progress.due_since.map(|since| since.elapsed()).unwrap_or_default(),
+            delay: progress.due_since.map(|since| Instant::now() - since).unwrap_or_default(),
             error: progress.error.clone(),
         })
     }
