@@ -51,6 +51,8 @@ pub enum Invocation {
     Profile(BenchPlan),
     /// Runs the baseline server with the given HTTP port, UDP port and log directory.
     Serve(u16, u16, PathBuf),
+    /// Runs the quick start with the given binary, and prints its duration in seconds.
+    QuickStart(PathBuf),
 }
 
 impl Invocation {
@@ -60,6 +62,9 @@ impl Invocation {
             Some((subcommand, rest)) if subcommand == "serve" => parse_serve(rest),
             Some((subcommand, rest)) if subcommand == "profile" => {
                 parse_profile(rest).map(Self::Profile)
+            }
+            Some((subcommand, [consul])) if subcommand == "quick-start" => {
+                Ok(Self::QuickStart(consul.into()))
             }
             _ => parse_plan(args).map(Self::Run),
         }

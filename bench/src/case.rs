@@ -76,6 +76,8 @@ pub enum Case {
     Failover,
     /// Duration of `consul doctor` with many client agents.
     Doctor,
+    /// Duration of the quick start on six hosts.
+    Setup,
     /// Cost of many idle client agents to a server.
     Connections,
     /// CPU time of three servers that serve Consul's client agents.
@@ -85,7 +87,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 39] = [
+    pub const ALL: [Self; 40] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -122,6 +124,7 @@ impl Case {
         Self::Cluster,
         Self::Failover,
         Self::Doctor,
+        Self::Setup,
         Self::Connections,
         Self::ConsulClients,
         Self::ConsulQueries,
@@ -135,6 +138,7 @@ impl Case {
                 | Self::Reporting
                 | Self::Failover
                 | Self::Doctor
+                | Self::Setup
                 | Self::Connections
                 | Self::Subscribers
                 | Self::Local
@@ -186,6 +190,7 @@ impl Case {
             Self::Cluster => "cluster",
             Self::Failover => "failover",
             Self::Doctor => "doctor",
+            Self::Setup => "setup",
             Self::Connections => "connections",
             Self::ConsulClients => "consul-clients",
             Self::ConsulQueries => "consul-queries",

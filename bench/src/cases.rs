@@ -32,6 +32,7 @@ mod readers;
 mod register;
 mod reporting;
 mod session;
+mod setup;
 mod single_writer;
 mod snapshots;
 mod start;
@@ -50,6 +51,8 @@ use crate::harness::{Harness, Target};
 use crate::load::{Job, LoadStats, run_load};
 use crate::server::Server;
 use crate::statistics::percentile;
+
+pub use setup::time_quick_start;
 
 /// Measured values by metric ID.
 pub type Measurements = Vec<(&'static str, f64)>;
@@ -98,6 +101,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::ConsulClients => Box::pin(consul_clients::run(harness, target)).await,
             Case::ConsulQueries => Box::pin(consul_queries::run(harness, target)).await,
             Case::Doctor => Box::pin(doctor::run(harness, target)).await,
+            Case::Setup => setup::run(harness, target),
             Case::Connections => connections::run(harness, target).await,
         }
     });

@@ -82,11 +82,11 @@ pub struct Harness {
     /// Amount of preloaded data; see [`crate::arguments::BenchPlan::size`].
     size: usize,
     scratch: Scratch,
-    data: PathBuf,
+    pub(crate) data: PathBuf,
     // Fields drop in declaration order: `scratch` kills the processes, then this removes their
     // data.
     _data_reaper: Reaper,
-    bench_binary: PathBuf,
+    pub(crate) bench_binary: PathBuf,
     servers_started: Cell<u32>,
     profile_dir: RefCell<Option<PathBuf>>,
     /// The `consul` binary whose agents configure Envoy in the `gateways` case.

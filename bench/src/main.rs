@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use bench::arguments::{BenchPlan, Invocation};
 use bench::harness::Harness;
-use bench::{baseline, profile, rounds};
+use bench::{baseline, cases, profile, rounds};
 use product_tests::project::root;
 
 fn main() -> ExitCode {
@@ -18,6 +18,10 @@ fn main() -> ExitCode {
         Ok(Invocation::Run(plan)) => run(&plan),
         Ok(Invocation::Profile(plan)) => run_profile(&plan),
         Ok(Invocation::Serve(http, udp, output_dir)) => baseline::serve(http, udp, &output_dir),
+        Ok(Invocation::QuickStart(consul)) => {
+            println!("{}", cases::time_quick_start(&consul).as_secs_f64());
+            Ok(())
+        }
         Err(error) => Err(error),
     };
     match outcome {

@@ -13,6 +13,7 @@
 //! - `mirror` checks that imported services match what the peer exports.
 //! - `walkthrough`, `storm` and `soak` are the long scenarios: the documented tutorial, crash
 //!   recovery and leak detection.
+//! - `quick_start` runs the documented set-up commands on six hosts.
 //! - `failover` kills the leaders of two peered clusters under traffic.
 //! - `browser`, `clients`, `ecosystem`, `lint` and `promtool` drive external programs.
 
@@ -43,6 +44,7 @@ pub mod poll;
 pub mod ports;
 pub mod process;
 pub mod promtool;
+pub mod quick_start;
 pub mod random;
 pub mod reaper;
 pub mod scratch;

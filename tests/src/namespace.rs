@@ -52,7 +52,7 @@ pub fn isolate(body: impl FnOnce()) {
         return body();
     }
     match check_isolation() {
-        Ok(()) => run_again(&ROOT_FLAGS),
+        Ok(()) => run_again(unshare(&ROOT_FLAGS)),
         Err(cause) if std::env::var_os("CI").is_some_and(|ci| ci == "true") => panic!("{cause}"),
         Err(cause) => notice::skip(&cause),
     }
@@ -61,17 +61,22 @@ pub fn isolate(body: impl FnOnce()) {
 /// Like [`isolate`], but needs no privileges where user namespaces are allowed, and fails if the
 /// machine cannot create namespaces and veth links.
 pub fn isolate_unprivileged(body: impl FnOnce()) {
-    const USER_FLAGS: [&str; 4] = ["--user", "--map-root-user", "--net", "--mount"];
-    const SCRIPT: &str = "nsenter --net --target $$ ip link add type veth";
     if is_isolated() {
         return body();
     }
+    run_again(unprivileged_launcher().unwrap_or_else(|error| panic!("{error}")));
+}
+
+/// Returns a command that runs its arguments in the namespaces of [`isolate_unprivileged`].
+pub fn unprivileged_launcher() -> Result<Command, String> {
+    const USER_FLAGS: [&str; 4] = ["--user", "--map-root-user", "--net", "--mount"];
+    const SCRIPT: &str = "nsenter --net --target $$ ip link add type veth";
     match probe(&USER_FLAGS, SCRIPT) {
-        Ok(()) => run_again(&USER_FLAGS),
-        Err(_) if probe(&ROOT_FLAGS, SCRIPT).is_ok() => run_again(&ROOT_FLAGS),
-        Err(cause) => panic!(
+        Ok(()) => Ok(unshare(&USER_FLAGS)),
+        Err(_) if probe(&ROOT_FLAGS, SCRIPT).is_ok() => Ok(unshare(&ROOT_FLAGS)),
+        Err(cause) => Err(format!(
             "this test needs user namespaces (or root), veth, unshare, nsenter and ip: {cause}"
-        ),
+        )),
     }
 }
 
@@ -79,7 +84,7 @@ fn current_namespace() -> PathBuf {
     std::fs::read_link("/proc/self/ns/net").unwrap_or_default()
 }
 
-/// Returns `true`, and brings up the loopback interface, in a process that [`run_again`] started.
+/// Returns `true`, and brings up the loopback interface, in a process that [`unshare`] started.
 pub(crate) fn is_isolated() -> bool {
     let Some(outer) = std::env::var_os(OUTER_NAMESPACE_ENV) else { return false };
     assert_ne!(current_namespace(), outer, "the test is not in a new network namespace");
@@ -90,7 +95,7 @@ pub(crate) fn is_isolated() -> bool {
 fn unshare(flags: &[&str]) -> Command {
     let path = format!("{}:{}", std::env::var("PATH").unwrap_or_default(), ROOT_DIRS.join(":"));
     let mut command = Command::new("unshare");
-    command.args(flags).arg("--").env("PATH", path);
+    command.args(flags).arg("--").env("PATH", path).env(OUTER_NAMESPACE_ENV, current_namespace());
     command
 }
 
@@ -100,16 +105,12 @@ fn probe(flags: &[&str], script: &str) -> Result<(), String> {
     if output.status.success() { Ok(()) } else { Err(error) }
 }
 
-fn run_again(flags: &[&str]) {
+fn run_again(mut launcher: Command) {
     // The test harness names each thread after its test.
     let test = std::thread::current().name().unwrap_or_default().to_owned();
     let output = std::env::current_exe().and_then(|program| {
         let arguments = ["--exact", &test, "--include-ignored", "--nocapture"];
-        unshare(flags)
-            .arg(program)
-            .args(arguments)
-            .env(OUTER_NAMESPACE_ENV, current_namespace())
-            .output()
+        launcher.arg(program).args(arguments).output()
     });
     let output = output.unwrap_or_else(|error| panic!("cannot start {test} again: {error}"));
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|out| String::from_utf8_lossy(out));

@@ -1,0 +1,40 @@
+//! Measures the quick start, from six empty hosts to the first call between two peered clusters.
+//!
+//! The hosts need new namespaces, so the commands run in a child process, `bench quick-start`. The
+//! case reports nothing for Consul.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use product_tests::hosts::Network;
+use product_tests::namespace;
+use product_tests::quick_start::{self, QuickStart};
+
+use super::Measurements;
+use crate::harness::{Harness, Target};
+
+pub(super) fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+    let Target::Consul(_, consul) = target else { return Ok(Vec::new()) };
+    let describe_error = |error: std::io::Error| format!("{}: {error}", consul.display());
+    let version = Command::new(consul).arg("version").output().map_err(describe_error)?;
+    if !String::from_utf8_lossy(&version.stdout).contains("Proconsul") {
+        return Ok(Vec::new());
+    }
+    let mut command = namespace::unprivileged_launcher()?;
+    command.arg(&harness.bench_binary).arg("quick-start");
+    command.arg(consul.canonicalize().map_err(describe_error)?).env("TMPDIR", &harness.data);
+    let output = command.output().map_err(|error| format!("cannot start unshare: {error}"))?;
+    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|out| String::from_utf8_lossy(out));
+    let seconds = stdout.trim().parse().map_err(|_| format!("{stdout}{stderr}"))?;
+    Ok(vec![("total", seconds)])
+}
+
+/// Runs the quick start in the child process. Panics if a command fails.
+pub fn time_quick_start(consul: &Path) -> Duration {
+    let network = Network::new(consul);
+    let mut hosts = QuickStart::new(&network);
+    let start = Instant::now();
+    hosts.run(&quick_start::main_steps());
+    start.elapsed()
+}
