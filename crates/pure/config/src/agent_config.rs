@@ -5,6 +5,7 @@
 //! first invalid setting aborts the build; non-fatal problems are returned as [`Warning`]s.
 
 mod acl;
+mod agent_ca;
 mod agent_tokens;
 mod audit;
 mod auto_config;
@@ -51,6 +52,7 @@ use crate::template;
 use crate::warning::Warning;
 use crate::watch::Watch;
 
+pub use self::agent_ca::AgentCaConfig;
 pub use self::agent_tokens::{AgentTokenConfig, AgentTokenKind};
 pub use self::audit::AuditSink;
 pub use self::auto_config::{AutoConfig, AutoConfigClient};
@@ -106,6 +108,7 @@ pub struct AgentConfig {
     pub ports: Ports,
     /// `tls`: TLS settings for HTTPS, gRPC and internal RPC.
     pub tls: TlsConfig,
+    pub agent_ca: Option<AgentCaConfig>,
     pub auto_config: AutoConfig,
     /// `acl.tokens`: the agent's tokens.
     pub agent_tokens: AgentTokenConfig,
@@ -227,6 +230,7 @@ impl AgentConfig {
             cluster,
             listeners,
             ports,
+            agent_ca: AgentCaConfig::build(&settings, &tls)?,
             auto_config: AutoConfig::build(&resolved, &tls)?,
             tls,
             agent_tokens: AgentTokenConfig::build(&settings),

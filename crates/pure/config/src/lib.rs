@@ -57,13 +57,15 @@ mod reload;
 mod reference;
 
 pub use agent_config::{
+    AgentCaConfig, AutoConfig, AutoConfigClient, AutoEncrypt, HttpAccess, UnixSockets,
+};
+pub use agent_config::{
     AgentConfig, AgentTokenConfig, AgentTokenKind, AuditSink, CheckSettings, ClusterAddresses,
     ConnectConfig, Definition, Definitions, DnsConfig, GossipKeys, IntentionPolicy, LeaveConfig,
     Limits, ListenAddr, Listeners, LogConfig, LogFile, LogLevel, MetricFilter, MetricsProxy,
     NodeConfig, NodeId, Performance, Ports, RecursorStrategy, Soa, TelemetryConfig, TlsAuthority,
     TlsConfig, TlsFile, TlsIdentity, TlsSection, TlsVersion, UiConfig,
 };
-pub use agent_config::{AutoConfig, AutoConfigClient, AutoEncrypt, HttpAccess, UnixSockets};
 pub use agent_config::{BackupConfig, GossipConfig, JoinConfig, JoinTarget};
 pub use agent_config::{BootstrapMode, ClientConfig, RaftConfig, RequestLimitMode, RequestLimits};
 pub use discovery::{Discovery, DiscoveryError, Provider};

@@ -178,6 +178,7 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         | TableId::ImportBytes
         | TableId::StagedImports
         | TableId::PeeringOutages
+        | TableId::AgentCa
         | TableId::PendingRoutes
         | TableId::Restores
         | TableId::AwaitedNodes

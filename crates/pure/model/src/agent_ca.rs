@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Secret, Str, Timestamp};
+use crate::{NodeName, Secret, Str, Timestamp};
 
 /// The directory of the following files, within `data_dir`.
 pub const DIRECTORY: &str = "agent-tls";
@@ -55,6 +55,47 @@ impl AgentCa {
             pem: format!("{}{}", self.certificate, self.previous.as_deref().unwrap_or_default()),
         }
     }
+}
+
+/// A write of the agent CA.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AgentCaChange {
+    /// Stores the first CA, or begins a rotation to the next generation.
+    Replace(Box<AgentCa>),
+    /// Ends the rotation to `generation`, if every known server is among those that are `ready`.
+    Finish {
+        generation: u64,
+        ready: BTreeSet<Str>,
+    },
+    AddServer(Str),
+    ForgetServer(Str),
+}
+
+impl AgentCaChange {
+    /// Returns the new row, or `None` if the change does not fit the stored one or has no effect.
+    pub fn apply_to(&self, stored: Option<&AgentCa>) -> Option<AgentCa> {
+        let mut ca = stored.cloned().unwrap_or_default();
+        let is_changed = match self {
+            Self::Replace(new) => {
+                let is_next = ca.generation.checked_add(1) == Some(new.generation);
+                return (is_next && ca.previous.is_none())
+                    .then(|| AgentCa { servers: ca.servers, ..AgentCa::clone(new) });
+            }
+            Self::Finish { generation, ready } => {
+                ca.generation == *generation
+                    && ca.servers.is_subset(ready)
+                    && ca.previous.take().is_some()
+            }
+            Self::AddServer(name) => ca.servers.insert(server_key(name)),
+            Self::ForgetServer(name) => ca.servers.remove(&server_key(name)),
+        };
+        (is_changed && stored.is_some()).then_some(ca)
+    }
+}
+
+/// Returns a server's entry in [`AgentCa::servers`].
+pub fn server_key(name: &str) -> Str {
+    Str::from(&*NodeName::from(name).key())
 }
 
 /// The CAs against which agents verify servers.
@@ -112,6 +153,34 @@ pub struct ServerProgress {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rotation_ends_only_with_every_known_server_and_never_overlaps() {
+        let replace = |generation: u64| {
+            let previous = (generation > 1).then(String::new);
+            AgentCaChange::Replace(Box::new(AgentCa { generation, previous, ..AgentCa::default() }))
+        };
+        let finish = |generation| AgentCaChange::Finish { generation, ready: ["a".into()].into() };
+        let mut stored = None;
+        for (change, is_applied) in [
+            (AgentCaChange::AddServer("a".into()), false),
+            (replace(1), true),
+            (replace(1), false),
+            (AgentCaChange::AddServer("A".into()), true),
+            (AgentCaChange::AddServer("b".into()), true),
+            (replace(2), true),
+            (replace(3), false),
+            (finish(2), false),
+            (AgentCaChange::ForgetServer("B".into()), true),
+            (finish(1), false),
+            (finish(2), true),
+            (replace(3), true),
+        ] {
+            let next = change.apply_to(stored.as_ref());
+            assert_eq!(next.is_some(), is_applied, "{change:?}");
+            stored = next.or(stored);
+        }
+    }
 
     #[test]
     fn revision_rises_with_each_step_and_survives_the_file() {

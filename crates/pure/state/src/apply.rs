@@ -7,6 +7,7 @@
 
 mod acl;
 mod adopt;
+mod agent_ca;
 mod autopilot;
 pub mod awaited_nodes;
 mod ca;
@@ -242,6 +243,7 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         Command::NodeForceLeave { partition, node } => {
             Ok(awaited_nodes::force_leave(tx, partition, node))
         }
+        Command::AgentCa(change) => Ok(agent_ca::apply(tx, change)),
         Command::AutopilotPut { config, cas } => Ok(autopilot::put(tx, config, *cas)),
         Command::RaiseApplyVersion { version } => {
             let before = tx.store.apply_version;

@@ -156,6 +156,7 @@ commands! {
     StageImported since 8,
     PatchImported since 8,
     ImportQuotaPut since 8,
+    AgentCa since 8,
     PeeringOutages since 8,
     Freeze since 8,
 }

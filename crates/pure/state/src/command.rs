@@ -413,6 +413,8 @@ pub enum Command {
         #[serde(default)]
         cas: Option<u64>,
     },
+    /// Writes the agent CA. Replies `Bool(false)` if nothing changes.
+    AgentCa(model::agent_ca::AgentCaChange),
     /// Replaces the set of peerings, by ID, whose stream is down. Lookups try those peers last.
     PeeringOutages { ids: BTreeSet<Str> },
     /// Begins, seals or cancels the freeze of a rollback to Consul.

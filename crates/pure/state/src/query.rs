@@ -20,6 +20,7 @@
 #![allow(missing_docs, reason = "the fields that most queries share are described above")]
 
 mod acl;
+mod agent_ca;
 mod autopilot;
 mod batch;
 mod catalog;
@@ -53,6 +54,7 @@ use model::{
 
 pub use self::{
     acl::*,
+    agent_ca::*,
     autopilot::*,
     catalog::*,
     config::*,

@@ -139,6 +139,8 @@ macro_rules! tables {
             import_quota: ImportQuota of model::import_quota::ImportQuotaConfig,
             /// Peerings whose stream the leader has found to be down. Key: (peering ID).
             peering_outages: PeeringOutages of (),
+            /// The agent CA. The table has a single row with an empty key.
+            agent_ca: AgentCa of model::agent_ca::AgentCa,
             /// The record of a migration. The table has a single row with an empty key.
             migration: Migration of crate::migration_state::MigrationState,
         }

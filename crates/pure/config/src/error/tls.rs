@@ -26,6 +26,8 @@ pub enum TlsSettingError {
         "auto_encrypt.allow_tls requires a server certificate: set tls.internal_rpc.cert_file and tls.internal_rpc.key_file"
     )]
     AllowTlsWithoutCertificate,
+    #[error("agent_ca.enabled requires {0}; set that, or disable agent_ca to use your own PKI")]
+    AgentCaRequires(String),
     /// An unknown TLS version.
     #[error(
         "{key}: invalid TLS version: no matching TLS version found for {text}, please specify one of [TLS_AUTO, TLSv1_2, TLSv1_3]"

@@ -157,6 +157,11 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("30s")
     .unimplemented("WAN federation; connect datacenters with cluster peering"),
+    key("agent_ca.enabled", Bool, "Renews the RPC certificates and CA in `data_dir/agent-tls`."),
+    key("agent_ca.cert_ttl", Duration, "Lifetime of the agents' RPC certificates. Set on servers.")
+        .default("720h"),
+    key("agent_ca.ca_ttl", Duration, "Lifetime of the CA that a rotation creates. Set on servers.")
+        .default("87600h"),
     key("auto_encrypt.tls", Bool, "Requests a client TLS certificate from the servers."),
     key("auto_encrypt.allow_tls", Bool, "Allows this server to issue TLS certificates to clients."),
     key("auto_encrypt.dns_san", StringList, "Additional DNS SANs for auto-encrypt certificates."),

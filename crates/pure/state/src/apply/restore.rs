@@ -9,7 +9,7 @@ use model::{
 use serde_bytes::ByteBuf;
 
 use super::{
-    autopilot, awaited_nodes, catalog, config_rows, import_quota, restored_delays,
+    agent_ca, autopilot, awaited_nodes, catalog, config_rows, import_quota, restored_delays,
     transaction::Transaction, virtual_address_sync,
 };
 use crate::{
@@ -76,6 +76,7 @@ pub(super) fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result
     let Store { index, shift, now, apply_version, ref replies, ref autopilot, .. } = *tx.store;
     let autopilot = autopilot.get(&Key::of(&[])).cloned();
     let quota = tx.store.import_quota.get(&Key::of(&[])).cloned();
+    let running_ca = tx.store.agent_ca().cloned();
     let next = index.max(restored.index + 1);
     *tx.store = Store {
         index: next,
@@ -96,6 +97,10 @@ pub(super) fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result
     }
     if let Some(current) = quota {
         import_quota::put(tx, &current, Some(0));
+    }
+    // The running agents trust this CA, and the archive may hold one that was rotated out.
+    if let Some(current) = running_ca {
+        agent_ca::put(tx, current);
     }
     config_rows::reconcile_gateways(tx);
     virtual_address_sync::allocate_all(tx);

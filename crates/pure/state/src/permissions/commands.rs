@@ -119,6 +119,7 @@ impl Command {
             | Self::PeeringExchange { .. }
             | Self::PeeringPromote { .. }
             | Self::PeeringRoute { .. }
+            | Self::AgentCa(_)
             | Self::PeeringOutages { .. }
             | Self::Freeze(_)
             | Self::PeeringDialer { .. }

@@ -48,6 +48,7 @@ const ALLOWED_CALLERS: &[(&str, AllowedCallers)] = &[
     ("NamespacePut NamespaceDelete", WithRules(r#"partition "team-1" { operator = "write" }"#)),
     ("CaInitialise CaReplace PreparedQueryPut RestorePart Restore RaiseApplyVersion", Servers),
     ("PeeringGenerate PeeringExchange PeeringPromote PeeringEstablish PeeringTerminate", Servers),
+    ("AgentCa", Servers),
     ("Freeze PeeringDialer PeeringOutages StageImported PatchImported", Servers),
     ("ImportBegin TrustBundlePut PeeringAddresses ReplaceImported RetainImported", Servers),
     (

@@ -332,6 +332,14 @@ fn version_8_samples() -> Vec<Value> {
         }}}),
         json!({"Freeze": "Cancel"}),
         json!({"Freeze": {"Seal": "r"}}),
+        json!({"AgentCa": {"Replace": {
+            "Generation": 1, "ServerName": "server.dc1.consul", "Certificate": "c",
+            "PrivateKey": "k", "CreatedAt": "2026-01-01T00:00:00Z", "Chain": ["c"],
+            "NotAfter": "2036-01-01T00:00:00Z", "Previous": "p", "Servers": ["s"],
+        }}}),
+        json!({"AgentCa": {"AddServer": "s"}}),
+        json!({"AgentCa": {"Finish": {"generation": 1, "ready": ["s"]}}}),
+        json!({"AgentCa": {"ForgetServer": "s"}}),
     ]
 }
 

@@ -189,6 +189,7 @@ rpc_queries! {
     ImportSources: query::ImportSources,
     ImportQuotaGet: query::ImportQuotaGet,
     TrustBundleGet: query::TrustBundleGet,
+    TrustedCasGet: query::TrustedCasGet,
     CaRootsGet: query::CaRootsGet,
     CaConfigurationGet: query::CaConfigurationGet,
     PreparedQueryGet: query::PreparedQueryGet,

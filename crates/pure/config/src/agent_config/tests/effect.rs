@@ -86,6 +86,11 @@ fn base_settings() -> Settings {
 
 /// Returns settings under which the key at `path` is read.
 fn settings_for(path: &str) -> Settings {
+    if path.starts_with("agent_ca.") {
+        let text = r#"data_dir = "/d" agent_ca { enabled = true } auto_encrypt { tls = true } tls {
+            internal_rpc { ca_file = "/d/agent-tls/ca.pem" verify_server_hostname = true } }"#;
+        return settings(&[], Format::Hcl, text);
+    }
     if path.starts_with("auto_config.") {
         let text = match path.strip_prefix("auto_config.authorization.") {
             None => auto_config::CLIENT.to_owned(),

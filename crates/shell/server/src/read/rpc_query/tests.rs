@@ -240,6 +240,7 @@ fn check_remaining_queries(checker: &mut RoundTripChecker) {
     checker.check(NamespaceGet { tenancy: tenancy() });
     checker.check(NamespaceList { partition: default_name() });
     checker.check(AutopilotGet);
+    checker.check(TrustedCasGet);
     checker.check(troubleshoot::pairs::TrafficQuery {
         partition: "default".into(),
         ..Default::default()
