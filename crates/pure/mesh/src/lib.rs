@@ -45,6 +45,7 @@ pub mod traffic;
 
 // Authorization for the API and the CLI.
 mod callers;
+pub mod peer_access;
 
 pub mod consul_agent;
 

@@ -72,7 +72,7 @@ impl Rule {
         !self.source.permissions.is_empty() || self.has_allow_action() && self.jwt.is_some()
     }
 
-    fn has_allow_action(&self) -> bool {
+    pub(crate) fn has_allow_action(&self) -> bool {
         self.source.action == Some(Action::Allow)
     }
 

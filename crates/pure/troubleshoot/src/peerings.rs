@@ -5,6 +5,7 @@
 //! imported and exported services. The resulting findings determine the verdict and are rendered as
 //! a summary, detail lines and suggested commands. This module does no I/O.
 
+mod access;
 mod addresses;
 mod calls;
 mod delivery;
@@ -24,6 +25,7 @@ use model::{
 use state::{Reader, Store, query::LeaderView};
 use syntax::spelling::closest;
 
+pub use access::{AccessReport, AccessSubject};
 pub use addresses::{DialOutcome, ImportedEndpoint, imported_endpoints};
 pub use calls::inquiries;
 pub use report::{DNS_TOKEN_FLAGS, NO_GATEWAY_WARNING, agent_token_command, peering_command};

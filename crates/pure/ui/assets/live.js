@@ -8,6 +8,7 @@
 // a       dialog, close  opens the dialog at that URL; closes the enclosing dialog
 // button  copy           copies the adjacent text
 //         show           reveals or hides the adjacent secret
+//         dry-run        sends its form with `DryRun`, and shows the steps in the form's `plan`
 //         log-out        discards the token
 //         provider       logs in with the auth method that this JSON identifies
 // any     reads          API path from which the enclosed secret is fetched
@@ -42,9 +43,10 @@ import { updateCommands, previewPeeringToken } from "./script/form.js";
 import { startOidcLogin, completeOidcLogin, logIn, logOut } from "./script/login.js";
 import { flushDeferred } from "./script/merge.js";
 import { loadPage, initPage, navigate, openDialog, togglePause, refresh, resume, stopListening, toast, reconnectIfIdle } from "./script/page.js";
+import { showPlan } from "./script/plan.js";
 import { runDueReports } from "./script/reports.js";
 import { submitQuery, submitTestRequest } from "./script/shell.js";
-import { send } from "./script/send.js";
+import { send, sendDryRun } from "./script/send.js";
 import { authFetch, initSession, hasToken } from "./script/session.js";
 
 /** @typedef {import("./script/elements.js").Field} Field */
@@ -142,6 +144,7 @@ document.addEventListener("click", (event) => {
   } else if (copyButton) copy(copyButton).catch((error) => toast(error.message));
   else if (showButton) reveal(showButton).catch((error) => toast(error.message));
   else if (provider) startOidcLogin(provider);
+  else if (closest("[data-dry-run]")) sendDryRun(/** @type {HTMLFormElement} */ (closest("form")));
   else if (closest("[data-log-out]")) logOut();
   else if (closest("[data-hide]")) /** @type {HTMLElement} */ (closest(".toast")).hidden = true;
   else if (closest("[data-pause]")) togglePause(/** @type {HTMLElement} */ (closest("[data-pause]")));
@@ -169,7 +172,9 @@ document.addEventListener("input", (event) => {
   }
   if (field instanceof HTMLTextAreaElement && "tokenIn" in field.dataset) previewPeeringToken(field);
   if ("filter" in field.dataset) showChoices(field);
-  if (field.form) updateCommands(field.form);
+  if (!field.form) return;
+  updateCommands(field.form);
+  showPlan(field.form);
 });
 
 document.addEventListener("change", (event) => {

@@ -65,6 +65,7 @@ const SCRIPTS: &[&str] = &[
     include_str!("../assets/script/form.js"),
     include_str!("../assets/script/page.js"),
     include_str!("../assets/script/intention.js"),
+    include_str!("../assets/script/plan.js"),
     include_str!("../assets/script/send.js"),
     include_str!("../assets/script/login.js"),
     include_str!("../assets/script/reports.js"),

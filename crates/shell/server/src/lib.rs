@@ -84,7 +84,7 @@ pub use options::{Bootstrap, ServerOptions};
 pub use peers::AcceptedStream;
 pub use peers::operations::{
     DeletePeering, DiagnosePeerings, DialFromGateways, Establish, GenerateToken, GeneratedToken,
-    InquireOfPeer, RequestProof, RetryPeering,
+    GrantPeerAccess, GrantedPeerAccess, InquireOfPeer, RequestProof, RetryPeering,
 };
 pub use proxy_status::ReportProxies;
 pub use raft::OpenError;

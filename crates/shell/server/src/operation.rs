@@ -42,9 +42,9 @@ use crate::{
         PeeringManager,
         operations::{
             DeletePeering, DiagnosePeerings, DialFromGateways, Establish, GenerateToken,
-            GeneratedToken, InquireOfPeer, RequestProof, RetryPeering, delete_peering,
-            diagnose_peerings, establish, generate_token, inquire_of_peer, request_proof,
-            retry_peering,
+            GeneratedToken, GrantPeerAccess, GrantedPeerAccess, InquireOfPeer, RequestProof,
+            RetryPeering, delete_peering, diagnose_peerings, establish, generate_token,
+            inquire_of_peer, request_proof, retry_peering,
         },
     },
     proxy_status::{ProxyStatuses, ReportProxies},
@@ -112,6 +112,8 @@ macro_rules! operations {
 operations! {
     /// Generates a peering token.
     GenerateToken => GeneratedToken,
+    /// Generates a peering token, and adds exports and intentions for the peer.
+    GrantPeerAccess => Box<GrantedPeerAccess>,
     /// Establishes a peering from another cluster's token.
     Establish => (),
     /// Asks a peer to verify that the data imported from it is current. Returns the request's
@@ -185,6 +187,7 @@ impl Operation {
             | Self::ApproveServer(_)
             | Self::BeginOidc(_) => Effect::None,
             Self::GenerateToken(_)
+            | Self::GrantPeerAccess(_)
             | Self::Establish(_)
             | Self::DeletePeering(_)
             | Self::ChangeIntention(_)
@@ -222,6 +225,7 @@ impl Operation {
         };
         match self {
             Self::GenerateToken(request) => peering_permission(Write, &request.partition),
+            Self::GrantPeerAccess(request) => request.required_permissions(),
             Self::Establish(request) => peering_permission(Write, &request.partition),
             // Checking the freshness of imported data requires only read access to the peering.
             Self::RequestProof(request) => peering_permission(Read, &request.partition),
@@ -297,6 +301,9 @@ impl OperationRouter {
         Ok(match operation {
             Operation::GenerateToken(params) => {
                 Outcome::GenerateToken(generate_token(&self.peerings, request, params).await?)
+            }
+            Operation::GrantPeerAccess(params) => {
+                Outcome::GrantPeerAccess(params.run(&self.peerings, request).await?)
             }
             Operation::Establish(params) => {
                 Outcome::Establish(establish(&self.peerings, request, params).await?)

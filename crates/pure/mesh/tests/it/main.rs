@@ -15,6 +15,7 @@ mod ipv6;
 mod jwt;
 mod locality;
 mod mesh_gateway;
+mod peer_access;
 mod plans;
 mod registrations;
 mod requests;

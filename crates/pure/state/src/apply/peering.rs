@@ -368,7 +368,7 @@ pub(super) fn put_addresses(
 }
 
 /// Checks that a token can be generated for this peering name.
-fn check_can_generate(store: &Store, partition: &str, name: &str) -> Result<(), ApplyError> {
+pub fn check_can_generate(store: &Store, partition: &str, name: &str) -> Result<(), ApplyError> {
     let Some(stored) = store.peerings.get(&peering_key(partition, name)) else { return Ok(()) };
     match stored.peering.state {
         PeeringState::Deleting => Err(ApplyError::MarkedForDeletion),

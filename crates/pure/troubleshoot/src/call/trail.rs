@@ -151,12 +151,24 @@ pub struct Trail {
 }
 
 impl Trail {
-    /// Adds a finding, unless another branch of the path has already added it.
+    /// Adds a finding, unless another branch of the path has already added it. Stale health
+    /// has one remedy, so further hops with it become details of the first.
     ///
     /// # Errors
     /// Fails if this finding or an earlier one is broken.
     pub fn push(&mut self, finding: Finding) -> Result<(), Stopped> {
-        if !self.is_broken() && !self.findings.contains(&finding) {
+        if self.is_broken() {
+            return Err(Stopped);
+        }
+        let is_stale = |it: &Finding| it.code == "health.stale" && it.actor == finding.actor;
+        if is_stale(&finding)
+            && let Some(first) = self.findings.iter_mut().find(|it| is_stale(it))
+        {
+            let line = format!("Also, {}.", finding.summary);
+            if first.summary != finding.summary && !first.details.contains(&line) {
+                first.details.push(line);
+            }
+        } else if !self.findings.contains(&finding) {
             self.findings.push(finding);
         }
         if self.is_broken() { Err(Stopped) } else { Ok(()) }

@@ -5,6 +5,7 @@ import { all, fields, find, parseHtml, setText } from "./elements.js";
 import { body, requestPath, expandPattern, updateCommands, validate, showRuleError } from "./form.js";
 import { confirmReplace } from "./intention.js";
 import { loadPage, navigate, restorePageUrl, refresh, showError, setStatus, toast } from "./page.js";
+import { showPlan } from "./plan.js";
 import { authFetch } from "./session.js";
 
 /** @typedef {import("./elements.js").Field} Field */
@@ -28,6 +29,7 @@ const importEditors = (form) => import(form.dataset.script ?? "");
 export async function send(form, submitter) {
   showError(form, "");
   showWarning(form, "");
+  showPlan(form);
   if (!validate(form)) return;
   for (const field of fields(form)) submittedStates.set(field, currentState(field));
   if (form.matches("[data-reviewed], :has([data-reviewed]:checked)")) {
@@ -51,6 +53,15 @@ export async function send(form, submitter) {
     else if (method === "DELETE") showError(form, "Not deleted: this was modified after you opened the dialog. Close it, review the change, then try again.");
     else await resolveConflict(form);
   });
+}
+
+/** Shows what submitting the form would change. @param {HTMLFormElement} form */
+export async function sendDryRun(form) {
+  showError(form, "");
+  showPlan(form);
+  if (!validate(form)) return;
+  const options = { method: "POST", body: JSON.stringify({ ...body(form), DryRun: true }) };
+  await withButtonsDisabled(form, async () => void (await write(form, requestPath(form), options)));
 }
 
 /**
@@ -149,6 +160,7 @@ const reloadAfterWrite = () => refresh().catch(() => setStatus("As of"));
  * @param {string} warning
  */
 async function handleSuccess(form, response, warning) {
+  if (response.Steps && !response.PeeringToken) return showPlan(form, response, warning);
   const then = form.dataset.then ?? "stay";
   const dialog = /** @type {HTMLDialogElement | null} */ (form.closest("dialog"));
   const result = /** @type {HTMLTemplateElement | null} */ (dialog && find("template[data-result]", dialog));
@@ -158,6 +170,7 @@ async function handleSuccess(form, response, warning) {
     for (const element of all("[data-length]", part)) {
       element.textContent = response[element.dataset.length ?? ""].length.toLocaleString();
     }
+    showPlan(part, response, warning);
     setText(/** @type {HTMLElement} */ (find("h2", dialog)), expandPattern(result.dataset.title ?? "", form));
     find("[data-prompt]", dialog)?.replaceWith(part);
     dialog.dataset.secret = "";

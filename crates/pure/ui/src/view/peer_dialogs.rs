@@ -63,13 +63,11 @@ fn generate_token_commands(context: &RenderContext<'_>, name: &str) -> Commands 
     let body = serde_json::json!({ "PeerName": name }).to_string();
     Commands::new("consul peering generate-token -name ")
         .append_bound("PeerName", quoted(name))
-        .append(context.partition_flag())
+        .append(context.flags())
+        .append_bound("flags", "")
         .add_command(context.curl_prefix("--request POST --data "))
         .append_bound("body", quoted(&body))
-        .append(format!(
-            " {}",
-            quoted(&context.url(&context.partition_api_path("/v1/peering/token")))
-        ))
+        .append(format!(" {}", quoted(&context.url(&context.api_path("/v1/peering/token")))))
 }
 
 /// Builds the `consul peering establish` command. The command reads the peering token from a file,

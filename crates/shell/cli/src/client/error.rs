@@ -68,6 +68,10 @@ pub(crate) enum ApiErrorKind<'a> {
     /// The name of an `exported-services` entry does not match the partition to which it was
     /// written.
     WrongExportsName { partition: &'a str },
+    /// The request body has a field that the agent's version does not know.
+    UnknownField,
+    /// The peer rejected a peering token's secret, which was used or replaced.
+    PeeringTokenRejected,
 }
 
 impl ClientError {
@@ -77,6 +81,12 @@ impl ClientError {
         let Self::Status { body, .. } = self else { return None };
         if body.contains("cannot use legacy intention API") {
             return Some(ApiErrorKind::IntentionInConfigEntry);
+        }
+        if body.contains("json: unknown field") {
+            return Some(ApiErrorKind::UnknownField);
+        }
+        if body.starts_with("a new peering token must be generated") {
+            return Some(ApiErrorKind::PeeringTokenRejected);
         }
         let (_, rest) = body.split_once("exported-services Name must be \"")?;
         rest.split_once('"').map(|(partition, _)| ApiErrorKind::WrongExportsName { partition })

@@ -174,7 +174,12 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("peering doctor", "CP", "name format"),
     ("peering establish", "CP", "name peering-token meta"),
     ("peering exported-services", "CP", "name format"),
-    ("peering generate-token", "CP", "name meta server-external-addresses format"),
+    // `-export`, `-allow`, `-dry-run` and `-namespace` exist only in Proconsul.
+    (
+        "peering generate-token",
+        "CM",
+        "name meta server-external-addresses format export allow dry-run",
+    ),
     ("peering list", "CP", "format"),
     // `peering quota` exists only in Proconsul.
     ("peering quota list", "CP", "format"),

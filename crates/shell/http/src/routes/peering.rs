@@ -1,5 +1,6 @@
 //! `/v1/peering…`: generates peering tokens, and establishes, reads and deletes peerings.
 
+mod access;
 mod name_reuse;
 
 use http::Method;
@@ -7,10 +8,14 @@ use model::{
     PeerName, Secret,
     peering::{Peering, headers::VERIFY_REQUESTED},
 };
-use server::{DeletePeering, Establish, GenerateToken, GeneratedToken, RequestProof, RpcQuery};
+use server::{
+    DeletePeering, Establish, GenerateToken, GeneratedToken, GrantPeerAccess, RequestProof,
+    RpcQuery,
+};
 use state::query;
 use syntax::decoder::Fields;
 
+use self::access::AccessFields;
 use crate::{
     call::{Call, peer_meta::with_full_peering_headers, read::ReadResult},
     endpoint::UNKNOWN_ENDPOINT,
@@ -26,7 +31,7 @@ const DECODE_FAILED: &str = "Body decoding failed: ";
 
 /// `POST /v1/peering/token`
 pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
-    let mut request = call.decode_body(DECODE_FAILED, |fields| GenerateToken {
+    let read_request = |fields: &mut Fields<'_, '_>| GenerateToken {
         peer_name: read_peer_name(fields),
         partition: fields.text("Partition"),
         meta: fields.string_map("Meta"),
@@ -35,7 +40,9 @@ pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
             .iter()
             .map(ToString::to_string)
             .collect(),
-    })?;
+    };
+    let (mut request, extra) = call
+        .decode_body(DECODE_FAILED, |fields| (read_request(fields), AccessFields::read(fields)))?;
     if request.peer_name.is_empty() {
         return Err(HttpError::bad_request(
             "PeerName is required in the payload when generating a new peering token.",
@@ -44,12 +51,21 @@ pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
     request.partition = call.scope().partition_with_body(&request.partition)?;
     let reuse = name_reuse::before_peering(&call, &request.partition, &request.peer_name).await;
     let origin = loopback_origin(&call).filter(|_| request.server_external_addresses.is_empty());
-    let GeneratedToken { token, mut warnings } = call.operate(request).await?;
+    let (token, mut warnings, report) =
+        if let Some(access) = extra.resolve(&call, &request.partition)? {
+            let request = GrantPeerAccess { token: request, access, dry_run: extra.dry_run };
+            let granted = *call.operate(request).await?;
+            (granted.token, granted.warnings, Some(granted.report))
+        } else {
+            let GeneratedToken { token, warnings } = call.operate(request).await?;
+            (Some(token), warnings, None)
+        };
     if let Some((warning, origin)) = warnings.first_mut().zip(origin) {
         warning.push_str(&origin);
     }
     warnings.extend(reuse);
-    let reply = call.json(&PeeringTokenResponse { peering_token: token.expose().clone() })?;
+    let peering_token = token.map(|token| token.expose().clone());
+    let reply = call.json(&PeeringTokenResponse { peering_token, report })?;
     Ok(warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
 }
 

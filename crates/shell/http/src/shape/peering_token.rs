@@ -3,13 +3,18 @@
 use std::fmt;
 
 use serde::Serialize;
+use troubleshoot::peerings::AccessReport;
 
 /// The response that carries a newly generated peering token. The token is redacted in `Debug`
 /// output.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct PeeringTokenResponse {
-    pub(crate) peering_token: String,
+    /// `None` in a dry run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) peering_token: Option<String>,
+    #[serde(flatten)]
+    pub(crate) report: Option<AccessReport>,
 }
 
 impl fmt::Debug for PeeringTokenResponse {

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::{PeeringState, peering::headers};
-use serde_json::json;
+use model::{PeeringState, PeeringToken, peering::headers};
+use serde_json::{Value, json};
 
 use super::require_flag;
 use super::token_source::PeeringTokenInput;
-use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::client::{ApiErrorKind, Client};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::report::{Failure, Report, ResultExt};
@@ -49,6 +49,15 @@ async fn wait_for_stream(client: &Client, name: &str, partition: &str) {
     // A timeout is not an error, because the peering has been established even if its stream is not
     // up yet.
     let _ = tokio::time::timeout(STREAM_TIMEOUT, poll).await;
+}
+
+/// Returns `true` if the peering is connected to the cluster that generated `token`.
+async fn is_active_with(client: &Client, name: &str, partition: &str, token: &str) -> bool {
+    let Ok(token) = PeeringToken::decode(token) else { return false };
+    let request = client.get(&super::api_path(name)).override_query("partition", partition);
+    request.fetch::<Value>().await.is_ok_and(|peering| {
+        peering["PeerID"] == token.peer_id && peering["State"] == PeeringState::Active.as_str()
+    })
 }
 
 impl Subcommand for Establish {
@@ -108,12 +117,19 @@ impl Subcommand for Establish {
             body["Meta"] = json!(meta);
         }
         let client = call.client(&self.http)?;
-        let response = client
-            .post("/v1/peering/establish")
-            .json(&body)
-            .send_ok()
-            .await
-            .context(&format!("Error establishing peering for {name}"))?;
+        let response = client.post("/v1/peering/establish").json(&body).send_ok().await;
+        let context = format!("Error establishing peering for {name}");
+        // A used token is an error, as in Consul, but its advice does not apply to a repeated run.
+        if let Err(error) = &response
+            && error.api_error_kind() == Some(ApiErrorKind::PeeringTokenRejected)
+            && is_active_with(&client, name, partition, &source.token).await
+        {
+            return Err(Failure::new(format!(
+                "{context}: {error}\nThe peering with {name} is already active and was not \
+                 changed. It needs no new token."
+            )));
+        }
+        let response = response.context(&context)?;
         wait_for_stream(&client, name, partition).await;
         Ok(Report::text(format!("Successfully established peering connection with {name}"))
             .warnings(response.warnings()))

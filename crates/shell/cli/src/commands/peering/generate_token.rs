@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use troubleshoot::peerings::AccessReport;
 
 use super::{Format, parse_format, require_flag};
 use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::client::{ApiErrorKind, ClientError};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::output::go_json::Layout;
+use crate::output::outcome::Outcome;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, Subcommand};
 
@@ -19,6 +22,9 @@ pub(crate) struct GenerateToken {
     external_addresses: String,
     meta: BTreeMap<String, String>,
     format: String,
+    exports: Vec<String>,
+    callers: Vec<String>,
+    dry_run: bool,
 }
 
 impl Subcommand for GenerateToken {
@@ -32,6 +38,10 @@ impl Subcommand for GenerateToken {
              same peer name invalidates any previous token that has not been used, but does not \
              affect an active peering connection.",
             "$ consul peering generate-token -name cluster-02",
+            "To also export a service and allow a service of the peer to call it, add -export and \
+             -allow. They add to the existing config entries. Nothing is written if a permission \
+             is missing or a denial would be overridden. The steps are printed to standard error.",
+            "$ consul peering generate-token -name cluster-02 -export api -allow web",
             "If the other cluster cannot reach the servers at their advertised addresses, \
              specify addresses that it can reach:",
             "$ consul peering generate-token -name cluster-02 -server-external-addresses \
@@ -40,7 +50,7 @@ impl Subcommand for GenerateToken {
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, FlagGroups::CLIENT_PARTITION);
+        self.http.bind(set, FlagGroups::CLIENT_TENANCY);
         set.string(&mut self.name, "name", super::NAME_HELP);
         set.pairs(&mut self.meta, "meta", super::META_HELP);
         set.string(
@@ -50,12 +60,28 @@ impl Subcommand for GenerateToken {
              this cluster's servers, such as the address of a load balancer. The token contains \
              these addresses instead of the servers' advertised addresses.",
         );
+        set.list(
+            &mut self.exports,
+            "export",
+            "Service to export to the peer, as NAME or NAMESPACE/NAME. Requires mesh:write. May \
+             be repeated.",
+        );
+        set.list(
+            &mut self.callers,
+            "allow",
+            "Service of the peer that may call each service named by -export, as NAME, \
+             NAMESPACE/NAME or *. Requires write access to their intentions. May be repeated.",
+        );
+        set.switch(&mut self.dry_run, "dry-run", "Print the planned steps, and change nothing.");
         set.string(&mut self.format, "format", super::FORMAT_HELP);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let name = require_flag(&self.name, "name")?;
         let format = parse_format(&self.format)?;
+        if self.exports.is_empty() && !self.callers.is_empty() {
+            return Err(Failure::new("-allow requires -export, which names the service to call"));
+        }
         let client = call.client(&self.http)?;
         let mut body = json!({ "PeerName": name });
         if let Some(partition) = &self.http.partition {
@@ -68,15 +94,59 @@ impl Subcommand for GenerateToken {
             let addresses: Vec<&str> = self.external_addresses.split(',').map(str::trim).collect();
             body["ServerExternalAddresses"] = json!(addresses);
         }
+        let has_plan = self.dry_run || !self.exports.is_empty();
+        if has_plan {
+            body["Export"] = json!(self.exports);
+            body["Allow"] = json!(self.callers);
+            body["DryRun"] = json!(self.dry_run);
+        }
         let context = format!("Error generating peering token for {name}");
         let response = client.post("/v1/peering/token").json(&body).send_ok().await;
+        let error_kind = response.as_ref().err().and_then(ClientError::api_error_kind);
+        if has_plan && error_kind == Some(ApiErrorKind::UnknownField) {
+            return Err(Failure::new(format!(
+                "{context}: the agent does not support -export, -allow and -dry-run; upgrade it, \
+                 or use `consul services export` and `consul intention create`"
+            )));
+        }
         let response = response.context(&context)?;
         let body_json: Value = response.value().context(&context)?;
         let token = body_json.get("PeeringToken").and_then(Value::as_str).unwrap_or_default();
         let report = match format {
+            _ if has_plan => self.report(
+                response.json().context(&context)?,
+                token,
+                matches!(format, Format::Json),
+            ),
             Format::Pretty => Report::text(token),
             Format::Json => Report::json(&json!({ "PeeringToken": token }), Layout::Compact),
         };
         Ok(report.warnings(response.warnings()))
+    }
+}
+
+impl GenerateToken {
+    fn report(&self, access: AccessReport, token: &str, is_json: bool) -> Report {
+        let name = &self.name;
+        let mut outcome = Outcome::new(self.dry_run, is_json);
+        for step in access.steps {
+            outcome.step(step.is_change, step.summary);
+        }
+        outcome.step(true, format!("Generate a peering token for {name}"));
+        for finding in access.findings {
+            outcome.finding(finding);
+        }
+        if self.dry_run {
+            return outcome.report();
+        }
+        let next = if access.is_established {
+            format!("{name} is already peered and does not need this token. To check it, run")
+        } else {
+            format!("In {name}, run this with the token")
+        };
+        outcome.next(next, access.next_command);
+        outcome.field("PeeringToken", token);
+        // Scripts read the token from standard output.
+        if is_json { outcome.report() } else { Report::text(token).notice(outcome.text()) }
     }
 }

@@ -46,19 +46,17 @@ pub struct GeneratedToken {
     pub warnings: Vec<String>,
 }
 
-/// Generates a token whose secret replaces that of any earlier token. Nothing is written if
-/// validation fails (T-23).
+/// Validates a request, and returns the server addresses for its token and the warnings.
 ///
 /// # Errors
 /// The first error in Consul's order of checks: the request, the configuration, the CA, and the
 /// addresses.
-pub(crate) async fn generate_token(
+pub(super) async fn check_request(
     peerings: &PeeringManager,
-    request: RequestId,
-    params: GenerateToken,
-) -> Result<GeneratedToken, RpcError> {
+    params: &GenerateToken,
+) -> Result<(Vec<String>, Vec<String>), RpcError> {
     let GenerateToken { peer_name, partition, meta, server_external_addresses } = params;
-    peerings.validate_peering_request(&partition, &peer_name, &meta)?;
+    peerings.validate_peering_request(partition, peer_name, meta)?;
     // Validate the addresses in the generating cluster, where the operator can fix them, rather
     // than failing later in the dialing cluster.
     if let Some(invalid) = server_external_addresses.iter().find(|a| !is_server_address(a)) {
@@ -81,7 +79,7 @@ pub(crate) async fn generate_token(
                 .into(),
         ));
     }
-    let ca = peerings.ca.wait_for_ca().await?;
+    peerings.ca.wait_for_ca().await?;
     let store = peerings.replica.store();
     let server_addresses = peering_address_lister(options)(&store);
     if server_addresses.is_empty() {
@@ -97,8 +95,24 @@ pub(crate) async fn generate_token(
         Vec::new()
     };
     if gateways::is_missing(&store) {
-        tracing::warn!(%peer_name, "{NO_GATEWAY_WARNING}");
         warnings.insert(0, NO_GATEWAY_WARNING.to_owned());
+    }
+    Ok((server_addresses, warnings))
+}
+
+/// Generates a token whose secret replaces that of any earlier token. Nothing is written if
+/// validation fails (T-23).
+pub(crate) async fn generate_token(
+    peerings: &PeeringManager,
+    request: RequestId,
+    params: GenerateToken,
+) -> Result<GeneratedToken, RpcError> {
+    let (server_addresses, warnings) = check_request(peerings, &params).await?;
+    let GenerateToken { peer_name, partition, meta, server_external_addresses } = params;
+    let options = peerings.replica.options();
+    let ca = peerings.ca.wait_for_ca().await?;
+    if gateways::is_missing(&peerings.replica.store()) {
+        tracing::warn!(%peer_name, "{NO_GATEWAY_WARNING}");
     }
     Box::pin(clean_up_terminated(peerings, &partition, &peer_name)).await?;
     let command = Command::PeeringGenerate {

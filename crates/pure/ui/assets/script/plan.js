@@ -1,0 +1,27 @@
+// @ts-check
+// Shows the exports and intentions that the server has planned or written for a peering token.
+
+import { find } from "./elements.js";
+
+/**
+ * Replaces the content of the `data-plan` element in `root`. Without a response, it is cleared.
+ * @param {ParentNode} root
+ * @param {{ PeeringToken?: string, IsEstablished?: boolean, Steps?: { Summary: string, IsChange: boolean }[], Findings?: { Status: string, Summary: string, Details: string[] }[] }} [response]
+ * @param {string} [warning]
+ */
+export function showPlan(root, { PeeringToken, IsEstablished, Steps, Findings = [] } = {}, warning = "") {
+  const plan = find("[data-plan]", root);
+  if (!plan) return;
+  plan.replaceChildren();
+  /** @param {HTMLElement} parent @param {string} tag @param {string} textContent */
+  const add = (parent, tag, textContent, className = "") => parent.appendChild(Object.assign(document.createElement(tag), { textContent, className }));
+  if (Steps) {
+    add(plan, "h3", PeeringToken ? "Applied" : "Planned, not applied yet");
+    const list = add(plan, "ul", "", "list");
+    for (const step of Steps) add(add(list, "li", step.Summary), "span", step.IsChange ? "" : " (unchanged)", "soft");
+    if (!PeeringToken) add(list, "li", "Generate a peering token");
+  }
+  const problems = Findings.filter(({ Status }) => Status !== "ok").map(({ Summary, Details }) => [`${Summary}.`, ...Details].join(" "));
+  for (const text of [...problems, warning].filter(Boolean)) add(plan, "p", `Warning: ${text}`, "notice").dataset.tone = "warn";
+  if (IsEstablished) add(plan, "p", "This peering is already established, so the peer does not need the new token.", "notice");
+}

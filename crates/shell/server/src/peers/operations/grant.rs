@@ -1,0 +1,175 @@
+//! Generates a peering token together with exports and intentions for the peer.
+//!
+//! Everything is checked before the first write. The token is generated last, so that a failure
+//! leaves an earlier token valid.
+
+use mesh::peer_access::{EntryPlan, PeerAccess};
+use model::{
+    Secret, Tenancy,
+    acl::{Access::Write, Permission, Required, Resource},
+};
+use raft::rt;
+use serde::{Deserialize, Serialize};
+use state::{Command, RequestId, query};
+use troubleshoot::peerings::{AccessReport, AccessSubject};
+
+use super::generate::{GenerateToken, check_request, generate_token};
+use crate::{RpcError, peers::PeeringManager};
+
+/// Maximum number of plans that are tried under concurrent writes.
+const MAX_ATTEMPTS: u32 = 16;
+
+/// A request for a peering token, exports and intentions.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GrantPeerAccess {
+    pub token: GenerateToken,
+    pub access: PeerAccess,
+    pub dry_run: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GrantedPeerAccess {
+    /// `None` in a dry run.
+    pub token: Option<Secret<String>>,
+    /// As in [`super::GeneratedToken`].
+    pub warnings: Vec<String>,
+    pub report: AccessReport,
+}
+
+impl GrantPeerAccess {
+    pub(crate) fn required_permissions(&self) -> Required {
+        let partition = &self.token.partition;
+        let tenancy = Tenancy::of_partition(partition);
+        let peering = Permission::unnamed(Resource::Peering, Write, &tenancy);
+        Required::All(vec![peering, self.access.required_permissions(partition)])
+    }
+
+    pub(crate) async fn run(
+        self,
+        peerings: &PeeringManager,
+        request: RequestId,
+    ) -> Result<Box<GrantedPeerAccess>, RpcError> {
+        let (_, warnings) = check_request(peerings, &self.token).await?;
+        if self.dry_run {
+            let (_, report) = self.plan(peerings).await?;
+            return Ok(Box::new(GrantedPeerAccess { token: None, warnings, report }));
+        }
+        let mut applied = Vec::new();
+        // The writes need no stable request IDs, because a retry plans only what is still missing.
+        let commit = |command| async move {
+            Ok(Box::pin(peerings.replica.command(command)).await?.is_success())
+        };
+        let report = apply(|| self.plan(peerings), commit, &mut applied).await;
+        let mut report = report.map_err(|error| with_progress(error, &applied))?;
+        for step in &mut report.steps {
+            step.is_change |= applied.contains(&step.summary);
+        }
+        let generated = Box::pin(generate_token(peerings, request, self.token)).await;
+        let token = Some(generated.map_err(|error| with_progress(error, &applied))?.token);
+        Ok(Box::new(GrantedPeerAccess { token, warnings, report }))
+    }
+
+    async fn plan(
+        &self,
+        peerings: &PeeringManager,
+    ) -> Result<(Vec<EntryPlan>, AccessReport), RpcError> {
+        let GenerateToken { partition, peer_name, .. } = &self.token;
+        let store = peerings.replica.store();
+        state::peering::check_can_generate(&store, partition, peer_name)?;
+        // An existing peering keeps its spelling, which exports must match.
+        let query = query::PeeringGet { partition: partition.clone(), name: peer_name.clone() };
+        let existing = store.query(&query).filter(|row| row.peering.state.is_live());
+        let options = peerings.replica.options();
+        let subject = AccessSubject {
+            datacenter: options.datacenter.clone(),
+            partition: partition.clone(),
+            peer: existing.map_or_else(|| peer_name.clone(), |row| row.peering.name.clone()),
+            allows_by_default: options.links.allows_peers_by_default(),
+        };
+        let access = self.access.clone();
+        let planning = rt::run_blocking(move || {
+            access.plan(&store, &subject.partition, &subject.peer).map(|plans| {
+                let report = subject.report(&store, &access, &plans);
+                (plans, report)
+            })
+        });
+        let planned = planning.await.map_err(|error| RpcError::internal(&error))?;
+        planned.map_err(|error| RpcError::InvalidRequest(error.to_string()))
+    }
+}
+
+/// Commits a plan's writes and records their steps in `applied`. After a failed compare-and-set it
+/// plans again, because the concurrent write may have added a denial.
+async fn apply<T, P, C>(
+    plan: impl Fn() -> P,
+    commit: impl Fn(Command) -> C,
+    applied: &mut Vec<String>,
+) -> Result<T, RpcError>
+where
+    P: Future<Output = Result<(Vec<EntryPlan>, T), RpcError>>,
+    C: Future<Output = Result<bool, RpcError>>,
+{
+    'attempts: for _ in 0..MAX_ATTEMPTS {
+        let (plans, report) = plan().await?;
+        for EntryPlan { steps, command, .. } in plans {
+            let Some(command) = command else { continue };
+            if !commit(command).await? {
+                continue 'attempts;
+            }
+            applied.extend(steps.into_iter().filter(|it| it.is_change).map(|it| it.summary));
+        }
+        return Ok(report);
+    }
+    Err(RpcError::Conflict("the config entries are being modified concurrently; try again".into()))
+}
+
+/// Adds the applied steps to an error. The result is not retried, which would lose that list.
+fn with_progress(error: RpcError, applied: &[String]) -> RpcError {
+    if applied.is_empty() {
+        return error;
+    }
+    RpcError::Internal(format!(
+        "{error}. Already applied: {}. Repeat the request to complete it",
+        applied.join("; ")
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{cell::RefCell, future::ready};
+
+    use mesh::peer_access::parse_names;
+    use state::Store;
+
+    use super::*;
+
+    /// Applies a plan of two writes whose commits return `results`. Returns the number of plans.
+    async fn run(results: Vec<Result<bool, RpcError>>) -> Result<u32, RpcError> {
+        let names = |name: &str| parse_names(&[name.into()], "default");
+        let access = PeerAccess { exports: names("api"), callers: names("web") };
+        let counter = RefCell::new(1..);
+        let plan = || {
+            let plans = access.plan(&Store::default(), "default", &"west".into()).unwrap();
+            ready(Ok((plans, counter.borrow_mut().next().unwrap())))
+        };
+        let results = RefCell::new(results.into_iter());
+        let commit = |_| ready(results.borrow_mut().next().unwrap_or(Ok(false)));
+        let mut applied = Vec::new();
+        apply(plan, commit, &mut applied).await.map_err(|error| with_progress(error, &applied))
+    }
+
+    #[tokio::test]
+    async fn plans_again_after_a_conflict_but_not_forever() {
+        assert_eq!(run(vec![Ok(false), Ok(true), Ok(true)]).await, Ok(2));
+        assert!(matches!(run(Vec::new()).await, Err(RpcError::Conflict(_))));
+    }
+
+    #[tokio::test]
+    async fn failure_lists_the_applied_steps() {
+        assert_eq!(run(vec![Err(RpcError::NoLeader)]).await, Err(RpcError::NoLeader));
+        let error = run(vec![Ok(true), Err(RpcError::NoLeader)]).await.unwrap_err();
+        let expected = "No cluster leader. Already applied: Allow web in west to call api. Repeat \
+                        the request to complete it";
+        assert_eq!(error.to_string(), expected);
+    }
+}
