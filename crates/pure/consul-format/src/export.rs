@@ -173,8 +173,10 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         | TableId::MeshGroups
         | TableId::MeshRegistrations
         | TableId::KindGroups => {}
-        // The progress of this cluster's own streams and operations.
+        // The progress of this cluster's own streams, joins and operations.
         TableId::Imports
+        | TableId::JoinTokens
+        | TableId::JoinedHosts
         | TableId::ImportBytes
         | TableId::StagedImports
         | TableId::PeeringOutages

@@ -16,7 +16,9 @@ mod text;
 mod workloads;
 
 pub use error::{JoinError, NameOwner};
-pub use host::{HostToken, JoinedHost, TokenPurpose, validate_node_name};
+pub use host::{
+    HostRemoval, HostToken, JoinClaim, JoinedHost, ProposedToken, TokenPurpose, validate_node_name,
+};
 pub use request::{JoinAccepted, JoinGrant, JoinRequest, JoinResponse, MAX_CLOCK_SKEW};
 pub use stored::{
     CreatedJoinToken, JoinRole, JoinTokenInfo, JoinTokenSpec, JoinTokenStatus, MAX_JOIN_TOKENS,

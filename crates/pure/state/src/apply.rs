@@ -27,6 +27,7 @@ mod import_patch;
 pub(crate) mod import_planner;
 mod import_quota;
 mod import_staging;
+pub mod join;
 mod kv;
 pub mod migration;
 pub mod node_ids;
@@ -244,6 +245,14 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
             Ok(awaited_nodes::force_leave(tx, partition, node))
         }
         Command::AgentCa(change) => Ok(agent_ca::apply(tx, change)),
+        Command::JoinTokenPut(token) => join::put_token(tx, token),
+        Command::JoinTokenRevoke { partition, id } => Ok(join::revoke_token(tx, partition, id)),
+        Command::HostJoin { partition, node, claim, tokens } => {
+            join::add_host(tx, partition, node, claim.as_ref(), tokens)
+        }
+        Command::HostRemove { partition, node, is_running } => {
+            Ok(join::remove_host(tx, partition, node, *is_running))
+        }
         Command::AutopilotPut { config, cas } => Ok(autopilot::put(tx, config, *cas)),
         Command::RaiseApplyVersion { version } => {
             let before = tx.store.apply_version;

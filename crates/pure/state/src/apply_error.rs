@@ -126,6 +126,8 @@ pub enum ApplyError {
     /// The archive to restore is incomplete or unreadable.
     #[error("nothing was restored: {0}")]
     Restore(String),
+    #[error(transparent)]
+    Join(#[from] model::join::JoinError),
     /// The manual virtual IPs given for a service are invalid.
     #[error(transparent)]
     VirtualAddress(#[from] VirtualAddressError),

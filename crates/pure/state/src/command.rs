@@ -13,6 +13,7 @@ use model::{
     catalog::{Deregistration, PeeredName, Registration},
     connect::CaState,
     import_quota::ImportQuotaConfig,
+    join::{JoinClaim, ProposedToken, StoredJoinToken},
     mesh::config_graph::RouteVerdict,
     peering::{DialerCluster, PeerRoute, RemoteInfo, StoredPeering, TrustBundle},
     tenancy::default_name,
@@ -415,6 +416,20 @@ pub enum Command {
     },
     /// Writes the agent CA. Replies `Bool(false)` if nothing changes.
     AgentCa(model::agent_ca::AgentCaChange),
+    /// Stores a new join token, and deletes those that expired long ago.
+    JoinTokenPut(StoredJoinToken),
+    /// Revokes a join token. Replies `Bool(false)` if the partition has no such token.
+    JoinTokenRevoke { partition: Str, id: Str },
+    /// Creates those of a host's ACL tokens that it lacks. With a claim, it first checks the join
+    /// token and the name, and takes a use.
+    HostJoin {
+        partition: Str,
+        node: NodeName,
+        claim: Option<JoinClaim>,
+        tokens: Vec<ProposedToken>,
+    },
+    /// Deletes a host's ACL tokens, and its node unless its agent is running.
+    HostRemove { partition: Str, node: NodeName, is_running: bool },
     /// Replaces the set of peerings, by ID, whose stream is down. Lookups try those peers last.
     PeeringOutages { ids: BTreeSet<Str> },
     /// Begins, seals or cancels the freeze of a rollback to Consul.

@@ -86,7 +86,7 @@ pub use acl_warnings::acl_warnings;
 pub use agent_nodes::AgentNode;
 pub use apply::{
     Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES, awaited_nodes, config_write_error,
-    gateway_verification, migration, node_ids, peering, peering_outages, peering_tombstones,
+    gateway_verification, join, migration, node_ids, peering, peering_outages, peering_tombstones,
     restore, route_status, tenancy, tombstones,
 };
 pub use apply_error::{AclApplyError, ApplyError};

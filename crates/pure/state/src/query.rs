@@ -30,6 +30,7 @@ mod filter;
 mod gateway;
 mod import_quota;
 mod intention;
+mod join;
 mod kv;
 mod mesh;
 mod multi_catalog;
@@ -63,6 +64,7 @@ pub use self::{
     gateway::*,
     import_quota::*,
     intention::*,
+    join::*,
     kv::*,
     mesh::*,
     multi_catalog::*,

@@ -143,6 +143,10 @@ macro_rules! tables {
             agent_ca: AgentCa of model::agent_ca::AgentCa,
             /// The record of a migration. The table has a single row with an empty key.
             migration: Migration of crate::migration_state::MigrationState,
+            /// Join tokens. Key: (token ID).
+            join_tokens: JoinTokens of model::join::StoredJoinToken,
+            /// Hosts with the ACL tokens of their join. Key: (partition, empty peer, node).
+            joined_hosts: JoinedHosts of model::join::JoinedHost,
         }
     };
 }

@@ -87,6 +87,7 @@ impl Command {
             | Self::PartitionDelete { .. }
             | Self::NamespaceDelete { .. }
             | Self::NodeForceLeave { .. }
+            | Self::JoinTokenRevoke { .. }
             | Self::Acl(
                 AclCommand::PolicyDelete { .. }
                 | AclCommand::RoleDelete { .. }
@@ -127,6 +128,9 @@ impl Command {
             | Self::Restore { .. }
             | Self::NodesAwait { .. }
             | Self::NodesExpire
+            | Self::JoinTokenPut(_)
+            | Self::HostJoin { .. }
+            | Self::HostRemove { .. }
             | Self::RaiseApplyVersion { .. }
             | Self::Acl(
                 AclCommand::PolicyPut { .. }

@@ -4,6 +4,7 @@
 //! connection on which it presents no certificate. The leader requires `node:write`. The key is
 //! held only in memory, so each start obtains a new certificate.
 
+mod join;
 pub(crate) mod requester;
 pub(crate) mod signer;
 

@@ -26,6 +26,7 @@ mod import_quota;
 mod intention_names;
 mod intention_writes;
 mod intentions;
+mod join;
 mod keyring;
 mod kv;
 mod leaf;
@@ -272,6 +273,11 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/operator/autopilot/state", [GET], autopilot::state),
     endpoint!("/v1/operator/import-quota", [GET, PUT], import_quota::configuration),
     endpoint!("/v1/operator/keyring", [GET, POST, PUT, DELETE], keyring::keyring),
+    // Join tokens and joined hosts
+    endpoint!("/v1/cluster/join-token", [PUT], join::create_token),
+    endpoint!("/v1/cluster/join-token/", [DELETE], join::revoke_token),
+    endpoint!("/v1/cluster/join-tokens", [GET], join::list_tokens),
+    endpoint!("/v1/cluster/host/", [PUT, DELETE], join::host),
     // User event endpoints
     endpoint!("/v1/event/fire/", [PUT], event::fire),
     endpoint!("/v1/event/list", [GET], event::list),

@@ -75,7 +75,9 @@ pub use leader::request::TxnOutcome;
 pub use links::{AgentToken, ClusterLinks, ClusterSecret, Gossip, JoinOutcome, SecretStore};
 pub use membership::admission::ApproveServer;
 pub use node_dials::DialRequest;
-pub use operation::{AutoConfigure, AutoConfigured, UpdateCoordinate};
+pub use operation::{
+    AutoConfigure, AutoConfigured, CreateJoinToken, IssueHostTokens, RemoveHost, UpdateCoordinate,
+};
 pub use operation::{
     ChangeIntention, Operate, Operation, Outcome, RemoveServer, SetPreparedQuery,
     TransferLeadership,

@@ -8,6 +8,7 @@
 mod auto_config;
 mod coordinates;
 mod intention;
+mod join;
 mod prepared_query;
 mod servers;
 
@@ -20,6 +21,7 @@ use model::{
         Access::{Read, Write},
         Permission, Required, Resource, Token,
     },
+    join::{HostRemoval, HostToken, JoinRequest, JoinResponse, JoinToken, JoinTokenInfo},
     peering::Diagnosis,
 };
 use serde::{Deserialize, Serialize};
@@ -61,6 +63,7 @@ pub use auto_config::{AutoConfigure, AutoConfigured};
 pub(crate) use coordinates::CoordinateBatcher;
 pub use coordinates::UpdateCoordinate;
 pub use intention::ChangeIntention;
+pub use join::{CreateJoinToken, IssueHostTokens, RemoveHost};
 pub use prepared_query::SetPreparedQuery;
 pub use servers::{RemoveServer, TransferLeadership};
 
@@ -159,6 +162,14 @@ operations! {
     BeginOidc => String,
     /// Exchanges an intro token for a client agent's configuration.
     AutoConfigure => Box<AutoConfigured>,
+    /// Creates a join token.
+    CreateJoinToken => Box<(JoinToken, JoinTokenInfo)>,
+    /// Exchanges a join token for a host's credentials.
+    JoinRequest => Box<JoinResponse>,
+    /// Returns a host's ACL tokens, and creates those that it lacks.
+    IssueHostTokens => Vec<HostToken>,
+    /// Deletes a host's ACL tokens and frees its name.
+    RemoveHost => HostRemoval,
     /// Admits a server that has no credential.
     ApproveServer => (),
     /// Removes a server from the Raft configuration.
@@ -201,6 +212,10 @@ impl Operation {
             | Self::CancelRollback(_)
             | Self::BootstrapAcl(_)
             | Self::AutoConfigure(_)
+            | Self::CreateJoinToken(_)
+            | Self::JoinRequest(_)
+            | Self::IssueHostTokens(_)
+            | Self::RemoveHost(_)
             | Self::LogIn(_) => Effect::Deduplicated,
             // These change Raft itself, where no reply is cached.
             Self::RemoveServer(_) | Self::TransferLeadership(_) => Effect::Unrepeatable,
@@ -255,7 +270,11 @@ impl Operation {
             Self::BootstrapAcl(_)
             | Self::LogIn(_)
             | Self::BeginOidc(_)
+            | Self::JoinRequest(_)
             | Self::AutoConfigure(_) => Required::Nothing,
+            Self::CreateJoinToken(request) => request.required_permissions(),
+            Self::IssueHostTokens(request) => request.required_permissions(),
+            Self::RemoveHost(request) => request.required_permissions(store),
             Self::SetVaultCa(request) => request.required_permissions(store.ca_state().as_deref()),
             Self::SetCa(_) | Self::RemoveServer(_) | Self::TransferLeadership(_) => {
                 Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
@@ -364,6 +383,18 @@ impl OperationRouter {
                 Outcome::AutoConfigure(
                     auto_configure(replica, logins, tokens, ca, request, params).await?,
                 )
+            }
+            Operation::CreateJoinToken(params) => {
+                Outcome::CreateJoinToken(params.run(&self.replica, request).await?)
+            }
+            Operation::IssueHostTokens(params) => {
+                Outcome::IssueHostTokens(params.run(&self.replica, request).await?)
+            }
+            Operation::RemoveHost(params) => {
+                Outcome::RemoveHost(params.run(&self.replica, request).await?)
+            }
+            Operation::JoinRequest(params) => {
+                Outcome::JoinRequest(join::join(&self.replica, request, params).await?)
             }
             Operation::BeginRollback(params) => {
                 Outcome::BeginRollback(self.standby.begin_rollback(request, params).await?)

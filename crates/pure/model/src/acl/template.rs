@@ -194,7 +194,7 @@ impl TemplatedPolicy {
         Self::new(NODE_TEMPLATE, Some(name))
     }
 
-    pub(super) fn is_node_template(&self) -> bool {
+    pub fn is_node_template(&self) -> bool {
         &*self.template_name == NODE_TEMPLATE
     }
 

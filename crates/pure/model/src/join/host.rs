@@ -2,10 +2,28 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{stored::JoinRole, workloads::split_service};
-use crate::{NodeName, Secret, Str, Tenancy, tenancy::DEFAULT};
+use super::{
+    error::NameOwner,
+    stored::JoinRole,
+    workloads::{GATEWAY_SERVICE, Workloads, split_service},
+};
+use crate::{
+    NodeName, Secret, Str, Tenancy, Timestamp,
+    acl::{Link, NodeIdentity, Policy, ServiceIdentity, TemplatedPolicy, Token},
+    tenancy::DEFAULT,
+};
 
 const MAX_NODE_NAME_BYTES: usize = 128;
+
+const GATEWAY_RULES: &str = r#"mesh = "write"
+peering = "read"
+service "mesh-gateway" { policy = "write" }
+service_prefix "" { policy = "read" }
+node_prefix "" { policy = "read" }
+namespace_prefix "" {
+  service_prefix "" { policy = "read" }
+}
+"#;
 
 /// The program that uses one of a host's ACL tokens.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,6 +37,14 @@ pub enum TokenPurpose {
 }
 
 impl TokenPurpose {
+    /// Lists the tokens of a host that runs `workloads`.
+    pub fn all(workloads: &Workloads) -> Vec<Self> {
+        let mut purposes = vec![Self::Agent, Self::Dns];
+        purposes.extend(workloads.gateway.then_some(Self::Gateway));
+        purposes.extend(workloads.services.iter().cloned().map(Self::Service));
+        purposes
+    }
+
     /// Returns the tenancy of the ACL token, for a host in `partition`.
     pub fn tenancy(&self, partition: &Str) -> Tenancy {
         let namespace = match self {
@@ -40,17 +66,86 @@ pub struct HostToken {
     pub secret_id: Secret<String>,
 }
 
+/// One of a host's ACL tokens, as the leader proposes it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ProposedToken {
+    pub purpose: TokenPurpose,
+    pub token: Token,
+    /// A policy for this token alone. Its ID is the token's accessor ID.
+    pub policy: Option<Policy>,
+}
+
+impl HostToken {
+    /// Builds the ACL objects that grant what the token's purpose needs.
+    pub fn propose(self, node: &NodeIdentity, partition: &Str, now: Timestamp) -> ProposedToken {
+        let Self { purpose, accessor_id, secret_id } = self;
+        let tenancy = purpose.tenancy(partition);
+        let mut token = Token::new(&tenancy, accessor_id.clone(), secret_id);
+        let mut policy = None;
+        let grants = &mut token.grants;
+        let label = match &purpose {
+            TokenPurpose::Agent => {
+                grants.node_identities.push(node.clone());
+                "Agent".to_owned()
+            }
+            TokenPurpose::Dns => {
+                grants.templated_policies.push(TemplatedPolicy::new("builtin/dns", None));
+                "DNS".to_owned()
+            }
+            TokenPurpose::Service(service) => {
+                let service_name = split_service(service).1.into();
+                let identity = ServiceIdentity { service_name, datacenters: Vec::new() };
+                grants.service_identities.push(identity);
+                format!("Service {service}")
+            }
+            TokenPurpose::Gateway => {
+                grants.policies.push(Link { id: accessor_id.clone(), name: "".into() });
+                policy = Some(Policy {
+                    name: format!("{GATEWAY_SERVICE}-{accessor_id}").into(),
+                    id: accessor_id,
+                    description: format!("Mesh gateway on node {}", node.node_name).into(),
+                    rules: GATEWAY_RULES.into(),
+                    ..Policy::new(&tenancy)
+                });
+                "Mesh gateway".to_owned()
+            }
+        };
+        token.description = format!("{label} on node {}", node.node_name).into();
+        token.local = true;
+        token.create_time = now;
+        ProposedToken { purpose, token, policy }
+    }
+}
+
+/// The effect of removing a host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct HostRemoval {
+    /// `false` if the cluster had no record of the host.
+    pub found: bool,
+    /// Accessor IDs of the deleted ACL tokens.
+    pub deleted_tokens: Vec<Str>,
+    /// The remaining holder of the name, if any.
+    pub name_held_by: Option<NameOwner>,
+}
+
 /// A row of the table of joined hosts. It reserves the name until the host is removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinedHost {
     pub node: NodeName,
     pub partition: Str,
-    pub role: JoinRole,
-    /// ID of the join token. Empty if an operator requested the host's tokens.
-    pub token_id: Str,
-    /// SHA-256 of the host's attempt secret. Empty if an operator requested the host's tokens.
-    pub attempt_hash: Str,
+    /// `None` if an operator requested the host's tokens.
+    pub claim: Option<JoinClaim>,
     pub tokens: Vec<HostToken>,
+}
+
+/// The credentials and the role of a join request, with the SHA-256 of each secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JoinClaim {
+    pub token_id: Str,
+    pub secret_hash: Str,
+    pub attempt_hash: Str,
+    pub role: JoinRole,
 }
 
 /// Accepts host names. The name becomes part of ACL rules, so it must not hold their syntax.

@@ -40,7 +40,7 @@ pub struct JoinAccepted {
     pub server_time: Timestamp,
     /// The gossip addresses of the servers.
     pub retry_join: Vec<String>,
-    /// Settings that the host takes over from the leader: dotted keys with values in JSON, which
+    /// Settings that the host takes over from the server: dotted keys with values in JSON, which
     /// are strings, numbers or booleans.
     pub settings: BTreeMap<String, String>,
     /// `None` for a check.

@@ -129,6 +129,11 @@ impl JoinTokenStatus {
 }
 
 impl JoinTokenInfo {
+    /// Returns `true` for the form of a token's ID, which no secret has.
+    pub fn is_id(text: &str) -> bool {
+        text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+    }
+
     pub fn status(&self, now: Timestamp) -> JoinTokenStatus {
         if self.revoked {
             JoinTokenStatus::Revoked

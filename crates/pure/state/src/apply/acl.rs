@@ -54,7 +54,7 @@ pub(super) fn apply(tx: &mut Transaction<'_>, command: &AclCommand) -> Result<Re
     }
 }
 
-fn put_policy(
+pub(super) fn put_policy(
     tx: &mut Transaction<'_>,
     policy: &Policy,
     create: bool,

@@ -3,7 +3,7 @@
 use model::{NodeName, PeerName, Scope};
 
 use super::{
-    acl, catalog, config_rows, kv, peering, prepared_query, service_exports, session,
+    acl, catalog, config_rows, join, kv, peering, prepared_query, service_exports, session,
     transaction::Transaction, virtual_address_sync,
 };
 use crate::{
@@ -76,6 +76,7 @@ fn clean_up_partition(tx: &mut Transaction<'_>, partition: &str) -> bool {
     for namespace in namespaces {
         tx.remove(|store| &mut store.namespaces, &namespace);
     }
+    join::remove_partition(tx, partition);
     tx.remove(|store| &mut store.partitions, &key);
     false
 }

@@ -106,6 +106,9 @@ impl Command {
             Self::ServiceExportDelete { tenancy, name, .. } => {
                 stored_export_permissions(tenancy, name, store)
             }
+            Self::JoinTokenRevoke { partition, .. } => {
+                Permission::unnamed(Resource::Acl, Write, &Tenancy::of_partition(partition))
+            }
             Self::Acl(command) => command.required_permissions(),
             // Only servers propose these commands, from RPC handlers and leader tasks.
             Self::SessionsExpire { .. }
@@ -138,6 +141,9 @@ impl Command {
             | Self::Restore { .. }
             | Self::NodesAwait { .. }
             | Self::NodesExpire
+            | Self::JoinTokenPut(_)
+            | Self::HostJoin { .. }
+            | Self::HostRemove { .. }
             | Self::RaiseApplyVersion { .. } => Required::ServerOnly,
         }
     }

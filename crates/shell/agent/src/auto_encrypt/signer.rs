@@ -5,17 +5,18 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use model::Caller;
 use pki::LeafCsr;
-use rpc::{AUTO_CONFIG_METHOD, AUTO_ENCRYPT_METHOD, Body, Handler, Peer, Rejection};
+use rpc::{AUTO_CONFIG_METHOD, AUTO_ENCRYPT_METHOD, Body, Handler, JOIN_METHOD, Peer, Rejection};
 use server::{AutoConfigure, ClusterClient, Server, SignLeaf};
 use state::{msgpack, query::CaRootsGet};
 
-use super::{MAX_REQUEST_BYTES, SignRequest, SignResponse};
+use super::{MAX_REQUEST_BYTES, SignRequest, SignResponse, join::JoinService};
 use crate::tls::rpc::RpcTls;
 
 /// An RPC handler that serves the methods that need no certificate, and passes others on.
 pub(crate) struct Signer {
     next: Arc<dyn Handler>,
     cluster: ClusterClient,
+    joins: JoinService,
     /// `auto_encrypt.allow_tls`.
     is_enabled: bool,
 }
@@ -30,6 +31,7 @@ impl Handler for Signer {
         match method {
             AUTO_ENCRYPT_METHOD => Box::pin(async move { self.sign(request).await }),
             AUTO_CONFIG_METHOD => Box::pin(async move { self.configure(request).await }),
+            JOIN_METHOD => Box::pin(async move { self.join(&peer, request).await }),
             _ => Arc::clone(&self.next).handle(peer, method, request),
         }
     }
@@ -40,11 +42,12 @@ impl Handler for Signer {
 }
 
 impl Signer {
-    pub(crate) fn new(server: &Server, settings: &config::AutoEncrypt) -> Self {
+    pub(crate) fn new(server: &Server, config: &config::AgentConfig) -> Self {
         Self {
             next: server.rpc_handler(),
             cluster: server.cluster(),
-            is_enabled: settings.allow_tls,
+            joins: JoinService::new(server.cluster(), config),
+            is_enabled: config.tls.auto_encrypt.allow_tls,
         }
     }
 
@@ -53,6 +56,13 @@ impl Signer {
             .map_err(|_| Rejection::invalid("malformed auto_config request"))?;
         let response = self.cluster.operate(&Caller::ANONYMOUS, request).await;
         let response = response.map_err(|error| error.to_string());
+        Ok(msgpack::write(Vec::new(), &response).map_err(Rejection::internal)?.into())
+    }
+
+    async fn join(&self, peer: &Peer, request: Body) -> Result<Body, Rejection> {
+        let request = msgpack::read(&request.bytes_up_to(MAX_REQUEST_BYTES).await?)
+            .map_err(|_| Rejection::invalid("malformed join request"))?;
+        let response = self.joins.join(peer.address, request).await;
         Ok(msgpack::write(Vec::new(), &response).map_err(Rejection::internal)?.into())
     }
 

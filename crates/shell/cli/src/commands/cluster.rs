@@ -1,5 +1,8 @@
 //! `consul cluster`: sets up a secure cluster, and manages its join tokens and agent CA.
 
+pub(crate) mod remove;
+pub(crate) mod token;
+
 use crate::help::HelpPage;
 
 pub(crate) const GROUP: HelpPage = HelpPage {

@@ -45,17 +45,17 @@ pub(crate) const GROUP: HelpPage = HelpPage {
 
 const NAME_HELP: &str = "(Required) Name that identifies the peer in the local cluster.";
 const META_HELP: &str = "Metadata for the peering, in the form key=value. Can be repeated.";
-const FORMAT_HELP: &str = "Output format: pretty (default) or json.";
+pub(super) const FORMAT_HELP: &str = "Output format: pretty (default) or json.";
 
 /// Output format.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Format {
+pub(super) enum Format {
     Pretty,
     Json,
 }
 
 /// Parses the `-format` flag; empty means the default.
-fn parse_format(text: &str) -> Result<Format, Failure> {
+pub(super) fn parse_format(text: &str) -> Result<Format, Failure> {
     match text {
         "" | "pretty" => Ok(Format::Pretty),
         "json" => Ok(Format::Json),

@@ -24,6 +24,11 @@ impl HttpApi {
         // Normalize as routing does, which tolerates redundant slashes and escapes.
         let normalized = decode_unreserved(raw);
         let normalized = path::canonical_redirect(&normalized).map_or(normalized, Cow::Owned);
+        if let Some(id) = normalized.strip_prefix("/v1/cluster/join-token/")
+            && !model::join::JoinTokenInfo::is_id(id)
+        {
+            return "/v1/cluster/join-token/…".to_owned();
+        }
         let Some((resource, rest)) =
             normalized.strip_prefix("/v1/acl/").and_then(|rest| rest.split_once('/'))
         else {

@@ -72,19 +72,28 @@ pub(super) async fn auto_configure(
     } else {
         None
     };
-    let members = options.links.gossip.members().borrow().clone();
-    let servers = members
-        .values()
-        .filter(|member| member.status != MemberStatus::Left && member.server_address().is_some());
     Ok(Box::new(AutoConfigured {
         settings: auto_config.settings.clone(),
-        retry_join: servers.map(|member| member.address.to_string()).collect(),
-        gossip_key: options.links.gossip.keys().first().map(|key| Secret::new(key.expose())),
+        retry_join: retry_join(replica),
+        gossip_key: gossip_key(replica),
         agent_token,
         roots,
         roots_index,
         leaf,
     }))
+}
+
+/// Returns the gossip addresses of the servers.
+pub(super) fn retry_join(replica: &Replica) -> Vec<String> {
+    let members = replica.options().links.gossip.members().borrow().clone();
+    let servers = members
+        .values()
+        .filter(|member| member.status != MemberStatus::Left && member.server_address().is_some());
+    servers.map(|member| member.address.to_string()).collect()
+}
+
+pub(super) fn gossip_key(replica: &Replica) -> Option<Secret<String>> {
+    replica.options().links.gossip.keys().first().map(|key| Secret::new(key.expose()))
 }
 
 /// Returns the CA roots, and an index from which a blocking query misses no change to them.

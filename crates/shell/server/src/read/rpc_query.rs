@@ -188,6 +188,7 @@ rpc_queries! {
     PeerState: query::PeerState,
     ImportSources: query::ImportSources,
     ImportQuotaGet: query::ImportQuotaGet,
+    JoinTokenList: query::JoinTokenList,
     TrustBundleGet: query::TrustBundleGet,
     TrustedCasGet: query::TrustedCasGet,
     CaRootsGet: query::CaRootsGet,
@@ -262,6 +263,7 @@ impl QueryRequest {
             Self::GroupInstances(_) | Self::MergedGroupInstances(_) => "lookups by sameness group",
             Self::PreparedQueryWatch(_) => "blocking on the execution of a prepared query",
             Self::ImportQuotaGet(_) => "import quotas",
+            Self::JoinTokenList(_) => "join tokens",
             _ => return None,
         };
         Some(RpcError::InvalidRequest(format!(

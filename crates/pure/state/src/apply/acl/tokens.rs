@@ -19,7 +19,7 @@ use crate::{
 /// Maximum number of expired tokens removed by one command.
 const EXPIRY_BATCH_SIZE: usize = 4_096;
 
-pub(super) fn put(
+pub(in crate::apply) fn put(
     tx: &mut Transaction<'_>,
     token: &Token,
     create: bool,

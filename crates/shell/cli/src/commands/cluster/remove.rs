@@ -1,0 +1,85 @@
+//! `consul cluster remove`: deletes a host's ACL tokens and frees its name.
+
+use model::join::{HostRemoval, NameOwner, validate_node_name};
+use serde_json::json;
+
+use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::goflag::FlagSet;
+use crate::help::HelpPage;
+use crate::output::outcome::OutcomeFlags;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
+
+#[derive(Default)]
+pub(crate) struct Remove {
+    http: ClientFlags,
+    output: OutcomeFlags,
+    force: bool,
+}
+
+impl Subcommand for Remove {
+    const PAGE: HelpPage = HelpPage {
+        path: "cluster remove",
+        synopsis: "Delete a host's ACL tokens and free its name",
+        usage: &["[options] NODE"],
+        about: &[
+            "Remove a stopped host from the members and the catalog, and delete its ACL tokens, \
+             so that another host can join under its name. The host still knows the gossip key. \
+             Requires acl:write, operator:write and node:write.",
+            "$ consul cluster remove web-1",
+        ],
+    };
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, FlagGroups::CLIENT_PARTITION);
+        self.output.bind(set);
+        set.switch(&mut self.force, "force", "Delete the ACL tokens even if the agent is running.");
+    }
+
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let mut outcome = self.output.start()?;
+        let [node] = call.args.as_slice() else {
+            return Err(Failure::new("Give one node name, after the options"));
+        };
+        let context = "Error removing the host";
+        validate_node_name(node).context(context)?;
+        let client = call.client(&self.http)?;
+        let request = client
+            .delete(&format!("/v1/cluster/host/{node}"))
+            .query("dry-run", outcome.is_dry_run().to_string())
+            .query("force", self.force.to_string());
+        let HostRemoval { found, deleted_tokens, name_held_by } =
+            request.fetch().await.context(context)?;
+        let count = deleted_tokens.len();
+        outcome.step(count > 0, format!("Delete the ACL tokens of {node} ({count})"));
+        let is_running = name_held_by == Some(NameOwner::Gossip);
+        outcome
+            .step(found && !is_running, format!("Remove {node} from the members and the catalog"));
+        outcome.field("Found", found);
+        outcome.field("DeletedTokens", json!(deleted_tokens));
+        outcome.field("NameHeldBy", json!(name_held_by));
+        match name_held_by {
+            Some(NameOwner::Gossip) => outcome.next(
+                "The agent is still a member. Stop it, and run",
+                format!("consul cluster remove {node}"),
+            ),
+            Some(NameOwner::NodeIdentity) => outcome.next(
+                "A token or a role with further permissions still has the node's identity. See",
+                "consul acl token list; consul acl role list",
+            ),
+            Some(NameOwner::JoinedHost | NameOwner::Catalog) => outcome.next(
+                "A host in another partition has the name. To remove it, run",
+                format!("consul cluster remove -partition PARTITION {node}"),
+            ),
+            None if found => {
+                outcome.next("To add a host in its place, run", "consul cluster token create")
+            }
+            None => outcome.next(
+                "The partition has no such host. To list its nodes, run",
+                "consul catalog nodes",
+            ),
+        }
+        Ok(outcome.report())
+    }
+}

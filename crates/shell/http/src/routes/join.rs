@@ -1,0 +1,137 @@
+//! `/v1/cluster/`: join tokens, and the ACL tokens of hosts.
+
+use agent::{AgentAction, ForceLeaveError};
+use http::{Method, StatusCode};
+use model::{
+    NodeName, Secret,
+    join::{CreatedJoinToken, HostToken, JoinTokenInfo, NameOwner},
+    member::MemberStatus,
+};
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use server::{CreateJoinToken, IssueHostTokens, RemoveHost, RpcError};
+use state::{ApplyError, Command, query::JoinTokenList};
+
+use super::acl::require_acls_enabled;
+use crate::{call::Call, error::HttpError, response::reply::Reply};
+
+/// `PUT /v1/cluster/join-token`
+pub(super) async fn create_token(call: Call) -> Result<Reply, HttpError> {
+    require_acls_enabled(&call)?;
+    let dry_run = call.flag_param("dry-run")?;
+    let secret = Secret::new(uuid::Uuid::new_v4().simple().to_string());
+    let request =
+        CreateJoinToken { partition: call.partition()?, spec: body(&call)?, secret, dry_run };
+    let (token, info) = *call.operate(request).await.map_err(to_http_error)?;
+    let token = if dry_run { String::new() } else { token.encode().expose().clone() };
+    call.json(&CreatedJoinToken { token, info })
+}
+
+/// `GET /v1/cluster/join-tokens`
+pub(super) async fn list_tokens(call: Call) -> Result<Reply, HttpError> {
+    require_acls_enabled(&call)?;
+    let query = JoinTokenList { partition: call.partition()? };
+    let (tokens, _) = call.read_non_blocking(&query).await?.into_parts();
+    let now = call.cluster().now();
+    let with_status = |token: &JoinTokenInfo| {
+        let mut value = json!(token);
+        value["Status"] = token.status(now).as_str().into();
+        value
+    };
+    call.json(&tokens.iter().map(with_status).collect::<Vec<_>>())
+}
+
+/// `DELETE /v1/cluster/join-token/ID`
+pub(super) async fn revoke_token(call: Call) -> Result<Reply, HttpError> {
+    require_acls_enabled(&call)?;
+    if call.params.has("dry-run") {
+        return Err(HttpError::bad_request("this route has no ?dry-run; list the tokens instead"));
+    }
+    let id = call.path_suffix.as_str();
+    if !JoinTokenInfo::is_id(id) {
+        return Err(HttpError::bad_request("expected a join token's ID of 12 hexadecimal digits"));
+    }
+    let command = Command::JoinTokenRevoke { partition: call.partition()?, id: id.into() };
+    if !call.apply_command(command).await?.is_success() {
+        return Err(HttpError::not_found("the partition has no join token with this ID"));
+    }
+    call.json(&true)
+}
+
+/// `PUT`, `DELETE /v1/cluster/host/NODE`
+pub(super) async fn host(call: Call) -> Result<Reply, HttpError> {
+    require_acls_enabled(&call)?;
+    let node = NodeName::from(&*call.required_suffix("Missing node name")?);
+    let partition = call.partition()?;
+    let dry_run = call.flag_param("dry-run")?;
+    if call.method == Method::DELETE {
+        return remove(&call, RemoveHost { partition, node, is_running: false, dry_run }).await;
+    }
+    let request = IssueHostTokens { partition, node, workloads: body(&call)?, dry_run };
+    let tokens = call.operate(request).await.map_err(to_http_error)?;
+    let expose = |HostToken { purpose, accessor_id, secret_id }| json!({"Purpose": purpose, "AccessorID": accessor_id, "SecretID": secret_id.expose()});
+    call.json(&tokens.into_iter().map(expose).collect::<Vec<_>>())
+}
+
+async fn remove(call: &Call, request: RemoveHost) -> Result<Reply, HttpError> {
+    let force = call.flag_param("force")?;
+    // The leader checks the permissions before gossip is changed.
+    let plan = call.operate(RemoveHost { dry_run: true, ..request.clone() }).await?;
+    let serf = call.api.agent().pool().serf();
+    let members = serf.members().borrow().clone();
+    let mut is_running = false;
+    for member in members.values().filter(|member| request.node.matches(&member.name)) {
+        if member.partition() != &*request.partition {
+            // Tags are the member's own claim, so they must not prevent the deletion of its tokens.
+            if plan.found {
+                continue;
+            }
+            let text =
+                format!("the node is in partition {:?}; name that partition", member.partition());
+            return Err(HttpError::bad_request(text));
+        }
+        call.authorize(AgentAction::ForceLeave)?;
+        is_running |= if request.dry_run {
+            member.status == MemberStatus::Alive
+        } else {
+            let outcome = serf.probe_and_force_leave(&member.name, true).await;
+            matches!(outcome, Err(ForceLeaveError::Alive { .. }))
+        };
+    }
+    if is_running && !force {
+        return Err(HttpError::new(
+            StatusCode::CONFLICT,
+            "the host's agent is running; run `consul leave` there first, or use -force to delete \
+             its ACL tokens now",
+        ));
+    }
+    let mut removal = call.operate(RemoveHost { is_running, ..request }).await?;
+    removal.found |= plan.found;
+    if is_running {
+        removal.name_held_by = Some(NameOwner::Gossip);
+    }
+    call.json(&removal)
+}
+
+fn body<T: DeserializeOwned>(call: &Call) -> Result<T, HttpError> {
+    let bytes = call.body_bytes()?;
+    // Serde would also read a struct from an array.
+    if !bytes.trim_ascii_start().starts_with(b"{") {
+        return Err(HttpError::bad_request("expected a JSON object; send {} for the defaults"));
+    }
+    serde_json::from_slice(bytes)
+        .map_err(|error| HttpError::decode_failed("Request decode failed: ", &error))
+}
+
+/// Reports invalid input as 400. Consul's routes use 500 for what a server rejects.
+fn to_http_error(error: RpcError) -> HttpError {
+    match error {
+        RpcError::InvalidRequest(_)
+        | RpcError::Rejected(
+            ApplyError::Join(_)
+            | ApplyError::UnknownPartition(_)
+            | ApplyError::UnknownNamespace { .. },
+        ) => HttpError::bad_request(error.to_string()),
+        _ => error.into(),
+    }
+}
