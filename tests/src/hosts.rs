@@ -68,7 +68,8 @@ impl Drop for Network {
             return;
         }
         let files = std::fs::read_dir(self.scratch.dir()).into_iter().flatten().flatten();
-        let mut paths: Vec<_> = files.map(|file| file.path()).collect();
+        let mut paths: Vec<_> =
+            files.flat_map(|file| host::log_files(&file.path()).chain([file.path()])).collect();
         paths.sort();
         for path in paths {
             let tail = log::tail(&log::read(&path), 15);

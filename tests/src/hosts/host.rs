@@ -16,7 +16,7 @@ use super::job::{Job, Output, TIMEOUT};
 use crate::http::{self, HttpReply};
 use crate::process::Process;
 use crate::scratch::Scratch;
-use crate::{namespace, poll, serve_http};
+use crate::{log, namespace, poll, serve_http};
 
 /// Script of the process that keeps a host's namespaces alive. It hides the directories through
 /// which a command could reach the machine's systemd or an installed agent.
@@ -107,9 +107,10 @@ impl Host {
         self.jobs.lock().unwrap().clone()
     }
 
-    /// Returns the standard error of all [`Host::jobs`].
+    /// Returns the standard error of all [`Host::jobs`], and the logs of their children.
     pub fn log(&self) -> String {
-        self.jobs().iter().map(|job| job.output().stderr).collect()
+        let files = log_files(&self.home).map(|path| log::read(&path));
+        self.jobs().iter().map(|job| job.output().stderr).chain(files).collect()
     }
 
     /// Runs a shell line until it exits.
@@ -264,6 +265,12 @@ impl Host {
         let listener = self.inside(|| TcpListener::bind((Ipv4Addr::LOCALHOST, port))).unwrap();
         std::thread::spawn(move || serve_http::serve(&listener));
     }
+}
+
+/// Lists the log files of the agent and the proxies under a home directory.
+pub(super) fn log_files(home: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = fs::read_dir(home.join(".local/state/consul")).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|e| e == "log"))
 }
 
 impl Drop for Host {
