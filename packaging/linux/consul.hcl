@@ -4,7 +4,11 @@
 
 data_dir = "/opt/consul"
 
-# Choose a role before the first start. Without one, this is a client agent that has no servers.
+# `sudo consul cluster init` and `sudo consul cluster join TOKEN` set up a secure cluster. They write
+# cluster.hcl and cluster-secrets.hcl beside this file, which then needs no change.
+#
+# Otherwise, choose a role before the first start. Without one, this is a client agent that has no
+# servers.
 # Guide: /usr/share/doc/proconsul/docs/operations/deployment.md
 #
 #   Client agent:         retry_join

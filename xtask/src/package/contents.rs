@@ -11,6 +11,16 @@ const FILES: &[(&str, &str, &str)] = &[
         "usr/lib/systemd/system/consul.service",
         "systemd/consul.service",
     ),
+    (
+        "packaging/linux/consul-gateway.service",
+        "usr/lib/systemd/system/consul-gateway.service",
+        "systemd/consul-gateway.service",
+    ),
+    (
+        "packaging/linux/consul-sidecar@.service",
+        "usr/lib/systemd/system/consul-sidecar@.service",
+        "systemd/consul-sidecar@.service",
+    ),
     // The initial configuration. `postinst` copies these files to /etc/consul.d if they are absent.
     // They are not dpkg conffiles, because dpkg prompts about each modified conffile and that would
     // block unattended installs.

@@ -200,4 +200,20 @@ impl<'a> FlagSet<'a> {
         }
         Ok(line.rest().to_vec())
     }
+
+    /// Like [`Self::parse`], but also accepts flags after a positional argument, up to `--`.
+    pub(crate) fn parse_interspersed(
+        &mut self,
+        mut argv: Vec<String>,
+    ) -> Result<Vec<String>, FlagError> {
+        let literal = argv.split_off(argv.iter().position(|arg| arg == "--").unwrap_or(argv.len()));
+        let mut positional = Vec::new();
+        while !argv.is_empty() {
+            let mut rest = self.parse(argv)?.into_iter();
+            positional.extend(rest.next());
+            argv = rest.collect();
+        }
+        positional.extend(literal.into_iter().skip(1));
+        Ok(positional)
+    }
 }

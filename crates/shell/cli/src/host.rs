@@ -17,3 +17,4 @@ pub(crate) use directory::Directory;
 pub(crate) use layout::Host;
 pub(crate) use processes::Processes;
 pub(crate) use saved_tokens::SavedTokens;
+pub(crate) use systemd::has_packaged_units;

@@ -103,6 +103,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<connect::Expose>(),
     CommandEntry::command::<connect::Proxy>(),
     CommandEntry::command::<connect::RedirectTraffic>(),
+    CommandEntry::command::<connect::Run>(),
     CommandEntry::command::<Debug>(),
     CommandEntry::command::<Doctor>(),
     CommandEntry::command::<Event>(),

@@ -21,6 +21,8 @@ use syntax::flags::FlagError;
 pub(crate) enum PositionalArgs {
     /// Positional arguments are passed to the subcommand.
     Accepted,
+    /// Like `Accepted`, but flags may also follow them. Consul's commands do not allow that.
+    Interspersed,
     /// Positional arguments are ignored, as in Consul, but a warning is printed to stderr.
     Ignored,
     /// Positional arguments cause an error.
@@ -156,7 +158,11 @@ fn parse_and_run<V: Subcommand>(
         let mut command = V::default();
         let mut set = FlagSet::default();
         command.flags(&mut set);
-        let args = set.parse(argv).map_err(|error| {
+        let parsed = match V::ARGUMENTS {
+            PositionalArgs::Interspersed => set.parse_interspersed(argv),
+            _ => set.parse(argv),
+        };
+        let args = parsed.map_err(|error| {
             let path = V::PAGE.path;
             let text = match error {
                 FlagError::Undefined { suggestion: Some(_), .. } => error.to_string(),
@@ -167,7 +173,7 @@ fn parse_and_run<V: Subcommand>(
         let is_name_unset = set.is_unset("name");
         let mut call = Invocation { args, environment };
         let ignored = match (V::ARGUMENTS, call.args.as_slice()) {
-            (PositionalArgs::Accepted, _) | (_, []) => None,
+            (PositionalArgs::Accepted | PositionalArgs::Interspersed, _) | (_, []) => None,
             (PositionalArgs::Ignored, [name]) if is_name_unset => Some(name.clone()),
             (PositionalArgs::Ignored, words) => {
                 let words = words.join(" ");

@@ -6,16 +6,21 @@ mod effective_ca_config;
 mod envoy;
 mod expose;
 mod gateway;
+mod host_gateway;
 pub(super) mod lookup;
 mod proxy;
+mod readiness;
 mod redirect_traffic;
+mod run;
 
 pub(crate) use ca_get_config::CaGetConfig;
 pub(crate) use ca_set_config::CaSetConfig;
 pub(crate) use envoy::Envoy;
 pub(crate) use expose::Expose;
+pub(crate) use host_gateway::HostGateway;
 pub(crate) use proxy::Proxy;
 pub(crate) use redirect_traffic::RedirectTraffic;
+pub(crate) use run::Run;
 
 use crate::help::HelpPage;
 

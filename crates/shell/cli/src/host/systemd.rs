@@ -15,7 +15,7 @@ const UNIT_DIRECTORIES: [&str; 4] = [
 ];
 
 /// Returns `true` if systemd runs, and `consul.service` is Proconsul's rather than Consul's.
-pub(super) fn has_packaged_units() -> bool {
+pub(crate) fn has_packaged_units() -> bool {
     let read = |directory| std::fs::read_to_string(format!("{directory}/consul.service")).ok();
     Path::new("/run/systemd/system").is_dir()
         && UNIT_DIRECTORIES.iter().filter_map(read).any(|unit| unit.contains("Proconsul"))

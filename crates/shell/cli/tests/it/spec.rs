@@ -90,6 +90,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
         "CM",
         "proxy-id node-name mesh-gateway gateway sidecar-for envoy-binary admin-access-log-path admin-bind bootstrap no-central-config grpc-addr grpc-ca-file grpc-ca-path envoy-version register address envoy-ready-bind-address envoy-ready-bind-port wan-address bind-address service expose-servers deregister-after-critical omit-deprecated-tags prometheus-backend-port prometheus-scrape-path prometheus-ca-file prometheus-ca-path prometheus-cert-file prometheus-key-file ignore-envoy-compatibility enable-config-gen-logging",
     ),
+    ("connect run", "CM", "port upstream replace log-level dry-run format"),
     ("connect expose", "CS", "ingress-gateway service port protocol host"),
     (
         "connect redirect-traffic",

@@ -45,7 +45,7 @@ pub(super) struct GatewayAddress {
 
 impl GatewayAddress {
     /// Parses `HOST:PORT`, `:PORT` or `IP`, after expanding address templates.
-    fn parse(input: &str, interfaces: &[Interface]) -> Result<Self, String> {
+    pub(super) fn parse(input: &str, interfaces: &[Interface]) -> Result<Self, String> {
         let text = config::expand_address_template(input, interfaces).map_err(|e| e.to_string())?;
         if input.contains("{{") && text.rsplit_once(':').map_or(&*text, |(host, _)| host).is_empty()
         {
@@ -74,12 +74,12 @@ impl GatewayAddress {
         Self { host: host.to_owned(), port: self.port }
     }
 
-    fn is_local(&self, interfaces: &[Interface]) -> bool {
+    pub(super) fn is_local(&self, interfaces: &[Interface]) -> bool {
         let is_assigned = |ip: IpAddr| interfaces.iter().any(|interface| interface.ip == ip);
         self.host.parse().is_ok_and(is_assigned)
     }
 
-    fn to_json(&self) -> Value {
+    pub(super) fn to_json(&self) -> Value {
         json!({"Address": self.host, "Port": self.port})
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! This module parses the flags and serves metrics and profiles. [`Session`] runs the proxy.
 
-mod from_flags;
+pub(super) mod from_flags;
 mod log;
 mod metrics;
 mod pprof;
@@ -240,6 +240,11 @@ impl Subcommand for Proxy {
 }
 
 impl Proxy {
+    /// Returns the command that runs the registered proxy `id`.
+    pub(super) fn registered(id: &str, http: ClientFlags, log_level: &str) -> Self {
+        Self { http, proxy_id: id.to_owned(), log_level: log_level.to_owned(), ..Self::default() }
+    }
+
     fn threads(&self, is_gateway: bool) -> Result<NonZeroUsize, Failure> {
         match &*self.concurrency {
             "" if is_gateway => Ok(available_parallelism().unwrap_or(NonZeroUsize::MIN)),

@@ -20,7 +20,7 @@ pub(super) struct FlagConfig {
 
 /// An error from parsing an address or upstream flag.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum AddressError {
+pub(crate) enum AddressError {
     #[error("invalid address {0:?}; expected host:port")]
     Address(String),
     #[error(
@@ -74,7 +74,7 @@ pub(super) fn parse_optional_address(
 
 /// Parses `SERVICE:port` or `SERVICE:host:port`, optionally prefixed with `peer:NAME/`.
 /// `NAME.query` is a prepared query, and `NAME.service` is the same as `NAME`.
-pub(super) fn parse_upstream(input: &str, tenancy: &Tenancy) -> Result<UpstreamSpec, AddressError> {
+pub(crate) fn parse_upstream(input: &str, tenancy: &Tenancy) -> Result<UpstreamSpec, AddressError> {
     let invalid = || AddressError::Upstream(input.to_owned());
     let (peer, rest) = match input.strip_prefix("peer:") {
         Some(rest) if rest.contains('/') => rest.split_once('/').ok_or_else(invalid)?,

@@ -1,0 +1,234 @@
+//! The mesh gateway that `-gateway ADDRESS` adds to `cluster init` and `cluster join`.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use config::Interface;
+use model::Secret;
+use model::join::GATEWAY_SERVICE;
+use model::tenancy::DEFAULT;
+use serde_json::{Value, json};
+
+use super::gateway::GatewayAddress;
+use super::readiness;
+use crate::client::Client;
+use crate::client::flags::ClientFlags;
+use crate::host::{Host, Processes};
+use crate::report::{Failure, ResultExt};
+use crate::subcommand::Invocation;
+
+const CONTEXT: &str = "Error registering the mesh gateway";
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_CAS_ATTEMPTS: usize = 8;
+/// File that exists once the config entries were written. A restart then leaves them alone, even if
+/// an operator has deleted them.
+const CONFIGURED: &str = "configured";
+
+#[derive(Clone, Debug)]
+pub(crate) struct HostGateway {
+    /// The address that peers dial.
+    wan: GatewayAddress,
+    is_local: bool,
+}
+
+impl fmt::Display for HostGateway {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.wan.fmt(f)
+    }
+}
+
+impl HostGateway {
+    pub(crate) const FLAG_HELP: &str = "Also run a mesh gateway, which peers reach at this \
+        address, as HOST or HOST:PORT. The default port is 8443. Peering and calls to peers then \
+        use the gateways.";
+
+    /// Parses the flag. Returns `None` if it is empty.
+    pub(crate) fn parse(flag: &str, interfaces: &[Interface]) -> Result<Option<Self>, Failure> {
+        if flag.is_empty() {
+            return Ok(None);
+        }
+        let text = if flag.contains([':', '{']) { flag.to_owned() } else { format!("{flag}:") };
+        let wan = GatewayAddress::parse(&text, interfaces).context("Invalid -gateway")?;
+        let is_valid = match wan.host.parse::<IpAddr>() {
+            Ok(ip) => !ip.is_unspecified() && !ip.is_multicast(),
+            Err(_) => rustls::pki_types::DnsName::try_from(wan.host.as_str()).is_ok(),
+        };
+        if !is_valid {
+            return Err(Failure::new(format!(
+                "Invalid -gateway {flag:?}; give the address at which peers reach this host, such \
+                 as 203.0.113.5:8443"
+            )));
+        }
+        Ok(Some(Self { is_local: wan.is_local(interfaces), wan }))
+    }
+
+    /// Registers and starts the gateway of the node at `lan`, and routes peerings through it.
+    /// Returns a warning for each part of that route that the operator has to complete.
+    pub(crate) async fn start(
+        &self,
+        call: &Invocation<'_>,
+        host: &Host,
+        processes: &mut Processes,
+        http: &ClientFlags,
+        token: &Secret<String>,
+        lan: IpAddr,
+    ) -> Result<Vec<String>, Failure> {
+        // consul-gateway.service reads these files.
+        let files = host.data.subdirectory("gateway");
+        let agent = http.address.as_deref().unwrap_or("127.0.0.1:8500");
+        files.replace("token", token.expose())?;
+        files.replace("http-addr", agent)?;
+        let token_file = files.path().join("token").display().to_string();
+        let token = Some(token.expose().clone());
+        let client = call.client(&ClientFlags { token, token_file: None, ..http.clone() })?;
+        let is_new = files.read(CONFIGURED)?.is_none();
+
+        self.register(&client, lan, &token_file).await?;
+        let arguments = [
+            &["connect", "proxy", "-gateway=mesh", "-proxy-id", GATEWAY_SERVICE][..],
+            &["-token-file", &token_file, "-http-addr", agent],
+        ];
+        processes.start_gateway(&arguments.concat()).await?;
+        match processes.watch(wait_until_healthy(&client)).await {
+            Ok(()) if is_new => {}
+            Ok(()) => return Ok(Vec::new()),
+            Err(failure) if is_new => {
+                // Peers would send their calls to a registered gateway, although it never worked.
+                let path = format!("/v1/agent/service/deregister/{GATEWAY_SERVICE}");
+                drop(client.put(&path).send().await);
+                return Err(failure);
+            }
+            // A failure would also stop an agent in the foreground.
+            Err(failure) => return Ok(vec![failure.to_string()]),
+        }
+        let warnings = processes.watch(route_through_gateways(&client)).await?;
+        files.replace(CONFIGURED, "")?;
+        Ok(warnings)
+    }
+
+    async fn register(
+        &self,
+        client: &Client,
+        lan: IpAddr,
+        token_file: &str,
+    ) -> Result<(), Failure> {
+        let body = self.definition(lan);
+        let services: Value = client.get("/v1/agent/services").fetch().await.context(CONTEXT)?;
+        let wan = |service: &Value| service["TaggedAddresses"]["wan"].clone();
+        // Registering again also gives the agent the current token, with which it syncs the gateway.
+        if services.get(GATEWAY_SERVICE).is_none_or(|current| wan(current) == wan(&body)) {
+            let request = client.put("/v1/agent/service/register").json(&body);
+            return request.send_ok().await.map(drop).context(CONTEXT);
+        }
+        Err(Failure::new(format!(
+            "This agent's mesh gateway is registered at another address than {self}, which peers \
+             may be using. To move it, run `consul services deregister -id {GATEWAY_SERVICE} \
+             -token-file {token_file}` while the agent runs, and repeat the command"
+        )))
+    }
+
+    fn definition(&self, lan: IpAddr) -> Value {
+        let is_separate = self.is_local && self.wan.host.parse() != Ok(lan);
+        let lan = GatewayAddress { host: lan.to_string(), port: self.wan.port };
+        let mut body = json!({
+            "Kind": "mesh-gateway", "Name": GATEWAY_SERVICE, "Port": lan.port,
+            "TaggedAddresses": {"lan": lan.to_json(), "wan": self.wan.to_json()},
+            "Check": {"Name": "mesh-gateway listening", "TCP": lan.to_string(), "Interval": "1s"},
+        });
+        // A separate WAN listener does not forward to peers. A host name or a translated address
+        // can lead to any interface, so the gateway then listens on all of them.
+        if is_separate {
+            body["Proxy"] = json!({"Config": {
+                "envoy_gateway_no_default_bind": true, "envoy_gateway_bind_tagged_addresses": true,
+            }});
+        } else if self.is_local {
+            body["Address"] = json!(lan.host);
+        }
+        body
+    }
+}
+
+async fn wait_until_healthy(client: &Client) -> Result<(), Failure> {
+    readiness::wait_until_configured(client, GATEWAY_SERVICE).await?;
+    match readiness::critical_check(client, &[GATEWAY_SERVICE], HEALTH_TIMEOUT).await? {
+        None => Ok(()),
+        Some(check) => Err(Failure::new(format!(
+            "The mesh gateway fails the check {:?}: {}; fix this and repeat the command",
+            check.name, check.output
+        ))),
+    }
+}
+
+async fn route_through_gateways(client: &Client) -> Result<Vec<String>, Failure> {
+    let mut warnings = Vec::new();
+    let local = json!({"Mode": "local"});
+    if !set_if_unset(client, ("proxy-defaults", "global"), "MeshGateway", &local).await? {
+        warnings.push(
+            "Sidecars call peers without this gateway, because proxy-defaults sets another mode; \
+             to use it, set MeshGateway.Mode to \"local\" there",
+        );
+    }
+    let token: Value = client.get("/v1/acl/token/self").fetch().await.context(CONTEXT)?;
+    let peering = json!({"PeerThroughMeshGateways": true});
+    if token["Partition"].as_str().is_some_and(|partition| partition != DEFAULT) {
+        warnings.push(
+            "This gateway carries only its partition's calls; for the servers to peer through \
+             gateways, a host of the default partition needs -gateway too",
+        );
+    } else if !set_if_unset(client, ("mesh", "mesh"), "Peering", &peering).await? {
+        warnings.push(
+            "The servers peer without this gateway, as the mesh config entry specifies; to use \
+             it, set Peering.PeerThroughMeshGateways to true there",
+        );
+    }
+    Ok(warnings.into_iter().map(str::to_owned).collect())
+}
+
+/// Sets one block of a config entry with compare-and-set. Returns `false`, and changes nothing, if
+/// an operator has given the block another value.
+async fn set_if_unset(
+    client: &Client,
+    (kind, name): (&str, &str),
+    block: &str,
+    value: &Value,
+) -> Result<bool, Failure> {
+    let context = &format!("Error updating the {kind} config entry");
+    for _ in 0..MAX_CAS_ATTEMPTS {
+        let response = client.get(&format!("/v1/config/{kind}/{name}")).send_optional().await;
+        let mut entry = match response.context(context)? {
+            Some(response) => Value::Object(response.json().context(context)?),
+            None if kind == "mesh" => json!({"Kind": kind}),
+            None => json!({"Kind": kind, "Name": name}),
+        };
+        // An unset mode reads as an empty block, whereas an empty `Peering` is an explicit `false`.
+        let current = &entry[block];
+        let is_unset = current.is_null() || (kind != "mesh" && *current == json!({}));
+        if !is_unset {
+            return Ok(current == value);
+        }
+        entry[block] = value.clone();
+        let index = entry["ModifyIndex"].as_u64().unwrap_or(0);
+        let request = client.put("/v1/config").query("cas", index.to_string()).json(&entry);
+        if request.fetch::<bool>().await.context(context)? {
+            return Ok(true);
+        }
+    }
+    Err("other clients keep changing it; repeat the command").context(context)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn accepts_only_an_address_that_a_peer_can_dial() {
+        let parse = |flag| HostGateway::parse(flag, &[]).map(|it| it.unwrap().to_string());
+        assert_eq!(parse("gw.example").unwrap(), "gw.example:8443");
+        assert_eq!(parse("203.0.113.5:443").unwrap(), "203.0.113.5:443");
+        assert_eq!(parse("fd00::5").unwrap(), "[fd00::5]:8443");
+        for flag in [":8443", "8443", "0.0.0.0", "10.0.0.256", "https://gw", "gw:0", "-service"] {
+            assert!(parse(flag).is_err(), "{flag}");
+        }
+    }
+}

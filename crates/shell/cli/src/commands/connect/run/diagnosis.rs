@@ -1,0 +1,92 @@
+//! Diagnoses a sidecar that has started, its application and its upstreams.
+
+use std::time::Duration;
+
+use syntax::shell::quoted;
+use tokio::time::{Instant, sleep};
+use troubleshoot::call::CallReport;
+use troubleshoot::report::{Finding, Status};
+
+use super::registration::{Ports, Upstream, sidecar_id};
+use crate::client::Client;
+use crate::commands::connect::readiness;
+use crate::output::outcome::Outcome;
+use crate::report::Failure;
+
+/// Time for a new registration's checks to run, or for its state to reach the servers.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Adds the findings and the next steps. Fails only if the sidecar itself does not work.
+pub(super) async fn diagnose(
+    client: &Client,
+    name: &str,
+    ports: &Ports,
+    outcome: &mut Outcome,
+) -> Result<(), Failure> {
+    let id = sidecar_id(name);
+    readiness::wait_until_configured(client, &id).await?;
+    let port = ports.application;
+    let critical = readiness::critical_check(client, &[name, &id], CONVERGENCE_TIMEOUT).await?;
+    outcome.finding(match critical {
+        None => Finding::ok("application", format!("{name} and its sidecar are healthy")),
+        Some(check) => {
+            let summary = format!("{name} gets no calls until the check {:?} passes", check.name);
+            let mut finding = Finding::warning("application.down", summary);
+            finding.details.extend(check.output.lines().take(1).map(str::to_owned));
+            if check.name == format!("{name} listening") {
+                finding = finding.detail(format!("Start the application on 127.0.0.1:{port}."));
+            }
+            finding
+        }
+    });
+    let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
+    for upstream in ports.upstreams.iter().filter(|upstream| upstream.local_bind_port != 0) {
+        if upstream.is_service() {
+            for finding in trace(client, name, upstream, deadline).await {
+                outcome.finding(finding);
+            }
+        }
+        let url = quoted(&format!("http://{}/", upstream.address()));
+        outcome
+            .next(format!("Call {}, for example", upstream.destination()), format!("curl {url}"));
+    }
+    if port != 0 {
+        outcome.next(
+            "With the management token, allow a caller in this cluster",
+            format!("consul intention create -allow CALLER {name}"),
+        );
+        outcome.next(
+            "Or allow a caller in a new peer",
+            format!("consul peering generate-token -name PEER -export {name} -allow CALLER"),
+        );
+    }
+    Ok(())
+}
+
+/// Traces the call until it works or `deadline` passes, and returns the findings that need action.
+async fn trace(
+    client: &Client,
+    name: &str,
+    upstream: &Upstream,
+    deadline: Instant,
+) -> Vec<Finding> {
+    let destination = upstream.destination();
+    loop {
+        let request = client.get("/v1/agent/troubleshoot/call").query("source", name);
+        let mut findings = match request.query("destination", &destination).fetch().await {
+            Ok(CallReport { findings, .. }) => findings,
+            Err(error) => {
+                let summary = format!("the call to {destination} was not traced: {error}");
+                vec![Finding::unknown("upstream.unknown", summary)]
+            }
+        };
+        findings.retain(|finding| finding.status != Status::Ok);
+        if findings.is_empty() {
+            return vec![Finding::ok("upstream", format!("{name} can call {destination}"))];
+        }
+        if Instant::now() >= deadline {
+            return findings;
+        }
+        sleep(readiness::POLL_INTERVAL * 3).await;
+    }
+}

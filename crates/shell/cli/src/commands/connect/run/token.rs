@@ -1,0 +1,153 @@
+//! Chooses or creates the token with which a sidecar runs.
+
+use model::join::split_service;
+use serde_json::{Value, json};
+
+use super::local_node::LocalNode;
+use crate::client::flags::ClientFlags;
+use crate::client::{self, Client, ClientError, flag_or_env};
+use crate::host::SavedTokens;
+use crate::output::outcome::Outcome;
+use crate::report::{Failure, ResultExt};
+use crate::subcommand::Invocation;
+
+/// The use that the command can make of a token.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    AclsDisabled,
+    /// The token can create tokens, so no proxy may hold it.
+    Operator,
+    Service,
+    Insufficient,
+    /// The token was deleted, has expired, or is of another cluster.
+    Rejected,
+}
+
+impl Access {
+    async fn of(client: &Client, name: &str) -> Result<Self, Failure> {
+        const CONTEXT: &str = "Error checking the token";
+        match client.get("/v1/acl/token/self").send().await {
+            Ok(response) if response.status == 401 => return Ok(Self::AclsDisabled),
+            Ok(_) => {}
+            Err(ClientError::Transport { reason, .. }) => {
+                let cause = reason.split(';').next().unwrap_or_default();
+                return Err(Failure::new(format!(
+                    "The local agent does not respond ({cause}); start it with `consul cluster \
+                     init` or `consul cluster join`, or set -http-addr"
+                )));
+            }
+            Err(error) => return Err(error).context(CONTEXT),
+        }
+        let write = |name: &str| json!({"Resource": "service", "Segment": name, "Access": "write"});
+        let sidecar = write(&super::registration::sidecar_id(name));
+        let body = json!([{"Resource": "acl", "Access": "write"}, write(name), sidecar]);
+        let request = client.post("/v1/internal/acl/authorize").json(&body);
+        let results: [Value; 3] = match request.fetch().await {
+            Err(ClientError::Status { code: 403, .. }) => return Ok(Self::Rejected),
+            result => result.context(CONTEXT)?,
+        };
+        Ok(match results.map(|result| result["Allow"].as_bool()) {
+            [Some(true), ..] => Self::Operator,
+            [Some(false), Some(true), Some(true)] => Self::Service,
+            _ => Self::Insufficient,
+        })
+    }
+}
+
+pub(super) struct ServiceToken {
+    /// Flags that select the token. In a dry run, they select the token that would create it.
+    pub(super) flags: ClientFlags,
+}
+
+impl ServiceToken {
+    /// Prefers a given token of the service to the saved one, and that to a new one.
+    pub(super) async fn obtain(
+        service: &str,
+        http: &ClientFlags,
+        call: &Invocation<'_>,
+        outcome: &mut Outcome,
+    ) -> Result<Self, Failure> {
+        let name = split_service(service).1;
+        let select = |token, token_file| Self {
+            flags: ClientFlags { token, token_file, ignores_saved_token: true, ..http.clone() },
+        };
+        let operator = call.client(http)?;
+        let access = Access::of(&operator, name).await?;
+        let given = client::token(http, call.environment).context("Error reading the token")?;
+        match (access, &given) {
+            (Access::AclsDisabled, _) => return Ok(select(None, None)),
+            (Access::Service, Some(_)) => {
+                // Keep the file that supplied the token, so that the token can be rotated in it.
+                let file =
+                    flag_or_env(&http.token_file, call.environment, "CONSUL_HTTP_TOKEN_FILE");
+                let from_file = select(given.clone(), file);
+                let is_same =
+                    client::token(&from_file.flags, call.environment) == Ok(given.clone());
+                return Ok(if is_same { from_file } else { select(given, None) });
+            }
+            (Access::Insufficient, Some(_)) => {
+                let cause = format!("The given token lacks service:write on {name} or its sidecar");
+                return Err(missing(&cause, service));
+            }
+            (Access::Rejected, Some(_)) => {
+                return Err(missing("The cluster does not know the given token", service));
+            }
+            _ => {}
+        }
+
+        let tokens = SavedTokens::locate(call.environment)?;
+        let path = tokens.service_path(service).display().to_string();
+        let saved = select(None, Some(path.clone()));
+        let step = format!("Save a token for {service} in {path}");
+        outcome.field("TokenFile", &*path);
+        let cause = if tokens.service(service)?.is_some() {
+            match Access::of(&call.client(&saved.flags)?, name).await? {
+                Access::Service | Access::AclsDisabled => {
+                    outcome.step(false, step);
+                    return Ok(saved);
+                }
+                Access::Operator => {
+                    return Err(Failure::new(format!(
+                        "The token in {path} has acl:write, which a sidecar must not hold; move \
+                         the file away, and pass it with -token-file to create the service's token"
+                    )));
+                }
+                Access::Insufficient => {
+                    format!("The token in {path} lacks service:write on {name}")
+                }
+                Access::Rejected => format!("The token in {path} was deleted or has expired"),
+            }
+        } else {
+            format!(
+                "No token for {service} is saved in {path}: this host's join token did not name \
+                 the service, or another user ran the join"
+            )
+        };
+        match access {
+            Access::Operator => {}
+            // The default policy or the agent's default token allows the service.
+            Access::Service if !operator.has_token() => return Ok(select(None, None)),
+            _ => return Err(missing(&cause, service)),
+        }
+        let node = LocalNode::read(&operator).await?;
+        if !outcome.step(true, step) {
+            return Ok(Self {
+                flags: ClientFlags { partition: Some(node.partition), ..http.clone() },
+            });
+        }
+        tokens.save_service(service, &node.create_token(&operator, service).await?)?;
+        Ok(saved)
+    }
+}
+
+fn missing(cause: &str, service: &str) -> Failure {
+    let identity = match service.split_once('/') {
+        Some((namespace, name)) => format!("{name} -namespace {namespace}"),
+        None => service.to_owned(),
+    };
+    Failure::new(format!(
+        "{cause}. On the host that has the management token, run this, with -partition if this \
+         agent is in one:\n  consul acl token create -service-identity {identity}\n\
+         Then write its SecretID to a file here, and repeat this command with -token-file FILE."
+    ))
+}
