@@ -6,6 +6,7 @@
 //! adds the reports of the [`clients`]. Only problems are findings: a healthy cluster has none.
 
 pub mod admission;
+pub mod agent_ca;
 pub mod agents;
 pub mod backup;
 pub mod catalog;

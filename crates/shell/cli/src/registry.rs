@@ -90,6 +90,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<cluster::token::Create>(),
     CommandEntry::command::<cluster::token::List>(),
     CommandEntry::command::<cluster::token::Revoke>(),
+    CommandEntry::command::<cluster::RotateCa>(),
     CommandEntry::group(config_entry::GROUP),
     CommandEntry::command::<config_entry::Delete>(),
     CommandEntry::command::<config_entry::List>(),

@@ -3,6 +3,7 @@
 
 pub(crate) mod acl;
 mod agent;
+mod agent_ca;
 mod agent_checks;
 mod agent_health;
 mod agent_metrics;
@@ -263,6 +264,8 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     open!("/v1/operator/migration/prepare", [PUT], cutover::prepare),
     open!("/v1/operator/migration/rollback", [GET, PUT, DELETE], rollback::handle),
     open!("/v1/operator/doctor", [GET], operator::doctor),
+    endpoint!("/v1/operator/agent-ca", [GET], agent_ca::status),
+    endpoint!("/v1/operator/agent-ca/rotate", [PUT], agent_ca::rotate),
     endpoint!("/v1/operator/usage", [GET], operator::usage),
     endpoint!("/v1/operator/raft/approve-peer", [POST], operator::approve_peer),
     endpoint!("/v1/operator/raft/configuration", [GET], operator::raft_configuration),

@@ -181,6 +181,7 @@ impl Shared {
             ));
         };
         let limit = Some(limits.handshake_timeout).filter(|limit| !limit.is_zero());
+        let retired = Box::pin(self.tls.retired());
         // Boxed, so that an established connection does not retain the memory of the handshake.
         let admit = Box::pin(self.admit(io, remote));
         let reason = match timeout(limit.unwrap_or(Duration::MAX), admit).await {
@@ -193,12 +194,12 @@ impl Shared {
                 return;
             }
             Ok(Ok(Handshake::Native(admitted))) if admitted.role == RpcRole::Anonymous => {
-                let dispatch = Box::pin(self.dispatch(admitted, calls));
+                let dispatch = Box::pin(self.dispatch(admitted, retired, calls));
                 let _ = timeout(ANONYMOUS_LIFETIME, dispatch).await;
                 return;
             }
             Ok(Ok(Handshake::Native(admitted))) => {
-                return Box::pin(self.dispatch(admitted, calls)).await;
+                return Box::pin(self.dispatch(admitted, retired, calls)).await;
             }
             Ok(Err(error)) => tls::describe_setup_error(&error),
             Err(_) => format!(
@@ -335,7 +336,12 @@ impl Shared {
         Ok(Peer { address: remote, hello: greeting.hello, evidence, trust })
     }
 
-    async fn dispatch(&self, mut admitted: Box<Admitted>, calls: &mut JoinSet<()>) {
+    async fn dispatch(
+        &self,
+        mut admitted: Box<Admitted>,
+        mut retired: BoxFuture<'_, ()>,
+        calls: &mut JoinSet<()>,
+    ) {
         let Admitted { connection, last_read, peer, role } = &mut *admitted;
         let origin = |budget: &Budget, has_deadline| {
             Origin::new(peer.address, Some(Allowance { budget: budget.clone(), has_deadline }))
@@ -344,7 +350,22 @@ impl Shared {
         let unauthorized = origin(&self.unauthorized_budget, true);
         let keep_alive = KeepAlive::SERVER.run(connection.ping_pong(), last_read.clone());
         let accept = async {
-            while let Some(Ok((request, mut respond))) = connection.accept().await {
+            let mut is_draining = false;
+            loop {
+                let next = tokio::select! {
+                    biased;
+                    () = &mut retired, if *role == RpcRole::Server => {
+                        if std::mem::replace(&mut is_draining, true) {
+                            return;
+                        }
+                        // The caller moves to a new connection, whose certificate is verified anew.
+                        connection.graceful_shutdown();
+                        retired = Box::pin(tokio::time::sleep(tls::DRAIN_TIMEOUT));
+                        continue;
+                    }
+                    next = connection.accept() => next,
+                };
+                let Some(Ok((request, mut respond))) = next else { return };
                 // Reaping here instead of awaiting the set saves a wake-up for each call.
                 while calls.try_join_next().is_some() {}
                 if *role == RpcRole::Anonymous

@@ -32,7 +32,7 @@ use crate::{
     handshake::Hello,
     keep_alive::{KeepAlive, SILENCE_TIMEOUT},
     log_limiter::LogLimiter,
-    tls::Tls,
+    tls::{DRAIN_TIMEOUT, Tls},
     trust::{ClusterInfo, Trust},
 };
 
@@ -363,6 +363,7 @@ impl Pool {
         origin: &Arc<Origin>,
         ready: oneshot::Sender<Connected>,
     ) {
+        let retired = self.tls.retired();
         let Established { sender, mut driver, last_read, server } = match self.connect(key.0).await
         {
             Ok(established) => established,
@@ -379,9 +380,15 @@ impl Pool {
         let server = Arc::new(server);
         let _ = ready.send(Ok(Connection { origin: Arc::clone(origin), sender, server }));
         let keep_alive = KeepAlive::CLIENT.run(driver.ping_pong(), last_read);
+        let drained = async {
+            retired.await;
+            self.remove(key, origin);
+            tokio::time::sleep(DRAIN_TIMEOUT).await;
+        };
         tokio::select! {
             biased;
             _ = &mut driver => {}
+            () = drained => {}
             reason = keep_alive => {
                 let _ = origin.close_reason.set(reason);
             }

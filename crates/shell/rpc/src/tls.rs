@@ -1,17 +1,21 @@
 //! The replaceable TLS configuration that an agent's client and acceptor share.
 
-use std::{io, net::SocketAddr, sync::Arc};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use parking_lot::RwLock;
 use pki::RpcTlsConfig;
 use rustls::{AlertDescription, CertificateError, Error};
 use tokio::sync::watch;
 
+/// Time for which the calls on a retired connection may continue.
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// A handle to the current TLS configuration. The default is plaintext.
 #[derive(Clone, Debug, Default)]
 pub struct Tls {
     state: Arc<RwLock<State>>,
     rejected_by: watch::Sender<Option<SocketAddr>>,
+    retirements: watch::Sender<()>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -42,6 +46,19 @@ impl Tls {
     /// Replaces the configuration for future connections. Established ones are unaffected.
     pub fn replace(&self, config: RpcTlsConfig) {
         *self.state.write() = State::Configured(Arc::new(config));
+    }
+
+    /// Drains and then closes the existing connections to and from servers, whose CA may no longer
+    /// be trusted. Call it after [`Self::replace`].
+    pub fn retire_connections(&self) {
+        self.retirements.send_replace(());
+    }
+
+    /// Resolves at the first [`Self::retire_connections`] after this call, which must therefore
+    /// precede the handshake.
+    pub(crate) fn retired(&self) -> impl Future<Output = ()> + Send {
+        let mut retirements = self.retirements.subscribe();
+        async move { retirements.changed().await.unwrap_or_default() }
     }
 
     /// Subscribes to the address of each server that rejects this agent's certificate from now on.

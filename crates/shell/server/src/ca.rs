@@ -334,10 +334,16 @@ impl CaManager {
         } else {
             let datacenter = self.replica.options().datacenter.clone();
             let now = rt::unix_millis() / 1_000;
+            let mut ttl = leaf_ttl(&ca);
+            if let LeafCsr::Agent(_) = request
+                && let Some(link) = &self.replica.options().links.agent_ca
+            {
+                ttl = ttl.min(link.cert_ttl + Duration::from_secs(pki::BACKDATE_SECONDS));
+            }
             // RSA signing is slow, so it runs on a blocking thread.
             let signed = rt::run_blocking(move || {
                 let root = active_root(&ca)?;
-                let leaf = request.issue(root, &ca.private_key, &datacenter, now, leaf_ttl(&ca));
+                let leaf = request.issue(root, &ca.private_key, &datacenter, now, ttl);
                 leaf.map_err(invalid_request)
             });
             signed.await.map_err(|error| RpcError::internal(&error))??

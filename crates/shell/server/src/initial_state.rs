@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     acl::maintenance::write_builtin_acl,
+    agent_ca,
     ca::CaManager,
     membership::{
         autopilot::{has_autopilot_config, seed_autopilot_config},
@@ -75,6 +76,9 @@ impl InitialState {
         {
             tracing::warn!(%error, "failed to write the built-in ACL policies and tokens; retrying");
         }
+        if let Err(error) = agent_ca::import(&self.replica).await {
+            tracing::warn!(%error, "failed to import the agent CA; retrying");
+        }
         seed_autopilot_config(&self.replica).await;
         let succeeded = self.register_and_init_ca().await;
         self.initialized.cancel();
@@ -115,6 +119,7 @@ impl InitialState {
         };
         (!options.acl.enabled || has_tokens())
             && (!options.connect || store.ca_state().is_some())
+            && agent_ca::awaiting_import(&self.replica).is_none()
             && has_autopilot_config(&self.replica)
             && self.self_registration.is_registered()
     }

@@ -42,6 +42,7 @@ mod read;
 
 // Components.
 mod acl;
+mod agent_ca;
 mod archives;
 mod ca;
 mod initial_state;
@@ -65,6 +66,7 @@ mod tasks;
 pub use acl::{
     AclObject, BeginOidc, BootstrapAcl, Identity, LogIn, LoginCredential, SetAclObject, SetToken,
 };
+pub use agent_ca::{InspectAgentCa, RotateAgentCa};
 pub use applications::dial_local_applications;
 pub use archives::{ArchiveUpload, ConsulFormat, RestoreOptions, SaveArchive, SavedArchive};
 pub use ca::{SetCa, SetVaultCa, SignLeaf, SignedLeaf};
@@ -72,7 +74,9 @@ pub use client_settings::{AutoConfigOptions, ClientSettings};
 pub use cluster_client::ClusterClient;
 pub use error::RpcError;
 pub use leader::request::TxnOutcome;
-pub use links::{AgentToken, ClusterLinks, ClusterSecret, Gossip, JoinOutcome, SecretStore};
+pub use links::{
+    AgentCaLink, AgentToken, ClusterLinks, ClusterSecret, Gossip, JoinOutcome, SecretStore,
+};
 pub use membership::admission::ApproveServer;
 pub use node_dials::DialRequest;
 pub use operation::{

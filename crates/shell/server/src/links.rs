@@ -4,11 +4,17 @@
 use std::{
     fmt, io,
     net::SocketAddr,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::AtomicU64},
+    time::Duration,
 };
 
 use futures_util::future::BoxFuture;
-use model::{GossipKey, Secret, member::Members};
+use model::{
+    GossipKey, Secret,
+    agent_ca::{AgentCa, ServerProgress},
+    member::Members,
+};
+use parking_lot::Mutex;
 use raft::rt::channel::watch;
 
 use crate::node_dials::NodeDials;
@@ -65,6 +71,19 @@ pub trait SecretStore: Send + Sync + 'static {
     fn save(&self, secret: Option<&ClusterSecret>) -> Result<(), String>;
 }
 
+/// The state of `agent_ca` that a server shares with its agent, which owns the files.
+#[derive(Debug, Default)]
+pub struct AgentCaLink {
+    pub cert_ttl: Duration,
+    pub ca_ttl: Duration,
+    /// The CA from `consul cluster init`, until the store has one.
+    pub first: Mutex<Option<AgentCa>>,
+    /// The revision of the trusted CAs that this server uses and has saved, with its certificate.
+    pub applied: AtomicU64,
+    /// The result of the leader's last poll during a rotation.
+    pub progress: Mutex<Vec<ServerProgress>>,
+}
+
 /// A source of the current agent token, which can change at run time.
 pub type AgentToken = Arc<dyn Fn() -> Option<Secret<String>> + Send + Sync>;
 
@@ -79,6 +98,8 @@ pub struct ClusterLinks {
     pub secret_store: Option<Arc<dyn SecretStore>>,
     /// `disable_server_admission`.
     pub admits_any_server: bool,
+    /// Set on a server with `agent_ca.enabled`.
+    pub agent_ca: Option<Arc<AgentCaLink>>,
     agent_token: Option<AgentToken>,
     pub(crate) peer_dial: PeerDial,
     pub(crate) node_dials: NodeDials,
@@ -92,6 +113,7 @@ impl ClusterLinks {
             gossip,
             secret_store: None,
             admits_any_server: false,
+            agent_ca: None,
             agent_token: None,
             peer_dial: PeerDial::default(),
             node_dials: NodeDials::default(),

@@ -34,6 +34,7 @@ use crate::{
         AclObject, AclObjectWriter, BeginOidc, BootstrapAcl, LogIn, LoginCredential, LoginManager,
         SetAclObject, SetToken, TokenWriter,
     },
+    agent_ca::{self, InspectAgentCa, RotateAgentCa},
     ca::{CaManager, SetCa, SetVaultCa, SignLeaf, SignedLeaf},
     forward::Effect,
     membership::{
@@ -138,6 +139,10 @@ operations! {
     SetCa => (),
     /// Updates the CA configuration to one with the Vault provider.
     SetVaultCa => (),
+    /// Reports the state of the agent CA on every server.
+    InspectAgentCa => model::agent_ca::AgentCaStatus,
+    /// Begins a rotation of the agent CA, and returns the new generation.
+    RotateAgentCa => u64,
     /// Creates a session and returns its ID.
     CreateSession => Str,
     /// Resets a session's TTL and returns the session, if it exists.
@@ -191,6 +196,7 @@ impl Operation {
             | Self::InquireOfPeer(_)
             | Self::DialFromGateways(_)
             | Self::RetryPeering(_)
+            | Self::InspectAgentCa(_)
             | Self::RenewSession(_)
             | Self::UpdateCoordinate(_)
             | Self::ReportProxies(_)
@@ -204,6 +210,7 @@ impl Operation {
             | Self::ChangeIntention(_)
             | Self::SetCa(_)
             | Self::SetVaultCa(_)
+            | Self::RotateAgentCa(_)
             | Self::CreateSession(_)
             | Self::SetPreparedQuery(_)
             | Self::SetAclObject(_)
@@ -262,7 +269,10 @@ impl Operation {
                 let write = |resource| Permission::unnamed(resource, Write, &Tenancy::default());
                 Required::All(vec![write(Resource::Operator), write(Resource::Acl)])
             }
-            Self::ApproveServer(_) => {
+            Self::InspectAgentCa(_) => {
+                Permission::unnamed(Resource::Operator, Read, &Tenancy::default())
+            }
+            Self::ApproveServer(_) | Self::RotateAgentCa(_) => {
                 Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
             }
             // No ACL permission is needed: bootstrap succeeds only once, and the others carry
@@ -366,6 +376,12 @@ impl OperationRouter {
             Operation::SetCa(params) => Outcome::SetCa(self.ca.set_ca(request, params).await?),
             Operation::SetVaultCa(params) => {
                 Outcome::SetVaultCa(self.ca.set_ca(request, params.0).await?)
+            }
+            Operation::InspectAgentCa(_) => {
+                Outcome::InspectAgentCa(agent_ca::inspect(&self.replica).await?)
+            }
+            Operation::RotateAgentCa(_) => {
+                Outcome::RotateAgentCa(agent_ca::rotate(&self.replica, request).await?)
             }
             Operation::SignLeaf(params) => Outcome::SignLeaf(self.ca.sign_leaf(params).await?),
             Operation::SetAclObject(params) => {

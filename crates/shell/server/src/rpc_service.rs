@@ -8,7 +8,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use rpc::{Body, ClusterInfo, LocalServer, Peer, Rejection};
 
 use crate::{
-    archives,
+    agent_ca, archives,
     forward::{unary, unary_up_to},
     leader::request::{READ_TXN, READY, ReadTxn, STATUS, SUBMIT},
     local_backend::LocalBackend,
@@ -108,6 +108,11 @@ impl RpcService {
                 backend.wait_ready().await.map(|()| backend.replica.store().index())
             })
             .boxed(),
+            agent_ca::REVISION => {
+                peer.require_server(method)?;
+                let revision = agent_ca::local_revision(&backend.replica);
+                unary(body, |()| async move { Ok(revision) }).boxed()
+            }
             archives::SAVE => save(backend, peer, body).boxed(),
             archives::RESTORE => restore(backend, peer, body).boxed(),
             archives::SETTLE => {

@@ -55,7 +55,7 @@ pub struct TlsFiles {
     pub(crate) grpc: ListenerSettings,
     /// Unlike the other sections, this one has `client_ca` even without `verify_incoming`.
     pub internal_rpc: ListenerSettings,
-    /// Validity period of each certificate file and CA setting, without duplicates.
+    /// Validity period of each certificate file and CA setting that the operator must renew.
     pub certificates: Vec<CertificateValidity>,
     /// One-line warnings about likely mistakes.
     pub warnings: Vec<String>,
@@ -92,7 +92,10 @@ impl TlsFiles {
         let https = read_listener(&config.https)?;
         let internal_rpc = read_section(&config.internal_rpc, &mut report)?;
         check_rpc_version(agent, &internal_rpc, &mut report)?;
-        let LoadReport { certificates, warnings } = report;
+        let LoadReport { mut certificates, warnings } = report;
+        if let Some(managed) = &agent.agent_ca {
+            certificates.retain(|it| !it.file.path.starts_with(&managed.directory));
+        }
         Ok(Self { https, grpc, internal_rpc, certificates, warnings })
     }
 

@@ -79,6 +79,10 @@ impl CertificateUses {
             client_auth: is_mutual || !is_server,
         };
         let rpc = of(&tls.internal_rpc, &files.internal_rpc, required).filter(|it| {
+            // The agent replaces an expired or outdated certificate as soon as it runs.
+            if config.agent_ca.is_some() {
+                return false;
+            }
             if is_server {
                 return tls.verify_outgoing || tls.auto_encrypt.issues_certificates;
             }

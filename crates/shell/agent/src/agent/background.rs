@@ -11,7 +11,7 @@ use crate::{
     node_partitions::FormerPartitions,
     storage::last_seen,
     system::wall_clock,
-    tls::loaded,
+    tls::{loaded, managed::ManagedFiles},
 };
 
 fn spawn<F: Future<Output = ()> + Send + 'static>(agent: &Agent, task: impl FnOnce(Agent) -> F) {
@@ -71,6 +71,15 @@ pub(super) fn spawn_auto_reload(agent: &Agent, watcher: Option<FileWatcher>) {
                 drop(agent.reload().await);
             }
         }
+    });
+}
+
+/// Renews the files of `agent_ca`, if it is enabled.
+pub(super) fn spawn_agent_ca(agent: &Agent, files: Option<ManagedFiles>) {
+    let Some(files) = files else { return };
+    spawn(agent, |agent| async move {
+        let renew = Box::pin(files.run(agent.server(), agent.cluster()));
+        agent.stopping().run_until_cancelled(renew).await;
     });
 }
 

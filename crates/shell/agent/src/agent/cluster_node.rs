@@ -52,6 +52,7 @@ impl ClusterNode {
     ) -> Result<Self, StartError> {
         let ClusterSockets { rpc: rpc_socket, gossip_udp, gossip_tcp, wan, is_isolated } = sockets;
         let followed = followed_cluster::load(config)?;
+        let agent_ca = crate::tls::managed::link(config)?;
         let pool = LanPool::start(config, node_id, gossip_udp, gossip_tcp, is_isolated, metrics)?;
         let wan_pool = WanPool::start(config, node_id, wan, pool.serf());
         let gossip = Arc::new(pool.clone());
@@ -69,6 +70,7 @@ impl ClusterNode {
         }
         let mut links = ClusterLinks::new(rpc, gossip).with_agent_token(agent_token);
         links.secret_store = config.state_dir().map(|path| Arc::new(SecretFile::new(path)) as _);
+        links.agent_ca = agent_ca;
         links.admits_any_server = config.raft.admits_any_server;
         let doctor = DoctorState::new();
         pool.serf().set_responder(Arc::clone(&doctor) as _);

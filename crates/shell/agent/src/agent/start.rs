@@ -43,7 +43,7 @@ use crate::{
         data_dir::{DataDir, explain_bind_error},
         last_seen, node_id,
     },
-    tls::{loaded::Certificates, rpc::RpcTls},
+    tls::{loaded::Certificates, managed::ManagedFiles, rpc::RpcTls},
     xds_access::XdsAccess,
 };
 
@@ -76,6 +76,7 @@ impl Agent {
             let tls = TlsFiles::read(&config)?;
             let rpc_tls =
                 RpcTls::open(&config, &tls).map_err(|error| StartError::Tls(error.to_string()))?;
+            let managed = ManagedFiles::read(&config, &rpc_tls)?;
             let data_dir = config.data_dir.clone();
             let bound = Listeners::bind(&config);
             let Listeners { api, dns, grpc, grpc_tls, cluster } =
@@ -112,6 +113,7 @@ impl Agent {
                 }
             };
             node.doctor.attach(&agent);
+            background::spawn_agent_ca(&agent, managed);
             super::doctor::stored_data::check_at_startup(&agent);
             *agent.shared.data_dir.lock() = data_dir_lock;
             *agent.shared.socket_files.lock() = Some(socket_files);

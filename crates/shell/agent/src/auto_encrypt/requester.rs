@@ -136,7 +136,12 @@ impl Requester {
             }
         };
         self.install(&signed.chain_pem, &key)?;
-        Ok(Leaf::new(signed, key, 0, rand::random()))
+        let mut leaf = Leaf::new(signed, key, 0, rand::random());
+        // The backdated minute would make a short-lived certificate due at once.
+        let backdate = model::Timestamp::from_millis(pki::BACKDATE_SECONDS * 1_000).0;
+        let issued_at = leaf.not_before.0.saturating_add(backdate);
+        leaf.not_before.0 = now().0.clamp(leaf.not_before.0, issued_at);
+        Ok(leaf)
     }
 
     fn anonymous_client(&self) -> Result<rpc::Client, String> {

@@ -21,6 +21,8 @@ struct Inputs {
     /// `auto_encrypt.tls` at startup.
     needs_auto_identity: bool,
     auto_identity: Option<OperatorIdentity>,
+    /// Set if `agent_ca` owns the CAs and the certificate, whose files may be older.
+    is_managed: bool,
 }
 
 impl Inputs {
@@ -38,8 +40,10 @@ impl Inputs {
     fn load(&mut self, config: &AgentConfig, files: &TlsFiles) {
         let settings = &mut self.settings;
         let section = files.internal_rpc.clone();
-        settings.identity = section.identity;
-        settings.authority = section.client_ca;
+        if !self.is_managed {
+            settings.identity = section.identity;
+            settings.authority = section.client_ca;
+        }
         settings.tls13_only = section.tls13_only;
         settings.cipher_suites = section.cipher_suites;
         // A client agent accepts no RPC connections.
@@ -49,17 +53,23 @@ impl Inputs {
     }
 }
 
+/// Returns the name in the certificates of servers.
+pub(crate) fn server_name(config: &AgentConfig) -> String {
+    format!("server.{}.{}", config.node.datacenter, config.dns.domain.trim_end_matches('.'))
+}
+
 impl RpcTls {
     pub(crate) fn open(config: &AgentConfig, files: &TlsFiles) -> Result<Self, RpcTlsError> {
-        let domain = config.dns.domain.trim_end_matches('.');
         let settings = RpcSettings {
-            server_name: format!("server.{}.{domain}", config.node.datacenter),
+            server_name: server_name(config),
             allow_auto_encrypt: config.tls.auto_encrypt.issues_certificates,
             ..RpcSettings::default()
         };
         let needs_auto_identity = config.tls.auto_encrypt.tls;
-        let mut inputs = Inputs { settings, needs_auto_identity, auto_identity: None };
+        let mut inputs =
+            Inputs { settings, needs_auto_identity, auto_identity: None, is_managed: false };
         inputs.load(config, files);
+        inputs.is_managed = config.agent_ca.is_some();
         let handle = inputs.build()?.map_or_else(rpc::Tls::awaiting_certificate, rpc::Tls::new);
         Ok(Self { handle, inputs: Arc::new(Mutex::new(inputs)) })
     }
@@ -89,6 +99,17 @@ impl RpcTls {
     /// Trusts the PEM `roots` of the Connect CA for the certificates of client agents.
     pub(crate) fn set_connect_roots(&self, roots: Vec<String>) -> Result<(), RpcTlsError> {
         self.update(|inputs| inputs.settings.connect_roots = roots)
+    }
+
+    pub(crate) fn set_managed(
+        &self,
+        authority: pki::ClientCaBundle,
+        identity: Option<OperatorIdentity>,
+    ) -> Result<(), RpcTlsError> {
+        self.update(|inputs| {
+            inputs.settings.authority = Some(authority);
+            inputs.settings.identity = identity;
+        })
     }
 
     pub(crate) fn set_auto_identity(&self, identity: OperatorIdentity) -> Result<(), RpcTlsError> {

@@ -2,6 +2,9 @@
 
 pub(crate) mod remove;
 pub(crate) mod token;
+mod rotate_ca;
+
+pub(crate) use rotate_ca::RotateCa;
 
 use crate::help::HelpPage;
 

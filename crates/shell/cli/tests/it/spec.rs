@@ -79,6 +79,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("catalog datacenters", "CS", ""),
     ("catalog nodes", "CSP", "filter detailed near node-meta service"),
     ("catalog services", "CSM", "node node-meta tags"),
+    ("cluster rotate-ca", "CS", "dry-run format timeout"),
     ("config delete", "CSM", "filename kind name cas modify-index"),
     ("config list", "CSM", "kind filter"),
     ("config read", "CSM", "kind name"),

@@ -140,6 +140,11 @@ impl LeaderTasks {
             expire_awaited_nodes(&this.replica, &term).await
         });
         self.spawn_for_term(term, |this, term| async move { this.peerings.reconcile(&term).await });
+        if options.links.agent_ca.is_some() {
+            self.spawn_for_term(term, |this, term| async move {
+                term.run(crate::agent_ca::maintain(&this.replica)).await
+            });
+        }
         if self.replica.options().connect {
             self.spawn_for_term(
                 term,

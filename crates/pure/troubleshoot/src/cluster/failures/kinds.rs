@@ -126,6 +126,14 @@ pub(super) const KINDS: &[Kind] = &[
         remedy: "Fix the cause that the message gives. The servers retry by themselves.",
     },
     Kind {
+        code: "failure.agent-ca",
+        rule: Rule::UntilRecovered,
+        modules: &[],
+        causes: &[],
+        summary: "cannot renew its certificate files",
+        remedy: "Fix the cause that the message gives. The agent retries by itself.",
+    },
+    Kind {
         code: "failure.reload",
         rule: Rule::UntilRecovered,
         modules: &[],

@@ -144,6 +144,13 @@ pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup)
     };
     let mut findings = node::findings(&facts);
     findings.extend(leader.and_then(|server| vault::finding(&server.vault_status()?, now)));
+    if let Some((server, link)) = leader.zip(agent.shared.node.links.agent_ca.as_ref())
+        && link.first.lock().is_none()
+    {
+        let servers = link.progress.lock().clone();
+        let store = server.store();
+        findings.extend(troubleshoot::cluster::agent_ca::findings(store.agent_ca(), &servers, now));
+    }
     if let Some(server) = leader.filter(|_| agent.cluster().acls_enabled()) {
         findings.extend(token_findings(server, caller, now));
         let tls = &agent.config().tls;

@@ -1,0 +1,246 @@
+//! The files of `agent_ca`: every agent follows the cluster's CAs, and a server also issues its own
+//! certificate.
+//!
+//! A server reads only its local store, so it renews without a leader, and also after it was off
+//! past the expiry. New credentials take effect even if they cannot be saved, but a rotation ends
+//! only after every server has saved them.
+
+use std::{
+    io::ErrorKind,
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use config::{AgentCaConfig, AgentConfig};
+use model::{
+    Caller, Secret, Timestamp,
+    agent_ca::{AgentCa, CA_FILE, CA_KEY_FILE, SERVER_FILE, TrustedCas},
+};
+use pki::{ClientCaBundle, OperatorChain, agent_ca};
+use server::{AgentCaLink, ClusterClient, ReadOptions, Server};
+use state::query::TrustedCasGet;
+use tokio::time::{sleep, timeout};
+
+use super::rpc::{RpcTls, server_name};
+use crate::{StartError, storage::small_file, system::wall_clock::now};
+
+/// Limit for one wait, because the wall clock may jump, and so that a failed write is retried.
+const MAX_WAIT: Duration = Duration::from_secs(10);
+const CLIENT_WAIT: Duration = Duration::from_secs(300);
+const CLIENT_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Returns a server's link, with the CA that `consul cluster init` has left for the import.
+pub(crate) fn link(config: &AgentConfig) -> Result<Option<Arc<AgentCaLink>>, StartError> {
+    let Some(settings) = config.agent_ca.as_ref().filter(|_| config.server) else {
+        return Ok(None);
+    };
+    let AgentCaConfig { directory, cert_ttl, ca_ttl } = settings.clone();
+    let link = AgentCaLink { cert_ttl, ca_ttl, ..AgentCaLink::default() };
+    let path = directory.join(CA_KEY_FILE);
+    let key = Secret::new(small_file::read(&path)?);
+    if !key.expose().is_empty() {
+        let trusted = TrustedCas::from_file(&small_file::read(&directory.join(CA_FILE))?);
+        let first = agent_ca::import(&server_name(config), &trusted.pem, key).map_err(|_| {
+            let path = path.display();
+            StartError::Tls(format!("{path} is not the key of {CA_FILE}; replace or delete it"))
+        })?;
+        *link.first.lock() = Some(first);
+    }
+    Ok(Some(Arc::new(link)))
+}
+
+/// The credentials that are in use.
+pub(crate) struct ManagedFiles {
+    directory: PathBuf,
+    tls: RpcTls,
+    trusted: TrustedCas,
+    /// The contents of a server's file. `None` on a client agent.
+    identity: Option<Secret<String>>,
+    is_saved: bool,
+    /// The last error, which is logged only once.
+    failure: Option<String>,
+}
+
+impl ManagedFiles {
+    pub(crate) fn read(config: &AgentConfig, tls: &RpcTls) -> Result<Option<Self>, StartError> {
+        let Some(AgentCaConfig { directory, .. }) = &config.agent_ca else { return Ok(None) };
+        let read = |name| small_file::read(&directory.join(name));
+        Ok(Some(Self {
+            trusted: TrustedCas::from_file(&read(CA_FILE)?),
+            identity: config.server.then(|| read(SERVER_FILE)).transpose()?.map(Secret::new),
+            directory: directory.clone(),
+            tls: tls.clone(),
+            is_saved: true,
+            failure: None,
+        }))
+    }
+
+    /// Keeps the credentials current. Never returns.
+    pub(crate) async fn run(self, server: Option<&Server>, cluster: &ClusterClient) {
+        match server.and_then(|it| Some((it, it.options().links.agent_ca.as_deref()?))) {
+            Some((server, link)) => self.follow_store(server, link).await,
+            None => self.follow_servers(cluster).await,
+        }
+    }
+
+    async fn follow_store(mut self, server: &Server, link: &AgentCaLink) {
+        let wait = MAX_WAIT.min(link.cert_ttl / 16);
+        loop {
+            let watch = server.cached_result(&TrustedCasGet);
+            let stored = server.store().agent_ca().cloned();
+            let result = self.renew(stored, link).await;
+            self.report(result);
+            match watch {
+                Ok(watch) => timeout(wait, watch.changed()).await.unwrap_or_default(),
+                Err(_) => sleep(wait).await,
+            }
+        }
+    }
+
+    async fn follow_servers(mut self, cluster: &ClusterClient) {
+        let mut min_index = 0;
+        loop {
+            let wait = if self.is_saved { CLIENT_WAIT } else { MAX_WAIT };
+            let options = ReadOptions { min_index, wait, ..ReadOptions::STALE };
+            // Other components report that no server responds.
+            let Ok(read) = cluster.query(&Caller::ANONYMOUS, &TrustedCasGet, options).await else {
+                min_index = 0;
+                sleep(CLIENT_RETRY_DELAY).await;
+                continue;
+            };
+            min_index = read.index.max(1);
+            let installed = self.install(read.result.into_value().unwrap_or_default(), None);
+            let saved = self.save().await;
+            self.report(installed.and(saved));
+        }
+    }
+
+    async fn renew(&mut self, stored: Option<AgentCa>, link: &AgentCaLink) -> Result<(), String> {
+        let now = now();
+        let pem = self.identity.as_ref().map_or("", |it| it.expose());
+        let current = OperatorChain::from_pem(pem.as_bytes()).map_err(|it| it.to_string())?;
+        let remaining = remaining(&current, now);
+        let is_due = remaining < link.cert_ttl / 2;
+        let Some(ca) = stored.filter(|ca| may_issue(ca, &self.trusted, is_due)) else {
+            // A new server has no CA until it has caught up with the leader.
+            if remaining < link.cert_ttl.min(model::agent_ca::DEFAULT_CERT_TTL) / 4 {
+                return Err(format!(
+                    "the certificate is valid only until {}, and this server's data lacks the \
+                     current CA; if it cannot reach its cluster, copy {} from another server and \
+                     restart it",
+                    current.not_after,
+                    self.directory.display()
+                ));
+            }
+            return Ok(());
+        };
+        // The lifetime is too long after `cert_ttl` was lowered, and in a first certificate.
+        let identity = (is_due || remaining > link.cert_ttl || !agent_ca::has_issued(&ca, pem))
+            .then(|| {
+                let seconds = u64::try_from(now.0 / 1_000_000_000).unwrap_or_default();
+                agent_ca::issue_server_file(&ca, link.cert_ttl, seconds)
+            });
+        let trusted = ca.trusted();
+        let revision = trusted.revision;
+        self.install(trusted, identity.transpose().map_err(|it| it.to_string())?)?;
+        self.save().await?;
+        self.delete_imported_key(link)?;
+        link.applied.store(revision, Ordering::Release);
+        Ok(())
+    }
+
+    /// Applies a new certificate, and the CAs unless they are older than the current ones.
+    fn install(
+        &mut self,
+        offered: TrustedCas,
+        issued: Option<Secret<String>>,
+    ) -> Result<(), String> {
+        let is_newer = offered.revision > self.trusted.revision;
+        if !is_newer && issued.is_none() {
+            return Ok(());
+        }
+        let trusted = if is_newer { offered } else { self.trusted.clone() };
+        let mut authority = ClientCaBundle::new();
+        authority.add_pem(trusted.pem.as_bytes()).map_err(|it| it.to_string())?;
+        let pem = issued.as_ref().or(self.identity.as_ref()).map(|it| it.expose().as_bytes());
+        let identity = pem.map(|pem| OperatorChain::from_pem(pem)?.with_key(pem)).transpose();
+        let identity = identity.map_err(|it| it.to_string())?;
+        self.tls.set_managed(authority, identity).map_err(|it| it.to_string())?;
+        if !trusted.pem.contains(&self.trusted.pem) {
+            self.tls.handle().retire_connections();
+        }
+        if is_newer {
+            tracing::info!(revision = trusted.revision, "agent_ca: updated the trusted CAs");
+        }
+        if issued.is_some() {
+            tracing::info!("agent_ca: renewed this server's certificate");
+            self.identity = issued;
+        }
+        self.trusted = trusted;
+        self.is_saved = false;
+        Ok(())
+    }
+
+    async fn save(&mut self) -> Result<(), String> {
+        if self.is_saved {
+            return Ok(());
+        }
+        let directory = self.directory.clone();
+        let identity = self.identity.clone();
+        let authorities = self.trusted.to_file();
+        let write = tokio::task::spawn_blocking(move || {
+            // The certificate comes first, because the previous CAs verify it too.
+            if let Some(identity) = identity {
+                small_file::replace_secret(&directory.join(SERVER_FILE), identity.expose())?;
+            }
+            small_file::replace(&directory.join(CA_FILE), &authorities)
+        });
+        write.await.map_err(|it| it.to_string())?.map_err(|it| it.to_string())?;
+        self.is_saved = true;
+        Ok(())
+    }
+
+    fn delete_imported_key(&self, link: &AgentCaLink) -> Result<(), String> {
+        if link.first.lock().is_none() {
+            return Ok(());
+        }
+        let path = self.directory.join(CA_KEY_FILE);
+        if let Err(error) = std::fs::remove_file(&path)
+            && error.kind() != ErrorKind::NotFound
+        {
+            return Err(format!("failed to delete the imported key {}: {error}", path.display()));
+        }
+        *link.first.lock() = None;
+        Ok(())
+    }
+
+    fn report(&mut self, result: Result<(), String>) {
+        let failure = result.err();
+        match &failure {
+            _ if failure == self.failure => {}
+            Some(error) => tracing::error!(doctor.code = "failure.agent-ca", "agent_ca: {error}"),
+            None => tracing::info!(target: "recovered", code = "failure.agent-ca"),
+        }
+        self.failure = failure;
+    }
+}
+
+/// Returns the time for which the certificate stays valid, which is zero before its start.
+fn remaining(certificate: &OperatorChain, now: Timestamp) -> Duration {
+    let nanos = u64::try_from(certificate.not_after.0.saturating_sub(now.0)).ok();
+    Duration::from_nanos(nanos.filter(|_| certificate.not_before <= now).unwrap_or_default())
+}
+
+/// Returns `true` if the agents that have `trusted` accept a certificate of the stored CA.
+fn may_issue(stored: &AgentCa, trusted: &TrustedCas, is_due: bool) -> bool {
+    if stored.generation < trusted.generation() {
+        // The store is catching up. Going back to its CA is better only than an expiry.
+        return is_due && trusted.pem.contains(&stored.certificate);
+    }
+    let own = agent_ca::pin(&trusted.pem);
+    own.is_ok() && stored.chain.iter().any(|pem| agent_ca::pin(pem) == own)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,106 @@
+//! `consul cluster rotate-ca`.
+
+use std::time::Duration;
+
+use model::agent_ca::AgentCaStatus;
+use syntax::duration::GoDuration;
+use tokio::time::{Instant, sleep};
+use troubleshoot::{cluster::agent_ca::waiting, report::Finding};
+
+use crate::client::Client;
+use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::goflag::FlagSet;
+use crate::help::HelpPage;
+use crate::output::outcome::OutcomeFlags;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
+
+const STATUS_PATH: &str = "/v1/operator/agent-ca";
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Default)]
+pub(crate) struct RotateCa {
+    http: ClientFlags,
+    output: OutcomeFlags,
+    timeout: Option<GoDuration>,
+}
+
+impl Subcommand for RotateCa {
+    const PAGE: HelpPage = HelpPage {
+        path: "cluster rotate-ca",
+        synopsis: "Replace the CA of the servers' certificates",
+        usage: &["[options]"],
+        about: &[
+            "Creates a new agent CA. Once every server has a certificate from it, the agents stop \
+             trusting the previous CA. Requests continue, and join tokens stay valid. Requires \
+             operator:write.",
+            "The leader completes the rotation, also if this command is interrupted. While a \
+             rotation is unfinished, the command waits for it instead of beginning another. The \
+             service mesh has a separate CA: see `consul connect ca`.",
+            "$ consul cluster rotate-ca",
+        ],
+    };
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Rejected;
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, FlagGroups::SERVER);
+        self.output.bind(set);
+        let doc = "Time to wait for the servers. Default: 15s.";
+        set.optional_duration(&mut self.timeout, "timeout", doc);
+    }
+
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let mut out = self.output.start()?;
+        let timeout = self.timeout.map_or(DEFAULT_TIMEOUT, |it| it.to_std().unwrap_or_default());
+        let client = call.client(&self.http)?;
+        let status = client.get(STATUS_PATH).fetch::<AgentCaStatus>().await;
+        let mut status = status.context("Error reading the agent CA")?;
+        let generation = status.generation.saturating_add(u64::from(!status.rotating));
+        if out.step(!status.rotating, format!("Create generation {generation} of the agent CA")) {
+            let request = client.put("/v1/operator/agent-ca/rotate");
+            request.send_ok().await.context("Error rotating the agent CA")?;
+        }
+        if !out.is_dry_run() {
+            status = wait(&client, timeout).await?;
+        }
+        let is_done = !out.is_dry_run() && is_complete(&status);
+        if is_done || out.is_dry_run() {
+            out.step(true, "Issue a new certificate on every server");
+            out.step(true, "Stop trusting the previous CA");
+        }
+        if is_done {
+            let end = status.not_after;
+            let summary =
+                format!("Every server trusts only the new CA, which is valid until {end}");
+            out.finding(Finding::ok("agent-ca.rotation", summary));
+        } else {
+            if !out.is_dry_run() {
+                out.finding(Finding::broken("agent-ca.rotation", "The rotation is unfinished"));
+            }
+            status.servers.iter().filter_map(waiting).for_each(|finding| out.finding(finding));
+        }
+        if !out.is_dry_run() {
+            out.next("Check the cluster", "consul doctor");
+        }
+        out.field("Generation", generation);
+        out.field("Complete", is_done);
+        Ok(out.report())
+    }
+}
+
+fn is_complete(status: &AgentCaStatus) -> bool {
+    !status.rotating && status.servers.iter().all(|it| !it.member || it.pending.is_none())
+}
+
+/// Polls, also through an election, until the rotation is complete or `timeout` has passed.
+async fn wait(client: &Client, timeout: Duration) -> Result<AgentCaStatus, Failure> {
+    let start = Instant::now();
+    loop {
+        let status = client.get(STATUS_PATH).fetch::<AgentCaStatus>().await;
+        if status.as_ref().is_ok_and(is_complete) || start.elapsed() >= timeout {
+            return status.context("The rotation has begun, but its state cannot be read");
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}

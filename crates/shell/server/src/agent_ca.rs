@@ -1,0 +1,177 @@
+//! The leader's part of the agent CA: its import, and both steps of a rotation.
+//!
+//! Each server's agent issues its own certificate from the local store, and records the revision
+//! that it has applied in its [`AgentCaLink`]. The leader polls those revisions, and ends the trust
+//! in the previous CA once no server depends on it.
+
+use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
+
+use futures_util::future::join_all;
+use model::{
+    Str,
+    agent_ca::{AgentCa, AgentCaChange, AgentCaStatus, ServerProgress, server_key},
+};
+use raft::{ServerInfo, rt};
+use serde::{Deserialize, Serialize};
+use state::{Command, RequestId, query::TrustedCasGet};
+
+use crate::{
+    RpcError, error::invalid_request, forward::Forwarder, links::AgentCaLink, replica::Replica,
+};
+
+/// The RPC method that returns a server's node ID and its applied revision.
+pub(crate) const REVISION: &str = "agent_ca.revision";
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const ROTATION_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Interval between checks of the CA's age, and between retries.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A request for the state of the agent CA on every server.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct InspectAgentCa;
+
+/// A request to begin a rotation, unless one is unfinished.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RotateAgentCa;
+
+fn stored(replica: &Replica) -> Result<(AgentCa, &AgentCaLink), RpcError> {
+    let link = replica.options().links.agent_ca.as_deref();
+    replica.store().agent_ca().cloned().zip(link).ok_or_else(|| {
+        invalid_request(
+            "the servers do not manage the agent CA, which only `consul cluster init` sets up; to \
+             replace your own CA, see \"Agent certificates\" in the manual",
+        )
+    })
+}
+
+/// Stores the CA from `consul cluster init`, unless the cluster has one.
+pub(crate) async fn import(replica: &Replica) -> Result<(), RpcError> {
+    if let Some(first) = awaiting_import(replica) {
+        replica.command(Command::AgentCa(AgentCaChange::Replace(Box::new(first)))).await?;
+    }
+    Ok(())
+}
+
+pub(crate) fn awaiting_import(replica: &Replica) -> Option<AgentCa> {
+    let link = replica.options().links.agent_ca.as_ref()?;
+    link.first.lock().clone().filter(|_| replica.store().agent_ca().is_none())
+}
+
+/// Begins a rotation, and returns the generation that it leads to.
+pub(crate) async fn rotate(replica: &Replica, request: RequestId) -> Result<u64, RpcError> {
+    replica.wait_ready().await?;
+    let (old, link) = stored(replica)?;
+    if old.previous.is_none() {
+        for (server, _) in replica.consensus().configuration() {
+            record_server(replica, &old, &server.name).await?;
+        }
+        let new = pki::agent_ca::rotate(&old, link.ca_ttl, rt::unix_millis() / 1_000)
+            .map_err(|error| RpcError::internal(&error))?;
+        let generation = new.generation;
+        // If a concurrent request wins, its rotation serves this request too.
+        let command = Command::AgentCa(AgentCaChange::Replace(Box::new(new)));
+        if replica.commit(request, command).await?.is_success() {
+            tracing::info!(generation, "agent_ca: began a rotation");
+        }
+    }
+    Ok(stored(replica)?.0.generation)
+}
+
+async fn record_server(replica: &Replica, ca: &AgentCa, name: &Str) -> Result<(), RpcError> {
+    if !ca.servers.contains(&server_key(name)) {
+        replica.command(Command::AgentCa(AgentCaChange::AddServer(name.clone()))).await?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn inspect(replica: &Replica) -> Result<AgentCaStatus, RpcError> {
+    replica.wait_ready().await?;
+    let (ca, _) = stored(replica)?;
+    Ok(AgentCaStatus {
+        servers: poll_servers(replica, &ca).await,
+        generation: ca.generation,
+        created_at: ca.created_at,
+        not_after: ca.not_after,
+        rotating: ca.previous.is_some(),
+        certificate: ca.certificate,
+    })
+}
+
+/// Serves [`REVISION`]. The revision is `None` without `agent_ca.enabled`.
+pub(crate) fn local_revision(replica: &Replica) -> (Str, Option<u64>) {
+    let options = replica.options();
+    let link = options.links.agent_ca.as_ref();
+    (options.node_id.clone(), link.map(|link| link.applied.load(Ordering::Acquire)))
+}
+
+async fn ask(replica: &Replica, server: &ServerInfo) -> Option<(Str, Option<u64>)> {
+    let options = replica.options();
+    if server.node_id == options.node_id {
+        return Some(local_revision(replica));
+    }
+    let forwarder = Forwarder::new(options.links.clone(), PROBE_TIMEOUT, options.metrics.clone());
+    let call = forwarder.call(replica.directory().address_of(server)?, REVISION, &());
+    rt::timeout_at(rt::now() + PROBE_TIMEOUT, call).await.ok()?.ok()
+}
+
+async fn poll_servers(replica: &Replica, ca: &AgentCa) -> Vec<ServerProgress> {
+    let revision = ca.trusted().revision;
+    let polls = replica.consensus().configuration().into_iter().map(|(server, _)| async move {
+        let pending = match ask(replica, &server).await.filter(|it| it.0 == server.node_id) {
+            Some((_, Some(applied))) if applied >= revision => None,
+            Some((_, Some(_))) => Some("has not saved the current CA yet"),
+            Some((_, None)) => Some("runs without agent_ca.enabled"),
+            None => Some("does not respond"),
+        };
+        ServerProgress { name: server.name, member: true, pending: pending.map(str::to_owned) }
+    });
+    let mut servers = join_all(polls).await;
+    let members: BTreeSet<Str> = servers.iter().map(|it| server_key(&it.name)).collect();
+    servers.extend(ca.servers.difference(&members).map(|name| ServerProgress {
+        name: name.clone(),
+        member: false,
+        pending: Some("is not in the cluster now".to_owned()),
+    }));
+    servers.sort_by(|a, b| a.name.cmp(&b.name));
+    servers
+}
+
+/// The leader task that ends rotations, and begins one before the CA expires.
+pub(crate) async fn maintain(replica: &Replica) {
+    loop {
+        let (_, _, watch) = replica.read_and_watch(|reader| reader.query(&TrustedCasGet));
+        let delay = advance(replica).await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "agent_ca: failed to update the CA; will retry");
+            CHECK_INTERVAL
+        });
+        let _ = rt::timeout_at(rt::now() + delay, watch.changed()).await;
+    }
+}
+
+/// Takes the step that is due, and returns the time until the next check.
+async fn advance(replica: &Replica) -> Result<Duration, RpcError> {
+    import(replica).await?;
+    let Ok((ca, link)) = stored(replica) else { return Ok(CHECK_INTERVAL) };
+    // The first server has not joined with a token, which records the others.
+    record_server(replica, &ca, &replica.options().node_name).await?;
+    if ca.previous.is_none() {
+        link.progress.lock().clear();
+        let remaining = ca.not_after.0.saturating_sub(replica.now().0);
+        if remaining < ca.not_after.0.saturating_sub(ca.created_at.0) / 3 {
+            rotate(replica, rt::request_id()).await?;
+        }
+        return Ok(CHECK_INTERVAL);
+    }
+    let servers = poll_servers(replica, &ca).await;
+    link.progress.lock().clone_from(&servers);
+    if servers.iter().all(|it| it.pending.is_none()) {
+        let generation = ca.generation;
+        let ready = servers.iter().map(|it| server_key(&it.name)).collect();
+        let finish = Command::AgentCa(AgentCaChange::Finish { generation, ready });
+        if replica.command(finish).await?.is_success() {
+            tracing::info!(generation, "agent_ca: finished the rotation");
+        }
+    }
+    Ok(ROTATION_POLL_INTERVAL)
+}
