@@ -36,6 +36,7 @@ pub mod peering_outages;
 pub mod peering_tombstones;
 mod prepared_query;
 pub mod restore;
+pub mod restore_access;
 mod restored_delays;
 pub mod route_status;
 mod service_exports;

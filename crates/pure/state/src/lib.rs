@@ -87,7 +87,7 @@ pub use agent_nodes::AgentNode;
 pub use apply::{
     Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES, awaited_nodes, config_write_error,
     gateway_verification, join, migration, node_ids, peering, peering_outages, peering_tombstones,
-    restore, route_status, tenancy, tombstones,
+    restore, restore_access, route_status, tenancy, tombstones,
 };
 pub use apply_error::{AclApplyError, ApplyError};
 pub use apply_version::{

@@ -23,6 +23,10 @@ use crate::{
 /// JSON numbers, and no real cluster reaches them.
 const INDEX_LIMIT: u64 = 1 << 53;
 
+/// The response to a restore with `?once` that changed nothing.
+pub const ALREADY_RESTORED_NOTICE: &str =
+    "nothing was restored: this cluster has already restored a snapshot";
+
 pub(super) fn put_part(
     tx: &mut Transaction<'_>,
     restore: &Str,

@@ -106,6 +106,9 @@ async fn receive_archive(
     if call.flag_param("omit-dialing-peerings")? {
         request = request.without_dialing_peerings();
     }
+    if call.flag_param("once")? {
+        request = request.only_once();
+    }
     let mut upload = call.cluster().begin_restore(&call.caller).await?;
     ArchiveUpload::check_size(body.declared_size())?;
     while let Some(chunk) = body.next_chunk().await? {

@@ -43,6 +43,8 @@ pub struct RestoreOptions {
     node: Option<NodeName>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     omits_dialers: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    only_once: bool,
     /// Set if the snapshot's cluster is known to stop, so that its peerings need no warning.
     #[serde(skip)]
     is_cutover: bool,
@@ -64,6 +66,7 @@ impl Default for RestoreOptions {
             local_services: Vec::new(),
             node: None,
             omits_dialers: false,
+            only_once: false,
             is_cutover: false,
         }
     }
@@ -87,6 +90,12 @@ impl RestoreOptions {
     #[must_use]
     pub fn without_dialing_peerings(self) -> Self {
         Self { omits_dialers: true, ..self }
+    }
+
+    /// Skips the restore if the cluster has had one, so that a retry cannot undo later writes.
+    #[must_use]
+    pub fn only_once(self) -> Self {
+        Self { only_once: true, ..self }
     }
 
     pub(crate) fn for_cutover() -> Self {
@@ -160,7 +169,13 @@ impl SnapshotRestorer {
         self: Arc<Self>,
         upload: LocalUpload,
         params: RestoreOptions,
+        caller_token: Option<Secret<String>>,
     ) -> Result<Restored, RpcError> {
+        if params.only_once && self.replica.store().restored_at() > 0 {
+            let warnings = vec![state::restore::ALREADY_RESTORED_NOTICE.to_owned()];
+            return Ok(Restored { index: self.replica.store().index(), warnings });
+        }
+        let replica = self.replica.clone();
         let (spool, restore_lock) = (upload.spool, upload.lock);
         let options = self.replica.options();
         let requester = params.node.clone().unwrap_or_else(|| NodeName::from(&options.node_name));
@@ -175,6 +190,8 @@ impl SnapshotRestorer {
         let prepared = rt::run_blocking(move || {
             let archive = Archive::open_for_restore(Box::new(spool))?;
             let state::Restored { mut store, mut warnings, .. } = params.read(&archive)?;
+            let token = caller_token.as_ref();
+            warnings.extend(state::restore_access::keep(&mut store, &replica.store(), token));
             let is_current =
                 |name: &String| servers.iter().any(|server| server.node.node.matches_ascii(name));
             let mut former_servers = state::restore::server_nodes(&store);

@@ -107,7 +107,9 @@ impl LocalBackend {
         // Authorize again: the upload may have taken a long time, and an earlier restore may have
         // replaced all tokens.
         self.authorize_snapshot(caller)?;
-        rt::SpawnOnDrop::new(Arc::clone(&self.restorer).restore_archive(upload, params)).await
+        let token = caller.token().cloned();
+        rt::SpawnOnDrop::new(Arc::clone(&self.restorer).restore_archive(upload, params, token))
+            .await
     }
 
     /// Requires `acl:write`, because an archive contains every secret and a restore can inject any

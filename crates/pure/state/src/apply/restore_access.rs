@@ -1,0 +1,138 @@
+//! Keeps the hosts and the operator of a cluster from `consul cluster init` across a restore.
+//!
+//! Such a cluster generates its ACL tokens, so no configuration could bring them back. The leader
+//! merges them into the archive's store before it proposes the restore, which thus stays atomic.
+
+use model::{Scope, Secret, acl::Token, join::JoinedHost};
+
+use super::{acl, awaited_nodes, catalog, join, transaction::Transaction};
+use crate::{ApplyError, Key, Store, keys::acl_key};
+
+const MAX_LISTED_HOSTS: usize = 20;
+
+/// Replaces the joined hosts of `archive` with those of `running`, and adds the `caller`'s token.
+/// Returns warnings for the operator. Changes nothing unless `running` has an agent CA.
+pub fn keep(archive: &mut Store, running: &Store, caller: Option<&Secret<String>>) -> Vec<String> {
+    if running.agent_ca().is_none() {
+        return Vec::new();
+    }
+    let tx = &mut Transaction::new(archive);
+    let mut warnings = Vec::from_iter(remove_other_hosts(tx, running));
+    for (key, row) in running.joined_hosts.rows.iter() {
+        if let Err(error) = keep_host(tx, running, key, &row.value) {
+            let JoinedHost { node, partition, .. } = &*row.value;
+            warnings.push(format!(
+                "the host {node} loses ACL tokens: {error}; create what is missing, run consul \
+                 cluster remove -partition={partition} {node}, and join it again"
+            ));
+        }
+    }
+    if let Some(token) = caller.and_then(|secret| running.acl_token(secret.expose(), tx.now())) {
+        let id = &token.accessor_id;
+        match copy_token(tx, running, &token) {
+            Ok(false) => {}
+            Ok(true) => warnings.push(format!(
+                "your ACL token {id} was kept; the snapshot's management tokens are valid too, so \
+                 delete those that you have lost"
+            )),
+            Err(error) => warnings.push(format!(
+                "your ACL token {id} is no longer valid: {error}; use a token of the snapshot"
+            )),
+        }
+    }
+    // Otherwise an archive from before the ACL bootstrap would let any client bootstrap again.
+    if let Some(index) = running.acl_bootstrap_index().filter(|_| !tx.store.acl_is_bootstrapped()) {
+        tx.put(|store| &mut store.acl_bootstrap, Key::of(&[]), index);
+    }
+    warnings
+}
+
+/// Removes the hosts that were removed since the snapshot, or that belong to a lost cluster.
+/// Neither kind can return without a new join, which needs the name to be free.
+fn remove_other_hosts(tx: &mut Transaction<'_>, running: &Store) -> Option<String> {
+    let servers = awaited_nodes::server_node_names(tx.store);
+    let hosts = tx.store.joined_hosts.clone();
+    let mut names = Vec::new();
+    for (key, row) in hosts.rows.iter() {
+        let host = &row.value;
+        // A host without a claim is the first server, or an agent that was configured by hand.
+        let has_joined = host.claim.is_some() || servers.iter().any(|it| host.node.matches(it));
+        if has_joined && running.joined_hosts.get(key).is_none() {
+            join::remove_host(tx, &host.partition, &host.node, false);
+            names.push(host.node.as_str().escape_default().to_string());
+        }
+    }
+    if names.len() > MAX_LISTED_HOSTS {
+        let more = names.split_off(MAX_LISTED_HOSTS).len();
+        names.push(format!("and {more} more"));
+    }
+    (!names.is_empty()).then(|| {
+        format!(
+            "these hosts of the snapshot are not in this cluster, so their nodes and ACL tokens \
+             are omitted and their names are free to join: {}",
+            names.join(", ")
+        )
+    })
+}
+
+fn keep_host(
+    tx: &mut Transaction<'_>,
+    running: &Store,
+    key: &Key,
+    host: &JoinedHost,
+) -> Result<(), ApplyError> {
+    tx.store.require_partition(&host.partition)?;
+    // The archive may have an earlier host of this name, with other tokens and another node ID.
+    let earlier = tx.store.joined_hosts.get(key).cloned();
+    for token in earlier.iter().flat_map(|it| &it.tokens).filter(|it| !host.tokens.contains(it)) {
+        let key = acl_key(&token.purpose.tenancy(&host.partition), &token.accessor_id);
+        acl::tokens::remove(tx, &key);
+        // Only a gateway's token has a policy, which shares its ID.
+        let _ = acl::delete_policy(tx, &key);
+    }
+    if tx.store.nodes.get(key).zip(running.nodes.get(key)).is_some_and(|(a, b)| a.id != b.id) {
+        catalog::remove_node(tx, &Scope::local(&host.partition), &host.node);
+    }
+    tx.put(|store| &mut store.joined_hosts, key.clone(), host.clone());
+    let mut result = Ok(());
+    for token in &host.tokens {
+        if let Some(token) = running.acl_token(token.secret_id.expose(), tx.now()) {
+            result = result.and(copy_token(tx, running, &token).map(drop));
+        }
+    }
+    result
+}
+
+/// Copies a token, and those of its policies that the archive lacks. Returns `false` if the archive
+/// has the token.
+fn copy_token(
+    tx: &mut Transaction<'_>,
+    running: &Store,
+    token: &Token,
+) -> Result<bool, ApplyError> {
+    if tx.store.acl_token(token.secret_id.expose(), tx.now()).is_some() {
+        return Ok(false);
+    }
+    let tenancy = token.tenancy();
+    let mut token = token.clone();
+    // A stored token keeps its links to deleted policies and roles.
+    token
+        .grants
+        .policies
+        .retain(|it| running.acl_policies.get(&acl_key(&tenancy, &it.id)).is_some());
+    token.roles.retain(|it| running.acl_roles.get(&acl_key(&tenancy, &it.id)).is_some());
+    // Write to a copy, so that a rejected token leaves no rows behind.
+    let mut store = tx.store.clone();
+    let attempt = &mut Transaction::new(&mut store);
+    for link in &token.grants.policies {
+        let key = acl_key(&tenancy, &link.id);
+        if let Some(policy) = running.acl_policies.get(&key)
+            && attempt.store.acl_policies.get(&key).is_none()
+        {
+            acl::put_policy(attempt, policy, true)?;
+        }
+    }
+    acl::tokens::put(attempt, &token, true)?;
+    *tx.store = store;
+    Ok(true)
+}
