@@ -1,0 +1,136 @@
+//! `consul connect run`: its token, its registration and its sidecar.
+
+use product_tests::hosts::{self, Host};
+
+const TOKENS: &str = ".config/consul/tokens";
+
+#[track_caller]
+pub(crate) fn assert_contains(text: &str, expected: &[&str]) {
+    assert!(expected.iter().all(|part| text.contains(part)), "{expected:?} is not in:\n{text}");
+}
+
+pub(crate) fn wait_for_call(host: &Host, port: u16) {
+    host.eventually(&format!("curl -sS -m 2 http://127.0.0.1:{port}/"), "ok from port 9001");
+}
+
+#[test]
+fn runs_sidecars_with_service_tokens() {
+    hosts::test(|network| {
+        let [server, client, tenant] = network.hosts(["server", "client", "tenant"]);
+        rejects_bad_input(&client);
+        client.join(&server.init("-service api").join_tokens()[0]);
+        starts_before_its_application(&client);
+        creates_a_token_and_never_holds_the_operators(&server);
+        replaces_a_registration_only_on_request(&server);
+        follows_the_remedy_for_a_missing_token(&server, &client);
+        runs_in_a_partition(&server, &tenant);
+    });
+}
+
+fn rejects_bad_input(host: &Host) {
+    for (arguments, expected) in [
+        ("-port 1", "exactly one service"),
+        ("api -port 1 -- ./api", "exactly one service"),
+        ("../api -port 1", "invalid service"),
+        ("api -port 65536", "between 1 and 65535"),
+        ("api -upstream db", "db:9191"),
+        ("api -upstream db:0.0.0.0:1", "not a loopback"),
+        ("api -port 1 -upstream db:1", "given twice"),
+        ("api -port 1", "consul cluster join"),
+    ] {
+        assert_contains(&host.fails(&format!("consul connect run {arguments}")), &[expected]);
+    }
+}
+
+fn starts_before_its_application(client: &Host) {
+    let job = client.start("consul connect run api -port 9001");
+    assert_contains(&job.wait_ready().stdout, &["Start the application on 127.0.0.1:9001"]);
+    client.serve(9001);
+    let repeated = client.ok("consul connect run api -port 9001");
+    assert_contains(&repeated, &["unchanged  Register", "unchanged  Run"]);
+    assert_eq!(job.interrupt().code, Some(0));
+    let restarted = client.start("consul connect run api").wait_ready().stdout;
+    assert_contains(&restarted, &["unchanged  Register api (port 9001)", "done       Run"]);
+}
+
+fn creates_a_token_and_never_holds_the_operators(server: &Host) {
+    let run = "consul connect run web -upstream api:9100";
+    let plan = server.run(&format!("{run} -dry-run -format=json")).json();
+    assert!((0..3).all(|step| plan["Steps"][step]["State"] == "planned"), "{plan}");
+    assert!(!server.ok("consul catalog services; consul acl token list").contains("web"));
+
+    let job = server.start(&format!("CONSUL_HTTP_TOKEN_FILE={TOKENS}/management.token {run}"));
+    assert_contains(&job.wait_ready().stdout, &["BROKEN", "consul intention create"]);
+    server.ok("consul intention create -allow web api");
+    wait_for_call(server, 9100);
+    assert!(server.connect(server.address, 9100).is_err());
+    let file = format!("{TOKENS}/service-web.token");
+    assert_eq!(server.ok(&format!("stat -c %a {file}")), "600\n");
+
+    // With its own token gone, the sidecar must not continue with the one in its environment.
+    let token = server.run(&format!("consul acl token read -self -format=json -token-file {file}"));
+    let token = token.json();
+    server.ok(&format!(": > {file}; consul acl token delete -accessor-id {}", token["AccessorID"]));
+    server.eventually("curl -s -m 2 http://127.0.0.1:9100/; echo exit $?", "exit 7");
+    job.interrupt();
+    server.ok(&format!("cp {TOKENS}/management.token {file}"));
+    assert_contains(&server.fails(run), &["a sidecar must not hold"]);
+    server.write(&file, token["SecretID"].as_str().unwrap());
+    assert_contains(&server.fails(&format!("{run} -token=")), &["was deleted"]);
+    assert_contains(&server.start(run).wait_ready().stdout, &["done       Save a token"]);
+    wait_for_call(server, 9100);
+}
+
+fn replaces_a_registration_only_on_request(server: &Host) {
+    let run = "consul connect run web -upstream";
+    assert_contains(&server.fails(&format!("{run} api:9101")), &["127.0.0.1:9100", "-replace"]);
+    assert_contains(&server.fails(&format!("{run} api:8500 -replace")), &["choose another port"]);
+    wait_for_call(server, 9100);
+    server.ok(&format!("{run} api:9101 -replace"));
+    wait_for_call(server, 9101);
+    server.ok("consul services register -name db -port 5432");
+    assert_contains(&server.fails("consul connect run db -port 5432"), &["no sidecar", "-replace"]);
+}
+
+fn follows_the_remedy_for_a_missing_token(server: &Host, client: &Host) {
+    let run = "consul connect run web -upstream api:9100";
+    let error = client.fails(run);
+    let remedy = error.lines().find(|line| line.starts_with("  consul ")).unwrap();
+    let token = server.run(&format!("{remedy} -format=json")).json();
+    client.write("web.token", token["SecretID"].as_str().unwrap());
+    let error = client.fails(&format!("{run} -token-file {TOKENS}/service-api.token"));
+    assert_contains(&error, &["lacks service:write on web"]);
+    client.start(&format!("{run} -token-file web.token")).wait_ready();
+    wait_for_call(client, 9100);
+}
+
+fn runs_in_a_partition(server: &Host, tenant: &Host) {
+    server.ok("consul partition create -name team");
+    server.ok("consul namespace create -partition team -name shop");
+    let created = server.run("consul cluster token create -partition team -service shop/api");
+    tenant.join(&created.join_tokens()[0]);
+    tenant.serve(9001);
+    tenant.start("consul connect run shop/api -port 9001").wait_ready();
+    server.ok("consul intention create -allow team/shop/web team/shop/api");
+    tenant.write("operator", &server.ok(&format!("cat {TOKENS}/management.token")));
+    tenant
+        .start("consul connect run shop/web -upstream api:9100 -token-file operator")
+        .wait_ready();
+    wait_for_call(tenant, 9100);
+}
+
+#[test]
+fn works_on_an_agent_that_was_configured_by_hand() {
+    hosts::test(|network| {
+        let acl = r#"acl { enabled = true, default_policy = "deny" }"#;
+        let acl = format!(r#"-hcl '{acl}' -hcl 'acl {{ tokens {{ initial_management = "m" }} }}'"#);
+        for (host, flags) in network.hosts(["open", "acls"]).iter().zip(["", &acl]) {
+            host.start(&format!("consul agent -dev {flags}"));
+            host.eventually("consul intention create -token m -allow api api", "Created");
+            host.serve(9001);
+            host.start("consul connect run api -token m -port 9001 -upstream api:9100");
+            wait_for_call(host, 9100);
+            assert_eq!(host.home.join(TOKENS).exists(), !flags.is_empty());
+        }
+    });
+}
