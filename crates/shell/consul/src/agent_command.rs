@@ -152,7 +152,10 @@ fn notify_when_ready(agent: &Agent, manager: Arc<ServiceManager>) {
     let server = agent.server().filter(|server| server.standby().is_serving()).cloned();
     let stopping = agent.stopping().clone();
     let config = agent.config();
-    let is_alone = config.raft.mode == config::BootstrapMode::Alone && !config.join.is_configured;
+    // The server of `cluster init` has no `retry_join`, although others may have joined it.
+    let is_alone = config.raft.mode == config::BootstrapMode::Alone
+        && !config.join.is_configured
+        && config.agent_ca.is_none();
     agent.spawn(async move {
         if let Some(server) = server {
             let initialized = async {

@@ -51,6 +51,12 @@ pub enum JoinError {
          would be rejected; synchronize the clocks, for example with NTP"
     )]
     ClockSkew { host_time: Timestamp, server_time: Timestamp },
+    #[error(
+        "the server cannot connect to {0}; allow port {port} from the cluster's hosts in this \
+         host's firewall, for gossip also over UDP, and repeat the command",
+        port = .0.port()
+    )]
+    PortBlocked(std::net::SocketAddr),
     #[error("{0}")]
     Invalid(String),
     #[error("the servers cannot admit a host now: {0}; run `consul doctor` on a server, and retry")]

@@ -1,6 +1,6 @@
 //! The RPC method through which a host without a certificate presents a join token.
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use config::AgentConfig;
 use model::{
@@ -8,7 +8,11 @@ use model::{
     join::{JoinError, JoinRequest, JoinResponse, JoinRole},
 };
 use server::ClusterClient;
+use tokio::{net::TcpStream, time::timeout};
 
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The gossip port and a server's RPC port.
+const MAX_LISTENERS: usize = 2;
 /// Settings on which all agents of a cluster should agree.
 const AGENT_SETTINGS: &[&str] = &["acl.default_policy", "acl.down_policy", "acl.token_ttl"];
 /// Settings on which the servers should agree. Paths are omitted, because hosts differ in them.
@@ -31,6 +35,7 @@ impl JoinService {
 
     pub(super) async fn join(&self, from: SocketAddr, request: JoinRequest) -> JoinResponse {
         let id = request.token_id.clone();
+        let listeners = if request.check_only { request.listeners.clone() } else { Vec::new() };
         let response = self.cluster.operate(&Caller::ANONYMOUS, request).await;
         let response = *response.map_err(|error| JoinError::Unavailable(error.to_string()))?;
         let mut accepted = response.inspect_err(|error| {
@@ -41,6 +46,7 @@ impl JoinService {
                 tracing::info!(%from, join_token = %id, "rejected a new host: {error}");
             }
         })?;
+        check_listeners(from, &listeners).await?;
         if accepted.grant.is_some() {
             tracing::info!(%from, join_token = %id, "accepted a join token");
         }
@@ -50,4 +56,17 @@ impl JoinService {
         }
         Ok(accepted)
     }
+}
+
+/// Connects back to a host whose token is valid, and sends nothing. Only the caller's own address
+/// is tried, so that it cannot use this server to probe other hosts or the server's loopback.
+async fn check_listeners(from: SocketAddr, listeners: &[SocketAddr]) -> Result<(), JoinError> {
+    let caller = from.ip().to_canonical();
+    let own = listeners.iter().filter(|it| it.ip() == caller && !caller.is_loopback());
+    for address in own.take(MAX_LISTENERS).copied().collect::<Vec<_>>() {
+        if !matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_))) {
+            return Err(JoinError::PortBlocked(address));
+        }
+    }
+    Ok(())
 }

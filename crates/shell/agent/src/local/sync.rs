@@ -33,6 +33,8 @@ use super::{
 
 /// Maximum interval between full syncs in a small cluster.
 const FULL_SYNC_INTERVAL: Duration = Duration::from_secs(60);
+/// Time in which a failed sync is not logged, because a new agent has yet to find a server.
+const STARTUP_GRACE: Duration = Duration::from_secs(5);
 /// Fraction of [`FULL_SYNC_INTERVAL`] that is randomized, so that nodes that started together do
 /// not sync at the same time.
 const STAGGER_FRACTION: f64 = 0.25;
@@ -117,7 +119,8 @@ async fn sync_forever(local: &Local, catalog: &impl Catalog) {
     let mut progress = Progress::default();
     let mut failures = 0;
     let mut blocked_syncs = 0;
-    let mut next_full_sync = Instant::now();
+    let started = Instant::now();
+    let mut next_full_sync = started;
     loop {
         changes.mark_unchanged();
         let is_full = Instant::now() >= next_full_sync;
@@ -156,9 +159,12 @@ async fn sync_forever(local: &Local, catalog: &impl Catalog) {
                 continue;
             }
             Err(SyncError::Transient(error)) => {
-                progress.warn(format!(
-                    "failed to sync local services and checks to the catalog; will retry: {error}"
-                ));
+                if started.elapsed() >= STARTUP_GRACE {
+                    progress.warn(format!(
+                        "failed to sync local services and checks to the catalog; will retry: \
+                         {error}"
+                    ));
+                }
                 next_full_sync = retry_at(failures);
                 failures = failures.saturating_add(1);
                 sleep(BACKOFF.initial).await;

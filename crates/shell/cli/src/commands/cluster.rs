@@ -1,9 +1,20 @@
 //! `consul cluster`: sets up a secure cluster, and manages its join tokens and agent CA.
 
+mod first_tokens;
+mod init;
+mod join;
+mod local_agent;
+mod network;
+mod pinned_client;
+mod record;
 pub(crate) mod remove;
-pub(crate) mod token;
 mod rotate_ca;
+mod settings;
+mod setup;
+pub(crate) mod token;
 
+pub(crate) use init::Init;
+pub(crate) use join::Join;
 pub(crate) use rotate_ca::RotateCa;
 
 use crate::help::HelpPage;

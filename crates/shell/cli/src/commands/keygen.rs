@@ -11,6 +11,10 @@ use crate::subcommand::{Invocation, Subcommand};
 /// Length of a gossip key, in bytes.
 const KEY_LEN: usize = 32;
 
+pub(super) fn generate() -> String {
+    STANDARD.encode(rand::random::<[u8; KEY_LEN]>())
+}
+
 #[derive(Default)]
 pub(crate) struct Keygen;
 
@@ -28,6 +32,6 @@ impl Subcommand for Keygen {
     fn flags<'a>(&'a mut self, _: &mut FlagSet<'a>) {}
 
     async fn run(self, _: &mut Invocation<'_>) -> Result<Report, Failure> {
-        Ok(Report::text(STANDARD.encode(rand::random::<[u8; KEY_LEN]>())))
+        Ok(Report::text(generate()))
     }
 }

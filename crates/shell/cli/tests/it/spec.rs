@@ -79,6 +79,12 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("catalog datacenters", "CS", ""),
     ("catalog nodes", "CSP", "filter detailed near node-meta service"),
     ("catalog services", "CSM", "node node-meta tags"),
+    (
+        "cluster init",
+        "",
+        "datacenter servers service restore node bind gateway foreground timeout dry-run format",
+    ),
+    ("cluster join", "", "token-file node bind gateway foreground timeout dry-run format"),
     ("cluster rotate-ca", "CS", "dry-run format timeout"),
     ("config delete", "CSM", "filename kind name cas modify-index"),
     ("config list", "CSM", "kind filter"),

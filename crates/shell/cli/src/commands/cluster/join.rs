@@ -1,0 +1,302 @@
+//! `consul cluster join`.
+
+use std::io::Read;
+use std::net::{IpAddr, SocketAddr};
+
+use model::join::{
+    JoinAccepted, JoinGrant, JoinRequest, JoinRole, JoinToken, TokenPurpose, split_service,
+};
+use model::tenancy::DEFAULT;
+use model::{Secret, Timestamp};
+use syntax::shell::quoted;
+use troubleshoot::report::Finding;
+
+use super::local_agent::{LocalAgent, missing_servers};
+use super::pinned_client::PinnedClient;
+use super::record::{Identity, Record, SetupFile, UsedToken};
+use super::settings::{self, Generated};
+use super::setup::{Setup, SetupFlags, failpoint};
+use super::{first_tokens, network};
+use crate::environment::Environment;
+use crate::goflag::FlagSet;
+use crate::help::HelpPage;
+use crate::host::Processes;
+use crate::input::describe_io_error;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
+
+const USAGE: &str = "Give one join token: as the argument, with -token-file, or on standard input \
+                     with -. `consul cluster token create` on a server prints one";
+
+#[derive(Default)]
+pub(crate) struct Join {
+    token_file: Option<String>,
+    shared: SetupFlags,
+}
+
+impl Subcommand for Join {
+    const PAGE: HelpPage = HelpPage {
+        path: "cluster join",
+        synopsis: "Add this host to a cluster with a join token",
+        usage: &["[options] [TOKEN | -]"],
+        about: &[
+            "Add this host to a cluster, as a server or a client agent according to the token. The \
+             command verifies the servers, checks the ports, obtains the host's credentials, writes \
+             the configuration and starts the agent. Other users of the host can see an argument, \
+             so on a shared host use -token-file, or - for standard input.",
+            "$ consul cluster join -token-file join.token",
+            "With the packaged systemd service, run it with sudo. Elsewhere the agent runs in the \
+             foreground. Repeating the command takes no further use of the token. Once the host \
+             has joined, it starts the agent and needs no token.",
+        ],
+    };
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Interspersed;
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        set.optional_string(
+            &mut self.token_file,
+            "token-file",
+            "file",
+            "File with the join token.",
+        );
+        self.shared.bind(set);
+    }
+
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let token = self.read_token(call)?;
+        let mut setup = Setup::open(&self.shared, call.environment)?;
+        let earlier = setup.record.identity.clone();
+        setup
+            .outcome
+            .step(earlier.is_none(), "Exchange the join token for this host's credentials");
+        match (earlier, token) {
+            (Some(identity), token) => self.check_repeat(&mut setup, &identity, token.as_ref())?,
+            (None, Some(token)) => {
+                Box::pin(self.enroll(&mut setup, call.environment, token)).await?
+            }
+            (None, None) => return Err(Failure::new(USAGE)),
+        }
+        let agent = LocalAgent::new(&setup.write_files(call.environment)?, setup.timeout)?;
+        save_service_tokens(&mut setup)?;
+        let mut processes = Processes::new(&setup.host);
+        let report = Box::pin(async {
+            setup.start_agent(&mut processes, &agent).await?;
+            let result = verify(&mut setup, call, &mut processes, &agent).await;
+            setup.conclude(result)
+        })
+        .await;
+        processes.finish(&mut call.environment.console, report).await
+    }
+}
+
+impl Join {
+    fn read_token(&self, call: &mut Invocation<'_>) -> Result<Option<JoinToken>, Failure> {
+        if call.args.len() > 1 {
+            return Err(Failure::new(USAGE));
+        }
+        let argument = call.args.pop();
+        // No message names the file, because the name may be a misplaced token.
+        let context = "Error reading the join token";
+        let source: Box<dyn Read + '_> = match (argument.as_deref(), self.token_file.as_deref()) {
+            (None, None) => return Ok(None),
+            (Some(_), Some(_)) => return Err(Failure::new(USAGE)),
+            (Some("-"), None) | (None, Some("-")) => Box::new(&mut call.environment.stdin),
+            (Some(text), None) => Box::new(text.as_bytes()),
+            (None, Some(path)) => {
+                let file = std::fs::File::open(call.environment.resolve_path(path));
+                Box::new(file.context("Error opening -token-file")?)
+            }
+        };
+        let mut bytes = Vec::new();
+        source.take(4 * JoinToken::MAX_LEN as u64).read_to_end(&mut bytes).context(context)?;
+        syntax::text::decode(bytes).context(context)?.parse().map(Some).context("Cannot join")
+    }
+
+    fn check_repeat(
+        &self,
+        setup: &mut Setup,
+        identity: &Identity,
+        token: Option<&JoinToken>,
+    ) -> Result<(), Failure> {
+        let Some(used) = &identity.joined_with else {
+            return Err(Failure::new(format!(
+                "This host is the first server of {}; run this command on another host, start the \
+                 server with `consul cluster init`, or {}",
+                identity.datacenter,
+                setup.start_over()
+            )));
+        };
+        let mut differences = setup.differences(&self.shared, identity);
+        if setup.record.gateway.is_empty() {
+            differences.compare("-gateway", "", &self.shared.gateway);
+        } else if !self.shared.gateway.is_empty() {
+            setup.record.gateway.clone_from(&self.shared.gateway);
+        }
+        if let Some(token) = token.filter(|token| *token.id != *used.id) {
+            differences.compare("the datacenter", &identity.datacenter, &token.datacenter);
+            differences.compare("the role", identity.role, &token.role.to_string());
+            // A token that was created after a rotation pins the current CA.
+            let ca = SetupFile::Ca.directory(&setup.host).read(SetupFile::Ca.name())?;
+            if ca.and_then(|pem| pki::agent_ca::pin(&pem).ok()) != Some(token.ca_pin) {
+                let given = format!("{:.16}", hex::encode(token.ca_pin));
+                differences.compare("the agent CA", format!("{:.16}", used.ca_pin), &given);
+            }
+            let summary = "this host had already joined, so the new token was not used and its \
+                           partition and services do not apply";
+            setup.outcome.finding(Finding::warning("setup.token-unused", summary));
+        }
+        differences.require_none(&format!(
+            "start the agent with `consul cluster join` alone, or run `consul cluster remove {}` \
+             on a server and {}",
+            identity.node,
+            setup.start_over()
+        ))
+    }
+
+    /// Checks the token, the configuration and the ports, and only then takes a use of the token.
+    async fn enroll(
+        &self,
+        setup: &mut Setup,
+        environment: &Environment,
+        token: JoinToken,
+    ) -> Result<(), Failure> {
+        let attempt =
+            setup.record.attempt.get_or_insert_with(|| hex::encode(rand::random::<[u8; 32]>()));
+        let csr = (token.role == JoinRole::Server).then(pki::agent_ca::generate_server_csr);
+        let csr = csr.transpose().context("Error generating the server's key")?;
+        let mut request = JoinRequest {
+            token_id: token.id.clone(),
+            secret: token.secret.clone(),
+            attempt: Secret::new(attempt.clone()),
+            node: self.shared.node_name()?.as_str().into(),
+            server_csr_pem: csr.as_ref().map(|csr| csr.csr_pem.clone()),
+            gateway: !self.shared.gateway.is_empty(),
+            check_only: true,
+            listeners: Vec::new(),
+            time: Timestamp::default(),
+        };
+        let mut servers =
+            PinnedClient { token: token.clone(), source: setup.bind, timeout: setup.timeout };
+        let (mut accepted, address) = servers.send(&request).await?;
+        let identity = Identity {
+            datacenter: token.datacenter.to_string(),
+            node: request.node.to_string(),
+            address,
+            role: token.role,
+            joined_with: Some(UsedToken {
+                id: token.id.to_string(),
+                ca_pin: hex::encode(token.ca_pin),
+            }),
+        };
+        let host = setup.host.clone();
+        let files = |accepted: &JoinAccepted| {
+            let mut generated = Generated::new(&host, &identity);
+            generated.adopt(&token, accepted)?;
+            generated.into_files(environment, &host)
+        };
+        let config = settings::load(environment, &host, &files(&accepted)?)?;
+        network::http_address(&config)?;
+        let _listeners = network::reserve_ports(&config, &host)?;
+        check_gossip(address, &accepted.retry_join).await?;
+        let mut listeners = vec![config.cluster.serf_lan_advertise];
+        listeners.extend(config.server.then_some(config.cluster.rpc_advertise));
+        servers.send(&JoinRequest { listeners, ..request.clone() }).await?;
+        let mut record = Record::default();
+        if setup.outcome.is_dry_run() {
+            let summary =
+                format!("{} accepts the token for {}", identity.datacenter, identity.node);
+            setup.outcome.finding(Finding::ok("setup", summary));
+        } else {
+            setup.save()?;
+            request.check_only = false;
+            accepted = servers.send(&request).await?.0;
+            let incomplete = || {
+                Failure::new("The credentials are incomplete; install the servers' release here")
+            };
+            let JoinGrant { ca_pem, server_cert_pem, tokens, .. } =
+                accepted.grant.as_ref().ok_or_else(incomplete)?;
+            record.set_acl_tokens(tokens);
+            record.pending.push((SetupFile::Ca, ca_pem.clone()));
+            if let Some(csr) = csr {
+                let chain = server_cert_pem.as_ref().ok_or_else(incomplete)?;
+                let file = pki::agent_ca::server_file(chain, &csr.private_key);
+                record.pending.push((SetupFile::Certificate, file.expose().clone()));
+            }
+        }
+        record.pending.extend(files(&accepted)?);
+        let info = accepted.token;
+        if info.role == JoinRole::Server && &*info.description == first_tokens::DESCRIPTION {
+            record.servers = info.uses.saturating_add(1);
+        }
+        record.services = info.services.iter().map(ToString::to_string).collect();
+        record.gateway.clone_from(&self.shared.gateway);
+        record.identity = Some(identity);
+        setup.record = record;
+        setup.save()
+    }
+}
+
+/// Fails unless the gossip port of a server accepts a connection. The others may be down.
+async fn check_gossip(source: IpAddr, servers: &[String]) -> Result<(), Failure> {
+    let mut result = Ok(());
+    for server in servers.iter().filter_map(|server| server.parse::<SocketAddr>().ok()) {
+        let Err(error) = network::connect(source, server).await else { return Ok(()) };
+        result = Err(Failure::new(format!(
+            "Cannot reach the gossip port at {server}: {}; allow TCP and UDP port {} between all \
+             hosts in the firewall, and repeat the command",
+            describe_io_error(&error),
+            server.port()
+        )));
+    }
+    result
+}
+
+fn save_service_tokens(setup: &mut Setup) -> Result<(), Failure> {
+    let Setup { record, saved_tokens, outcome, .. } = setup;
+    for service in &record.services {
+        // A token from before the set-up belongs to another cluster. A later one is the operator's.
+        let is_needed = !record.is_complete || saved_tokens.service(service)?.is_none();
+        let path = saved_tokens.service_path(service);
+        if outcome.step(is_needed, format!("Save the token of {service} in {}", path.display()))
+            && let Some(token) = record.acl_token(&TokenPurpose::Service(service.as_str().into()))
+        {
+            failpoint();
+            saved_tokens.save_service(service, &token)?;
+        }
+    }
+    Ok(())
+}
+
+/// Waits until the agent is a member, starts the gateway, and adds the diagnosis.
+async fn verify(
+    setup: &mut Setup,
+    call: &mut Invocation<'_>,
+    processes: &mut Processes,
+    agent: &LocalAgent,
+) -> Result<(), Failure> {
+    if setup.outcome.is_dry_run() {
+        return setup.start_gateway(call, processes, agent).await;
+    }
+    let client =
+        |purpose| call.client(&agent.flags(&setup.record.acl_token(&purpose).unwrap_or_default()));
+    let as_agent = client(TokenPurpose::Agent)?;
+    // Only the DNS token may read the other nodes.
+    let as_dns = client(TokenPurpose::Dns)?;
+    processes.watch(agent.wait_for_leader(call)).await?;
+    setup.outcome.finding(processes.watch(agent.diagnose(call, &as_agent)).await?);
+    setup.start_gateway(call, processes, agent).await?;
+    if let Some(finding) = missing_servers(&as_dns, setup.record.servers).await? {
+        setup.outcome.finding(finding);
+    }
+    let summary = "Only this host was checked. To check the cluster, run with the management token";
+    setup.outcome.next(summary, "consul doctor");
+    if let Some(service) = setup.record.services.first().filter(|_| !agent.is_server) {
+        let arguments = match split_service(service) {
+            (DEFAULT, name) => quoted(name),
+            (namespace, name) => format!("{} -namespace {}", quoted(name), quoted(namespace)),
+        };
+        let command = format!("consul connect run {arguments} -port PORT");
+        setup.outcome.next("To add a service on this host to the mesh, run", command);
+    }
+    Ok(())
+}

@@ -1,0 +1,315 @@
+//! The steps that `cluster init` and `cluster join` share.
+//!
+//! A command first checks everything that needs no change. It then saves the generated files in the
+//! [`Record`], with one atomic write, and copies them to their paths. Every later step can be
+//! repeated, so a command that was killed continues with the same keys and tokens.
+
+use std::fs::{File, TryLockError};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use config::AgentConfig;
+use model::join::{TokenPurpose, validate_node_name};
+use serde_json::json;
+use syntax::duration::GoDuration;
+use syntax::shell::quoted;
+use troubleshoot::report::Finding;
+
+use super::local_agent::LocalAgent;
+use super::record::{Differences, Identity, RECORD_FILE, Record, SetupFile};
+use super::{network, settings};
+use crate::commands::connect::HostGateway;
+use crate::environment::Environment;
+use crate::goflag::FlagSet;
+use crate::host::{Host, Processes, SavedTokens};
+use crate::output::outcome::{Outcome, OutcomeFlags};
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::Invocation;
+
+const LOCK_FILE: &str = ".cluster-setup.lock";
+const DEFAULT_TIMEOUT: GoDuration = GoDuration::from_secs(60);
+const CONCURRENT: &str = "Another `consul cluster init` or `join` is setting up this host; wait \
+                          for its report, and repeat the command if it fails";
+
+#[derive(Default)]
+pub(super) struct SetupFlags {
+    node: String,
+    bind: String,
+    pub(super) gateway: String,
+    foreground: bool,
+    timeout: Option<GoDuration>,
+    output: OutcomeFlags,
+}
+
+impl SetupFlags {
+    pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        set.string(
+            &mut self.node,
+            "node",
+            "Name of this node. Default: the host name, up to its first dot.",
+        );
+        set.string(
+            &mut self.bind,
+            "bind",
+            "IP address or interface at which the other agents reach this host. By default, init \
+             uses the host's only address, and join the one with a route to the servers.",
+        );
+        set.string(&mut self.gateway, "gateway", HostGateway::FLAG_HELP);
+        set.switch(
+            &mut self.foreground,
+            "foreground",
+            "Run the agent in the foreground, with its files in the home directory, even if the \
+             systemd service is installed.",
+        );
+        set.optional_duration(
+            &mut self.timeout,
+            "timeout",
+            "Maximum time to wait for the cluster in each step. Default: 60s.",
+        );
+        self.output.bind(set);
+    }
+
+    pub(super) fn node_name(&self) -> Result<String, Failure> {
+        let system = rustix::system::uname();
+        let host_name = system.nodename().to_string_lossy();
+        let label = host_name.split('.').next().unwrap_or_default();
+        let name = if self.node.is_empty() { label } else { &self.node };
+        validate_node_name(name).context(&format!("Cannot use -node {name:?}"))?;
+        Ok(name.to_owned())
+    }
+}
+
+/// Lets a test kill the command between two steps.
+pub(super) fn failpoint() {
+    fail::fail_point!("cluster-setup", |_| {
+        let _ =
+            rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL);
+    });
+}
+
+/// One run of `init` or `join`.
+pub(super) struct Setup {
+    pub(super) host: Host,
+    pub(super) saved_tokens: SavedTokens,
+    pub(super) record: Record,
+    pub(super) outcome: Outcome,
+    pub(super) bind: Option<IpAddr>,
+    pub(super) timeout: Duration,
+    lock: Option<File>,
+}
+
+impl Setup {
+    /// Validates the flags and reads the record. Writes nothing.
+    pub(super) fn open(flags: &SetupFlags, environment: &mut Environment) -> Result<Self, Failure> {
+        // These variables may describe another cluster, which must not get this one's tokens.
+        environment.variables.retain(|name, _| !name.starts_with("CONSUL_"));
+        let interfaces = (environment.list_interfaces)();
+        HostGateway::parse(&flags.gateway, &interfaces)?;
+        let timeout = flags.timeout.unwrap_or(DEFAULT_TIMEOUT).to_std().filter(|it| !it.is_zero());
+        let mut setup = Self {
+            outcome: flags.output.start()?,
+            bind: network::parse_bind(&flags.bind, &interfaces)?,
+            timeout: timeout
+                .ok_or_else(|| Failure::new("-timeout must be positive, such as 60s"))?,
+            host: Host::detect(environment, flags.foreground)?,
+            saved_tokens: SavedTokens::locate(environment)?,
+            record: Record::default(),
+            lock: None,
+        };
+        if setup.host.data.read(LOCK_FILE)?.is_some() {
+            setup.acquire_lock()?;
+        }
+        if let Some(text) = setup.host.data.read(RECORD_FILE)? {
+            // The parser's message could quote a secret.
+            setup.record = serde_json::from_str(&text).map_err(|_| {
+                Failure::new(format!(
+                    "{} is damaged; run `consul agent -config-dir {}` instead, or {}",
+                    setup.host.data.path().join(RECORD_FILE).display(),
+                    quoted(&setup.host.config.path().to_string_lossy()),
+                    setup.start_over()
+                ))
+            })?;
+            if setup.lock.is_none() && !setup.outcome.is_dry_run() {
+                setup.host.data.create(LOCK_FILE, "", 0o600)?;
+                setup.acquire_lock()?;
+            }
+        }
+        if setup.record.identity.is_none() {
+            setup.require_empty_host()?;
+        }
+        Ok(setup)
+    }
+
+    fn acquire_lock(&mut self) -> Result<(), Failure> {
+        let context = "Error locking the data directory";
+        let file = File::open(self.host.data.path().join(LOCK_FILE)).context(context)?;
+        match file.try_lock() {
+            Err(TryLockError::WouldBlock) => return Err(Failure::new(CONCURRENT)),
+            result => result.context(context)?,
+        }
+        self.lock = Some(file);
+        Ok(())
+    }
+
+    fn require_empty_host(&self) -> Result<(), Failure> {
+        let data = self.host.data.path();
+        let state = ["raft", "serf", "node-id", "services", model::agent_ca::DIRECTORY];
+        if let Some(name) = state.iter().find(|name| data.join(name).exists()) {
+            return Err(Failure::new(format!(
+                "{} has the data of another agent ({name}), and was not changed; if that agent is \
+                 no longer needed, stop it and move the directory away",
+                data.display()
+            )));
+        }
+        let files = [SetupFile::Settings, SetupFile::Secrets];
+        if files.iter().any(|file| self.host.config.path().join(file.name()).exists()) {
+            let [settings, secrets] = files.map(|file| file.path(&self.host));
+            return Err(Failure::new(format!(
+                "This host has the configuration of a cluster, but no data in {}; move {settings} \
+                 and {secrets} away. If that cluster still runs, use `consul cluster remove NODE` \
+                 on a server and join with a new token, because init would create a second cluster",
+                data.display()
+            )));
+        }
+        Ok(())
+    }
+
+    pub(super) fn start_over(&self) -> String {
+        format!(
+            "start over: stop the agent, and move {}/cluster*.hcl and {} away",
+            self.host.config.path().display(),
+            self.host.data.path().display()
+        )
+    }
+
+    /// Compares the shared flags with an earlier run.
+    pub(super) fn differences(&self, flags: &SetupFlags, identity: &Identity) -> Differences {
+        let mut differences = Differences::default();
+        differences.compare("-node", &identity.node, &flags.node);
+        let bind = self.bind.map(|address| address.to_string()).unwrap_or_default();
+        differences.compare("-bind", identity.address, &bind);
+        // The gateway's address may be the reason why the earlier run failed.
+        if self.record.is_complete && !self.record.gateway.is_empty() {
+            differences.compare("-gateway", &self.record.gateway, &flags.gateway);
+        }
+        differences
+    }
+
+    /// Writes the record, except in a dry run.
+    pub(super) fn save(&mut self) -> Result<(), Failure> {
+        if self.outcome.is_dry_run() {
+            return Ok(());
+        }
+        failpoint();
+        if self.lock.is_none() {
+            self.host.data.create(LOCK_FILE, "", 0o600)?;
+            self.acquire_lock()?;
+            if self.host.data.read(RECORD_FILE)?.is_some() {
+                return Err(Failure::new(CONCURRENT));
+            }
+        }
+        self.host.data.replace(RECORD_FILE, &format!("{:#}\n", json!(self.record)))
+    }
+
+    /// Writes the pending files, and returns the agent's configuration.
+    pub(super) fn write_files(
+        &mut self,
+        environment: &Environment,
+    ) -> Result<AgentConfig, Failure> {
+        let config = settings::load(environment, &self.host, &self.record.pending);
+        // Without its generated files, a server could start without TLS or ACLs.
+        let path = SetupFile::Settings.path(&self.host);
+        let is_missing = self.record.pending.is_empty() && !std::path::Path::new(&path).exists();
+        if is_missing && !config.as_ref().is_ok_and(|config| config.agent_ca.is_some()) {
+            let remedy = self.start_over();
+            return Err(Failure::new(format!("{path} is missing; restore it, or {remedy}")));
+        }
+        let config = config?;
+        let is_needed = !self.record.pending.is_empty();
+        let certificates = SetupFile::Ca.directory(&self.host).path();
+        self.outcome
+            .step(is_needed, format!("Write the certificates to {}", certificates.display()));
+        if self.outcome.step(is_needed, format!("Write {path} and {}", SetupFile::Secrets.name())) {
+            for (file, text) in std::mem::take(&mut self.record.pending) {
+                failpoint();
+                file.directory(&self.host).create(file.name(), &text, file.mode())?;
+            }
+            self.save()?;
+        }
+        let role = if config.server { "server" } else { "client" };
+        let fields = [
+            ("Datacenter", config.node.datacenter.clone()),
+            ("Node", config.node.name.clone()),
+            ("Address", config.cluster.advertise_lan.to_string()),
+            ("Role", role.to_owned()),
+            ("ConfigDir", self.host.config.path().display().to_string()),
+            ("DataDir", self.host.data.path().display().to_string()),
+        ];
+        for (name, value) in fields {
+            self.outcome.field(name, value);
+        }
+        Ok(config)
+    }
+
+    /// Starts the agent unless it runs, or this is a dry run.
+    pub(super) async fn start_agent(
+        &mut self,
+        processes: &mut Processes,
+        agent: &LocalAgent,
+    ) -> Result<(), Failure> {
+        let is_stopped = network::connect(agent.http.ip(), agent.http).await.is_err();
+        let how = if self.host.uses_systemd() { "with systemd" } else { "in the foreground" };
+        self.outcome.step(is_stopped, format!("Start {agent} {how}"));
+        if !self.outcome.is_dry_run() {
+            failpoint();
+            processes.start_agent().await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn start_gateway(
+        &mut self,
+        call: &Invocation<'_>,
+        processes: &mut Processes,
+        agent: &LocalAgent,
+    ) -> Result<(), Failure> {
+        let interfaces = (call.environment.list_interfaces)();
+        let Some(gateway) = HostGateway::parse(&self.record.gateway, &interfaces)? else {
+            return Ok(());
+        };
+        if self.outcome.step(true, format!("Run a mesh gateway at {gateway}")) {
+            let token = self.record.acl_token(&TokenPurpose::Gateway).ok_or_else(|| {
+                Failure::new("This host has no ACL token for a mesh gateway; omit -gateway")
+            })?;
+            let http = agent.flags(&token);
+            let start = gateway.start(call, &self.host, processes, &http, &token, agent.address);
+            for warning in Box::pin(start).await? {
+                self.outcome.finding(Finding::warning("setup.gateway", warning));
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the set-up with the result of the steps that followed the agent's start, and releases
+    /// the lock.
+    pub(super) fn conclude(mut self, result: Result<(), Failure>) -> Result<Report, Failure> {
+        match result {
+            Ok(()) => {
+                self.record.is_complete = true;
+                self.save()?;
+            }
+            // A member keeps running, because the other servers may need it to elect a leader.
+            Err(failure) if self.record.is_complete => {
+                self.outcome.finding(Finding::broken("setup.not-ready", failure.to_string()));
+                self.outcome.next("Read the agent's log", self.host.log_command());
+            }
+            Err(failure) => {
+                return Err(failure.append(&format!(
+                    "\nThe same command continues the set-up. The agent's log: {}",
+                    self.host.log_command()
+                )));
+            }
+        }
+        Ok(self.outcome.report())
+    }
+}
