@@ -158,10 +158,11 @@ async fn advance(replica: &Replica) -> Result<Duration, RpcError> {
     if ca.previous.is_none() {
         link.progress.lock().clear();
         let remaining = ca.not_after.0.saturating_sub(replica.now().0);
-        if remaining < ca.not_after.0.saturating_sub(ca.created_at.0) / 3 {
-            rotate(replica, rt::request_id()).await?;
+        let reserve = ca.not_after.0.saturating_sub(ca.created_at.0) / 3;
+        if let Ok(nanos @ 1..) = u64::try_from(remaining.saturating_sub(reserve)) {
+            return Ok(CHECK_INTERVAL.min(Duration::from_nanos(nanos)));
         }
-        return Ok(CHECK_INTERVAL);
+        return rotate(replica, rt::request_id()).await.map(|_| ROTATION_POLL_INTERVAL);
     }
     let servers = poll_servers(replica, &ca).await;
     link.progress.lock().clone_from(&servers);

@@ -1,5 +1,6 @@
 //! Tests of the configuration, warnings and errors produced from settings.
 
+mod agent_ca;
 mod auto_config;
 mod bootstrap;
 mod effect;

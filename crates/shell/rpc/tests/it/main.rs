@@ -1,5 +1,6 @@
 //! Tests of the client and the acceptor together, over in-memory connections in virtual time.
 
+mod agent_ca;
 mod calls;
 mod fixture;
 mod tls;

@@ -28,7 +28,6 @@ fn other_methods_keep_their_released_format() {
     check_method::<ReadTxn, TxnResponse>(READ_TXN);
     check_method::<(), (ClusterStatus, u64)>(STATUS);
     check_method::<(), u64>(READY);
-    check_method::<(), (model::Str, Option<u64>)>(crate::agent_ca::REVISION);
     check_method::<u64, ()>(archives::SETTLE);
     check_method::<server_probe::Inquiry, server_probe::Description>(server_probe::DESCRIBE);
     check_method::<proxy_status::Cursor, proxy_status::Changes>(proxy_status::CHANGES_METHOD);

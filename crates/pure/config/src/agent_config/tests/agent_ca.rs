@@ -1,0 +1,31 @@
+//! Tests of the `agent_ca` section.
+
+use super::*;
+
+const SERVER: &str = r#"data_dir = "/d" server = true agent_ca { enabled = true }
+    tls { internal_rpc { ca_file = "/d/agent-tls/ca.pem" cert_file = "/d/agent-tls/server.pem"
+    key_file = "/d/agent-tls/server.pem" verify_incoming = true verify_server_hostname = true } }"#;
+
+#[test]
+fn defaults_equal_the_lifetimes_of_the_first_certificates() {
+    let settings = build(&[], SERVER).unwrap().0.agent_ca.unwrap();
+    assert_eq!(settings.cert_ttl, model::agent_ca::DEFAULT_CERT_TTL);
+    assert_eq!(settings.ca_ttl, model::agent_ca::DEFAULT_CA_TTL);
+}
+
+#[test]
+fn rejects_other_files_and_missing_verification() {
+    for (from, to, expected) in [
+        ("ca.pem", "own.pem", "ca_file = \"/d/agent-tls/ca.pem\""),
+        ("server.pem", "own.pem", "cert_file and key_file"),
+        ("verify_incoming = true", "", "verify_incoming"),
+        ("verify_server_hostname = true", "", "verify_server_hostname"),
+        ("server = true", "", "auto_encrypt.tls"),
+        ("internal_rpc", "defaults", "HTTPS and gRPC"),
+        ("enabled = true", "enabled = true cert_ttl = \"1s\"", "4s"),
+        ("enabled = true", "enabled = true ca_ttl = \"900000h\"", "at most"),
+    ] {
+        let error = build(&[], &SERVER.replace(from, to)).unwrap_err().to_string();
+        assert!(error.contains("agent_ca") && error.contains(expected), "{error}");
+    }
+}

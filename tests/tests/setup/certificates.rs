@@ -1,0 +1,196 @@
+//! Renewal of the agents' certificates and rotation of their CA, with lifetimes of seconds.
+
+use std::{fs, os::unix::fs::PermissionsExt, thread, time::UNIX_EPOCH};
+
+use product_tests::{
+    hosts::{self, Host, TIMEOUT},
+    poll,
+};
+
+const SERVER_HCL: &str = r#"agent_ca { cert_ttl = "4s" } performance { raft_multiplier = 2 }
+    autopilot { server_stabilization_time = "200ms" }"#;
+const CLIENT_RENEWAL: &str = "auto_encrypt: obtained a certificate";
+const SERVER_RENEWAL: &str = "agent_ca: renewed";
+
+#[track_caller]
+fn wait(what: &str, is_met: impl Fn() -> bool) {
+    poll::until(TIMEOUT, || is_met().then_some(()).ok_or(what)).unwrap();
+}
+
+fn file(host: &Host, name: &str) -> String {
+    fs::read_to_string(host.data_dir().join("agent-tls").join(name)).unwrap()
+}
+
+fn management_token(first: &Host) -> String {
+    first.ok("cat .config/consul/tokens/management.token").trim().to_owned()
+}
+
+/// Sets up three voters and a client agent. Returns the management token.
+fn set_up([first, second, third, client]: [&Host; 4]) -> String {
+    [first, second, third].iter().for_each(|server| server.extra_hcl(SERVER_HCL));
+    let tokens = first.init("-datacenter east -servers 3 -service api").join_tokens();
+    thread::scope(|scope| {
+        for (host, token) in [(second, &tokens[0]), (third, &tokens[0]), (client, &tokens[1])] {
+            scope.spawn(|| host.join(token));
+        }
+    });
+    first.eventually("consul operator raft list-peers | grep -c true", "3");
+    management_token(first)
+}
+
+fn restart(host: &Host) {
+    host.start(&format!("consul agent -config-dir {}", host.config_dir().display()));
+}
+
+/// Waits until each host has renewed its certificate `count` more times.
+fn await_renewals(hosts: &[&Host], count: usize) {
+    let renewals = |host: &Host| {
+        let log = fs::read_to_string(host.home.join(".local/state/consul/agent.log")).unwrap();
+        log.matches(CLIENT_RENEWAL).count() + log.matches(SERVER_RENEWAL).count()
+    };
+    let before: Vec<usize> = hosts.iter().map(|host| renewals(host)).collect();
+    for (host, before) in hosts.iter().zip(before) {
+        wait("renewals", || renewals(host) >= before + count);
+    }
+}
+
+fn await_expiry(server: &Host) {
+    let end = pki::describe_certificate(&file(server, "server.pem")).unwrap().not_after;
+    let end = (end.0 / 1_000_000_000).unsigned_abs();
+    wait("the expiry", || UNIX_EPOCH.elapsed().unwrap().as_secs() > end);
+}
+
+fn await_write(host: &Host, token: &str) {
+    host.eventually(&format!("consul kv put -token {token} key value"), "Success");
+}
+
+/// Waits until the host trusts only the CA of this generation.
+fn await_generation(host: &Host, generation: u64) {
+    let header = format!("Revision {}\n", generation * 2);
+    wait("the new CA", || file(host, "ca.pem").contains(&header));
+    assert_eq!(file(host, "ca.pem").matches("BEGIN").count(), 1);
+}
+
+#[test]
+fn calls_continue_through_renewals_a_rotation_and_the_loss_of_the_first_server() {
+    hosts::test(|network| {
+        let [s1, s2, s3, c1, west, s4] = network.hosts(["s1", "s2", "s3", "c1", "west", "s4"]);
+        west.extra_hcl(SERVER_HCL);
+        let west_init = west.start("consul cluster init -datacenter west -service web");
+        let token = set_up([&s1, &s2, &s3, &c1]);
+        west_init.wait_ready();
+        c1.serve(9001);
+        c1.start("consul connect run api -port 9001").wait_ready();
+        let peering = s1.ok("consul peering generate-token -name west -export api -allow web");
+        west.ok(&format!("consul peering establish -name east -peering-token {}", peering.trim()));
+        west.start("consul connect run web -upstream peer:east/api:9100").wait_ready();
+        wait("the first call", || west.get(9100, "/").is_ok_and(|it| it.status == 200));
+        let early_token = s1.run("consul cluster token create -role server").join_tokens();
+
+        let changes = || {
+            await_renewals(&[&s1, &s2, &s3, &c1, &west], 3);
+            assert!(s1.ok("consul cluster rotate-ca -dry-run").contains("planned"));
+            await_generation(&s1, 1);
+            let rotated = c1.run(&format!("consul cluster rotate-ca -format=json -token {token}"));
+            assert_eq!(rotated.json()["Complete"], true, "{}", rotated.text());
+            [&s1, &s2, &s3, &c1].iter().for_each(|host| await_generation(host, 2));
+            let doctor = s1.run("consul doctor -format=json").stdout;
+            assert!(doctor.contains("\"Findings\""), "{doctor}");
+            assert!(!doctor.contains("\"certificate.") && !doctor.contains("agent-ca"), "{doctor}");
+            s1.kill();
+            await_write(&c1, &token);
+            await_renewals(&[&s2, &s3, &c1], 1);
+            s4.join(&early_token[0]);
+            await_generation(&s4, 2);
+        };
+        thread::scope(|scope| {
+            let changes = scope.spawn(changes);
+            let mut round = 0;
+            poll::repeat_while(|| {
+                round += 1;
+                assert_eq!(west.get(9100, "/").unwrap().status, 200);
+                for (writer, reader) in [(&c1, &s3), (&s2, &c1)] {
+                    let value = format!("{}-{round}", writer.name);
+                    let written = writer.api(Some(&token), "PUT", "/v1/kv/load", &value).unwrap();
+                    assert_eq!(written.status, 200, "{}", written.body);
+                    let read = reader.api(Some(&token), "GET", "/v1/kv/load?raw", "").unwrap();
+                    assert_eq!(read.body, value);
+                }
+                !changes.is_finished()
+            });
+        });
+
+        // The lost server holds up the next rotation until it is removed, and is then refused.
+        let consul = format!("CONSUL_HTTP_TOKEN={token} consul");
+        let stuck = s2.fails(&format!("{consul} cluster rotate-ca -timeout 0s"));
+        assert!(stuck.contains("consul cluster remove s1"), "{stuck}");
+        s2.eventually(&format!("{consul} members | grep ^s1 | grep -v alive"), "s1");
+        s2.ok(&format!("{consul} cluster remove s1"));
+        [&s2, &s3, &s4, &c1].iter().for_each(|host| await_generation(host, 3));
+        restart(&s1);
+        s1.jobs().last().unwrap().wait_for("UnknownCA");
+        await_generation(&s1, 2);
+        assert!(!s2.ok(&format!("{consul} operator raft list-peers")).contains("s1 "));
+    });
+}
+
+#[test]
+fn hosts_recover_after_missing_an_expiry_and_a_rotation() {
+    hosts::test(|network| {
+        let [s1, s2, s3, c1] = network.hosts(["s1", "s2", "s3", "c1"]);
+        let servers = [&s1, &s2, &s3];
+        let token = set_up([&s1, &s2, &s3, &c1]);
+        s1.ok("consul snapshot save first-ca.snap");
+        c1.kill();
+        s3.kill();
+        for state in ["done ", "unchanged "] {
+            let stuck = s1.fails("consul cluster rotate-ca -timeout 0s");
+            assert!(stuck.starts_with(state) && stuck.contains("generation 2"), "{stuck}");
+            assert!(stuck.contains("waits for s3"), "{stuck}");
+        }
+        // The wait outlasts the removal from Raft, which autopilot would also make.
+        s1.ok(&format!("consul operator raft remove-peer -address {}:8300", s3.address));
+        s1.eventually("consul doctor || true", "waits for s3, which is not in the cluster");
+        await_expiry(&s3);
+        restart(&s3);
+        servers.iter().for_each(|server| await_generation(server, 2));
+
+        s1.ok("consul snapshot restore first-ca.snap");
+        assert!(s1.ok("consul cluster rotate-ca").contains("generation 3"));
+        servers.iter().for_each(|server| server.kill());
+        servers.iter().for_each(|server| await_expiry(server));
+        let validated = s1.run(&format!("consul validate {}", s1.config_dir().display())).text();
+        assert!(validated.contains("is valid") && !validated.contains("expire"), "{validated}");
+        await_generation(&c1, 1);
+        [&s1, &s2, &s3, &c1].into_iter().for_each(restart);
+        for host in [&s1, &s2, &s3, &c1] {
+            await_write(host, &token);
+            await_generation(host, 3);
+            assert!(!host.log().contains("renew it"), "{}", host.log());
+        }
+    });
+}
+
+#[test]
+fn ca_is_replaced_before_it_expires_and_a_failed_renewal_is_a_finding() {
+    hosts::test(|network| {
+        let server = network.host("s1");
+        server.extra_hcl(r#"agent_ca { cert_ttl = "4s" ca_ttl = "10s" }"#);
+        server.init("");
+        let directory = server.data_dir().join("agent-tls");
+        wait("the import", || !directory.join("ca-key.pem").exists());
+        server.ok("consul cluster rotate-ca && consul reload");
+        let token = management_token(&server);
+        let status = server.api(Some(&token), "GET", "/v1/operator/agent-ca", "").unwrap();
+        assert!(status.body.contains("CERTIFICATE") && !status.body.contains("PRIVATE"));
+
+        let obstacle = directory.join("server.pem.new");
+        wait("the end of a write", || fs::create_dir(&obstacle).is_ok());
+        server.eventually("consul doctor || true", "s1 cannot renew its certificate files");
+        fs::remove_dir(obstacle).unwrap();
+        await_generation(&server, 3);
+        assert!(!server.run("consul doctor").stdout.contains("cannot renew"));
+        let mode = fs::metadata(directory.join("server.pem")).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600);
+    });
+}
