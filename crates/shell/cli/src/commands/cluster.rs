@@ -8,6 +8,7 @@ mod network;
 mod pinned_client;
 mod record;
 pub(crate) mod remove;
+mod restore;
 mod rotate_ca;
 mod settings;
 mod setup;

@@ -4,7 +4,7 @@ mod decode;
 mod inspect;
 mod restore;
 mod save;
-mod source;
+pub(super) mod source;
 mod verifier;
 
 pub(crate) use decode::Decode;

@@ -9,6 +9,7 @@ use troubleshoot::report::Finding;
 
 use super::local_agent::{LocalAgent, missing_servers};
 use super::record::{Differences, Identity, Record, SetupFile};
+use super::restore::{self, Backup};
 use super::settings::{self, Generated};
 use super::setup::{Setup, SetupFlags, failpoint};
 use super::{first_tokens, network};
@@ -30,6 +31,7 @@ pub(crate) struct Init {
     datacenter: String,
     servers: Option<u64>,
     services: Vec<String>,
+    restore: Option<String>,
     shared: SetupFlags,
 }
 
@@ -63,21 +65,31 @@ impl Subcommand for Init {
             "service",
             "A service that the joining hosts may run. May be repeated.",
         );
+        set.optional_string(
+            &mut self.restore,
+            "restore",
+            "file",
+            "Create the cluster with the data of this backup or snapshot.",
+        );
         self.shared.bind(set);
     }
 
     async fn run(mut self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let servers = self.normalize()?;
         let mut setup = Setup::open(&self.shared, call.environment)?;
+        let backup = self.restore.as_ref().map(|path| Backup::open(call.environment, path));
+        let backup = backup.transpose()?;
         let earlier = setup.record.identity.clone();
         setup.outcome.step(earlier.is_none(), "Create the agent CA and the gossip key");
         if let Some(identity) = earlier {
             self.check_repeat(&setup, &identity)?;
+            let Record { backup: saved, is_complete, .. } = &setup.record;
+            restore::check_repeat(saved.as_deref(), backup.as_ref(), *is_complete)?;
             if !self.shared.gateway.is_empty() {
                 setup.record.gateway = self.shared.gateway;
             }
         } else {
-            setup.record = self.plan(&setup, call.environment, servers)?;
+            setup.record = self.plan(&setup, call.environment, servers, backup.as_ref())?;
             setup.save()?;
         }
         let agent = LocalAgent::new(&setup.write_files(call.environment)?, setup.timeout)?;
@@ -86,7 +98,7 @@ impl Subcommand for Init {
         let report = Box::pin(async {
             setup.start_agent(&mut processes, &agent).await?;
             let client = call.client(&agent.flags(&token.clone().unwrap_or_default()))?;
-            let server = FirstServer { agent, client, token };
+            let server = FirstServer { agent, client, token, backup };
             let result = server.configure(&mut setup, call, &mut processes).await;
             setup.conclude(result)
         })
@@ -142,6 +154,7 @@ impl Init {
         setup: &Setup,
         environment: &Environment,
         servers: u32,
+        backup: Option<&Backup>,
     ) -> Result<Record, Failure> {
         if setup.saved_tokens.management()?.is_some() {
             return Err(Failure::new(format!(
@@ -152,7 +165,11 @@ impl Init {
         }
         let interfaces = (environment.list_interfaces)();
         let identity = Identity {
-            datacenter: if self.datacenter.is_empty() { "dc1".to_owned() } else { self.datacenter },
+            datacenter: match backup {
+                Some(backup) => backup.datacenter(&self.datacenter)?,
+                None if self.datacenter.is_empty() => "dc1".to_owned(),
+                None => self.datacenter,
+            },
             node: self.shared.node_name()?,
             address: setup.bind.map_or_else(|| network::only_address(&interfaces), Ok)?,
             role: JoinRole::Server,
@@ -181,6 +198,7 @@ impl Init {
             servers,
             services: self.services,
             gateway: self.shared.gateway,
+            backup: backup.map(|backup| backup.id().to_owned()),
             ..Record::default()
         })
     }
@@ -215,6 +233,7 @@ struct FirstServer {
     /// A client with `token`.
     client: Client,
     token: Option<Secret<String>>,
+    backup: Option<Backup>,
 }
 
 impl FirstServer {
@@ -226,8 +245,12 @@ impl FirstServer {
     ) -> Result<(), Failure> {
         let Self { agent, client, .. } = self;
         let is_new = !setup.record.is_complete;
+        let backup = self.backup.as_ref().filter(|_| is_new);
         if setup.outcome.is_dry_run() {
             setup.outcome.step(is_new, BOOTSTRAP_STEP);
+            if let Some(backup) = backup {
+                backup.plan(&mut setup.outcome);
+            }
             setup.outcome.step(is_new, TOKENS_STEP);
             setup.start_gateway(call, processes, agent).await?;
             if setup.record.servers > 1 {
@@ -237,6 +260,9 @@ impl FirstServer {
         }
         processes.watch(agent.wait_for_leader(call)).await?;
         let is_manager = self.bootstrap_acls(setup, call).await?;
+        if let Some(backup) = backup {
+            backup.restore(call.environment, client, &mut setup.outcome).await?;
+        }
         if is_manager {
             self.install_tokens(setup).await?;
         }

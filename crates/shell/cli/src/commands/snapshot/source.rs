@@ -19,7 +19,7 @@ use crate::system::private_file;
 const MAX_META_BYTES: u64 = 1 << 20;
 
 /// Opens a file and returns it with its size, which is `None` for a pipe or device.
-pub(super) fn open(environment: &Environment, path: &str) -> Result<(File, Option<u64>), Failure> {
+pub(crate) fn open(environment: &Environment, path: &str) -> Result<(File, Option<u64>), Failure> {
     let opened =
         File::open(environment.resolve_path(path)).and_then(|file| match file.metadata()? {
             metadata if metadata.is_dir() => Err(io::ErrorKind::IsADirectory.into()),
@@ -47,7 +47,7 @@ pub(super) fn open_archive(environment: &Environment, path: &str) -> Result<Arch
     opened.context("Error reading snapshot")
 }
 
-struct SnapshotFile {
+pub(crate) struct SnapshotFile {
     file: File,
     size: u64,
     terminal: Terminal,
@@ -57,7 +57,7 @@ struct SnapshotFile {
 
 impl SnapshotFile {
     /// Opens the file. A pipe can be read only once, so it is copied to a temporary file.
-    fn new(environment: &Environment, path: &str) -> Result<Self, Failure> {
+    pub(crate) fn new(environment: &Environment, path: &str) -> Result<Self, Failure> {
         let terminal = environment.console.terminal.clone();
         let (file, size) = match open(environment, path)? {
             (file, Some(size)) => (file, size),

@@ -1,0 +1,151 @@
+//! The step of `consul cluster init -restore` that gives a new cluster the data of a backup.
+//!
+//! `init` first creates an empty cluster with its own management token, gossip key and agent CA,
+//! which the restore keeps. The server decides whether the restore has already happened, because
+//! the command can be killed before it sees the response.
+
+use std::{fs::File, io::Seek};
+
+use model::{Scope, tenancy::default_name};
+use state::{Store, query::NodeServices, restore::ALREADY_RESTORED_NOTICE};
+use syntax::shell::quoted;
+use troubleshoot::report::Finding;
+
+use crate::client::{Client, Upload};
+use crate::commands::snapshot::source;
+use crate::environment::Environment;
+use crate::output::outcome::Outcome;
+use crate::report::{Failure, ResultExt};
+
+/// A verified backup.
+pub(super) struct Backup {
+    path: String,
+    file: File,
+    size: u64,
+    id: String,
+    datacenter: Option<String>,
+    /// For each peer that dials this cluster, the command that generates its new token.
+    peering_commands: Vec<String>,
+}
+
+impl Backup {
+    /// Decodes the whole file, so that an unusable one is rejected before anything is written.
+    pub(super) fn open(environment: &Environment, path: &str) -> Result<Self, Failure> {
+        let (file, Some(size)) = source::open(environment, path)? else {
+            return Err(Failure::new("-restore needs a regular file; save the backup to one"));
+        };
+        let unusable = |error: state::ArchiveError| {
+            Failure::new(format!("Cannot restore {path}: {error}; choose another backup"))
+        };
+        let packed = Box::new(source::SnapshotFile::new(environment, path)?);
+        let archive = state::Archive::open_for_restore(packed).map_err(unusable)?;
+        let store = archive.to_store().map_err(unusable)?.store;
+        Ok(Self {
+            path: path.to_owned(),
+            file,
+            size,
+            id: archive.meta().id.clone(),
+            datacenter: stored_datacenter(&store),
+            peering_commands: peering_commands(&store),
+        })
+    }
+
+    pub(super) fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Returns the datacenter of the new cluster. `flag` is empty if `-datacenter` was not given.
+    pub(super) fn datacenter(&self, flag: &str) -> Result<String, Failure> {
+        match &self.datacenter {
+            Some(name) if flag.is_empty() || flag.eq_ignore_ascii_case(name) => Ok(name.clone()),
+            Some(name) => Err(Failure::new(format!(
+                "The backup is of datacenter {name:?}, which its ACL tokens and peers refer to; \
+                 omit -datacenter"
+            ))),
+            None if flag.is_empty() => {
+                Err(Failure::new("The backup does not name its datacenter; add -datacenter"))
+            }
+            None => Ok(flag.to_owned()),
+        }
+    }
+
+    pub(super) fn plan(&self, out: &mut Outcome) {
+        out.step(true, self.summary());
+    }
+
+    fn summary(&self) -> String {
+        format!("Restore {}", self.path)
+    }
+
+    /// Restores the backup, unless the cluster has already restored one.
+    pub(super) async fn restore(
+        &self,
+        environment: &Environment,
+        client: &Client,
+        out: &mut Outcome,
+    ) -> Result<(), Failure> {
+        let file = (&self.file).rewind().and_then(|()| self.file.try_clone());
+        let upload = Upload {
+            file: file.context("Error reading the backup")?,
+            remaining: Some(self.size),
+            progress: environment.console.terminal.start("Uploading backup", Some(self.size)),
+            done_message: "The server is restoring the backup",
+        };
+        let request = client.put("/v1/snapshot").query("once", "true").upload(upload);
+        let response = request.send_ok().await.map_err(|error| {
+            Failure::new(format!("Error restoring the backup: {error}; run this command again"))
+        })?;
+        let body = String::from_utf8_lossy(&response.body);
+        if out.step(body.trim_end() != ALREADY_RESTORED_NOTICE, self.summary()) {
+            let finding = Finding::ok("setup.restored", "The cluster has the data of the backup");
+            out.finding(body.lines().fold(finding, Finding::detail));
+        }
+        for command in &self.peering_commands {
+            let summary = "If the servers' addresses have changed, run consul peering establish \
+                at the peer again, with the token from";
+            out.next(summary, command);
+        }
+        Ok(())
+    }
+}
+
+/// Checks that a repeated `init` names the same backup as its first run, whose ID is `saved`.
+pub(super) fn check_repeat(
+    saved: Option<&str>,
+    given: Option<&Backup>,
+    is_complete: bool,
+) -> Result<(), Failure> {
+    match (saved, given) {
+        (_, Some(backup)) if saved != Some(backup.id()) => Err(Failure::new(format!(
+            "This host already has a cluster that was not created from this backup; repeat its \
+             first `consul cluster init`, and then replace its data with `consul snapshot \
+             restore {}`",
+            quoted(&backup.path)
+        ))),
+        (Some(_), None) if !is_complete => Err(Failure::new(
+            "An earlier run began to restore a backup; add -restore with the same file",
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn stored_datacenter(store: &Store) -> Option<String> {
+    state::restore::server_nodes(store).into_iter().find_map(|name| {
+        let query =
+            NodeServices { scope: Scope::default(), namespace: default_name(), node: name.into() };
+        Some(store.query(&query)?.0.datacenter.to_string()).filter(|name| !name.is_empty())
+    })
+}
+
+fn peering_commands(store: &Store) -> Vec<String> {
+    let rows = store.all_peerings();
+    let accepted = rows.iter().filter(|row| !row.is_dialer() && row.peering.state.is_live());
+    let commands = accepted.map(|row| {
+        let command = format!("consul peering generate-token -name {}", quoted(&row.peering.name));
+        match &*row.peering.partition {
+            model::tenancy::DEFAULT => command,
+            partition => format!("{command} -partition {}", quoted(partition)),
+        }
+    });
+    commands.collect()
+}
