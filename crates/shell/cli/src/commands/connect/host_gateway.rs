@@ -116,7 +116,7 @@ impl HostGateway {
         let body = self.definition(lan);
         let services: Value = client.get("/v1/agent/services").fetch().await.context(CONTEXT)?;
         let wan = |service: &Value| service["TaggedAddresses"]["wan"].clone();
-        // Registering again also gives the agent the current token, with which it syncs the gateway.
+        // Registering again also gives the agent the current token for syncing the gateway.
         if services.get(GATEWAY_SERVICE).is_none_or(|current| wan(current) == wan(&body)) {
             let request = client.put("/v1/agent/service/register").json(&body);
             return request.send_ok().await.map(drop).context(CONTEXT);
