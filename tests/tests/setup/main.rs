@@ -5,3 +5,4 @@ mod connect_run;
 mod harness;
 mod processes;
 mod quick_start;
+mod join_tokens;

@@ -340,6 +340,20 @@ fn version_8_samples() -> Vec<Value> {
         json!({"AgentCa": {"AddServer": "s"}}),
         json!({"AgentCa": {"Finish": {"generation": 1, "ready": ["s"]}}}),
         json!({"AgentCa": {"ForgetServer": "s"}}),
+        json!({"JoinTokenPut": {"secret_hash": "h", "info": {
+            "ID": "j", "Role": "client", "Partition": "default", "Description": "d", "Uses": 2,
+            "Services": ["web"], "Gateway": true, "Used": 0, "Revoked": false,
+            "CreateTime": "2023-01-01T00:00:00Z", "ExpirationTime": "2036-01-01T00:00:00Z",
+        }}}),
+        json!({"HostJoin": {
+            "partition": "default", "node": "joined",
+            "claim": {"token_id": "j", "secret_hash": "h", "attempt_hash": "a", "role": "client"},
+            "tokens": [{"purpose": {"Service": "web"}, "policy": null, "token": {
+                "accessor_id": "joined", "secret_id": format!("{SECRET}-joined"),
+            }}],
+        }}),
+        json!({"JoinTokenRevoke": {"partition": "default", "id": "j"}}),
+        json!({"HostRemove": {"partition": "default", "node": "gone", "is_running": false}}),
     ]
 }
 

@@ -35,6 +35,7 @@ fn debug_and_json_of_commands_hide_secrets() {
         "Acl",
         "PreparedQueryPut",
         "PreparedQueryPut",
+        "HostJoin",
     ];
     assert_eq!(with_secrets, expected);
 }

@@ -189,6 +189,10 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
         "name meta server-external-addresses format export allow dry-run",
     ),
     ("peering list", "CP", "format"),
+    ("cluster remove", "CP", "dry-run format force"),
+    ("cluster token create", "CP", "dry-run format role description ttl uses service gateway"),
+    ("cluster token list", "CP", "format"),
+    ("cluster token revoke", "CP", "dry-run format"),
     // `peering quota` exists only in Proconsul.
     ("peering quota list", "CP", "format"),
     ("peering quota read", "C", "format"),
@@ -248,6 +252,7 @@ const FLAG_CHECK_EXEMPTIONS: &[&str] = &[
     "agent",
     "catalog",
     "cluster",
+    "cluster token",
     "config",
     "connect",
     "connect ca",

@@ -310,3 +310,6 @@ impl RemoveHost {
         Ok(removal)
     }
 }
+
+#[cfg(test)]
+mod tests;

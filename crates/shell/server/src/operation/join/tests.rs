@@ -1,0 +1,402 @@
+//! Tests of join tokens on a cluster in one process.
+
+use model::{
+    Caller, Timestamp,
+    acl::{Authorizer, DefaultPolicy, Rules, Token},
+    agent_ca::AgentCaChange,
+    join::MAX_JOIN_TOKENS,
+    member::Member,
+};
+use raft::rt;
+use serde_json::{Value, json};
+use state::query::{JoinTokenList, PolicyList};
+
+use super::*;
+use crate::{RestoreOptions, SaveArchive, Server, SetToken, test_cluster::FakeGossip};
+
+struct Fixture {
+    server: Server,
+    replica: Replica,
+    gossip: std::sync::Arc<FakeGossip>,
+}
+
+fn random_secret() -> Secret<String> {
+    Secret::new(Uuid::new_v4().to_string())
+}
+
+fn creation(partition: &str, spec: Value) -> CreateJoinToken {
+    let spec = serde_json::from_value(spec).unwrap();
+    CreateJoinToken { partition: partition.into(), spec, secret: random_secret(), dry_run: false }
+}
+
+fn request(token: &JoinToken, node: &str) -> JoinRequest {
+    JoinRequest {
+        token_id: token.id.clone(),
+        secret: token.secret.clone(),
+        attempt: random_secret(),
+        node: node.into(),
+        server_csr_pem: None,
+        gateway: false,
+        check_only: false,
+        time: Timestamp::from_millis(rt::unix_millis()),
+    }
+}
+
+impl Fixture {
+    async fn start() -> Self {
+        let gossip = std::sync::Arc::new(FakeGossip::default());
+        let mut options = crate::tests::options(None);
+        options.links.gossip = gossip.clone();
+        let server = Server::open(options).await.unwrap();
+        server.initialized().await;
+        let replica = server.cluster().backend().replica.clone();
+        let ca = pki::agent_ca::create("server.dc1.consul", rt::unix_millis() / 1_000).unwrap();
+        replica.command(Command::AgentCa(AgentCaChange::Replace(Box::new(ca)))).await.unwrap();
+        Self { server, replica, gossip }
+    }
+
+    async fn apply(&self, command: Value) {
+        self.replica.command(serde_json::from_value(command).unwrap()).await.unwrap();
+    }
+
+    async fn add_partition(&self) {
+        self.apply(json!({"PartitionPut": {"partition": {"Name": "team"}, "create": true}})).await;
+    }
+
+    async fn create(&self, partition: &str, spec: Value) -> Result<JoinToken, RpcError> {
+        Ok(self.server.cluster().operate(&Caller::Server, creation(partition, spec)).await?.0)
+    }
+
+    async fn token(&self, spec: Value) -> JoinToken {
+        self.create("default", spec).await.unwrap()
+    }
+
+    async fn join(&self, request: &JoinRequest) -> JoinResponse {
+        *self.server.cluster().operate(&Caller::ANONYMOUS, request.clone()).await.unwrap()
+    }
+
+    async fn grant(&self, request: &JoinRequest) -> JoinGrant {
+        self.join(request).await.unwrap().grant.unwrap()
+    }
+
+    async fn error(&self, request: &JoinRequest) -> JoinError {
+        self.join(request).await.unwrap_err()
+    }
+
+    async fn remove(&self, node: &str) -> HostRemoval {
+        let request = RemoveHost {
+            partition: "default".into(),
+            node: node.into(),
+            is_running: false,
+            dry_run: false,
+        };
+        self.server.cluster().operate(&Caller::Server, request).await.unwrap()
+    }
+
+    async fn add_acl_token(&self, grants: Value) {
+        let mut token = Token::new(&Tenancy::default(), "".into(), Secret::default());
+        token.grants = serde_json::from_value(grants).unwrap();
+        self.server
+            .cluster()
+            .operate(&Caller::Server, SetToken::Create { token, ttl: 0 })
+            .await
+            .unwrap();
+    }
+
+    fn uses_taken(&self) -> Vec<u32> {
+        let tokens = self.replica.store().query(&JoinTokenList { partition: "default".into() });
+        tokens.iter().map(|token| token.used).collect()
+    }
+
+    fn allows(&self, token: &HostToken, required: &Required) -> bool {
+        let caller = Caller::Client(Some(token.secret_id.clone()));
+        self.server.cluster().backend().acl.require(&caller, required).is_ok()
+    }
+}
+
+#[tokio::test]
+async fn rejects_wrong_used_revoked_and_expired_tokens() {
+    let it = Fixture::start().await;
+    let token = it.token(json!({})).await;
+    let wrong = JoinRequest { secret: random_secret(), ..request(&token, "a") };
+    assert_eq!(it.error(&wrong).await, JoinError::UnknownToken);
+    let first = request(&token, "a");
+    it.grant(&first).await;
+    assert_eq!(it.error(&request(&token, "b")).await, JoinError::Used { uses: 1 });
+    it.apply(json!({"JoinTokenRevoke": {"partition": "other", "id": token.id}})).await;
+    it.grant(&first).await;
+    it.apply(json!({"JoinTokenRevoke": {"partition": "default", "id": token.id}})).await;
+    assert_eq!(it.error(&first).await, JoinError::Revoked);
+    assert_eq!(it.error(&wrong).await, JoinError::UnknownToken);
+
+    let token = it.token(json!({"TTL": "10m"})).await;
+    rt::CLOCK_SKEW_MS.set(601_000);
+    it.token(json!({})).await;
+    assert!(matches!(it.error(&request(&token, "b")).await, JoinError::Expired { .. }));
+    rt::CLOCK_SKEW_MS.set(26 * 3_600_000);
+    it.token(json!({})).await;
+    assert_eq!(it.uses_taken(), [0], "the expired rows are deleted");
+    it.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn one_host_wins_a_race_for_the_last_use_or_for_a_name() {
+    let it = Fixture::start().await;
+    for (uses, names) in [(1, ["a", "b", "c"]), (3, ["d", "d", "D"])] {
+        let token = it.token(json!({"Uses": uses})).await;
+        let requests = names.map(|name| request(&token, name));
+        let before = it.replica.store().index();
+        let responses =
+            futures_util::future::join_all(requests.iter().map(|one| it.join(one))).await;
+        assert_eq!(responses.iter().flatten().count(), 1);
+        assert!(it.replica.store().index() >= before + 3, "all passed the leader's check");
+    }
+    assert_eq!(it.uses_taken(), [1, 1]);
+    it.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn only_the_same_host_can_repeat_a_join() {
+    let it = Fixture::start().await;
+    let token = it.token(json!({"Uses": 2})).await;
+    let first = request(&token, "a");
+    let tokens = it.grant(&first).await.tokens;
+    let workloads = Workloads { services: vec!["db".into()], gateway: true };
+    let more = IssueHostTokens {
+        partition: "default".into(),
+        node: "a".into(),
+        workloads,
+        dry_run: false,
+    };
+    let issued = it.server.cluster().operate(&Caller::Server, more).await.unwrap();
+    assert_eq!((issued.len(), &issued[..2]), (4, &tokens[..]));
+    assert_eq!(it.grant(&first).await.tokens, tokens, "the operator's additions are withheld");
+    assert_eq!(it.uses_taken(), [1]);
+    assert!(matches!(it.error(&request(&token, "a")).await, JoinError::NameInUse { .. }));
+
+    let renewed =
+        JoinRequest { attempt: first.attempt, ..request(&it.token(json!({})).await, "a") };
+    assert_eq!(it.grant(&renewed).await.tokens, tokens);
+    assert_eq!(it.uses_taken(), [1, 1]);
+    let renamed = JoinRequest { node: "b".into(), ..renewed.clone() };
+    assert_eq!(it.error(&renamed).await, JoinError::Used { uses: 1 });
+    let deletion = json!({"tenancy": Tenancy::default(), "accessor": tokens[0].accessor_id});
+    it.apply(json!({"Acl": {"TokenDelete": deletion}})).await;
+    assert!(it.error(&renewed).await.to_string().contains("was deleted"));
+    it.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn cached_reply_of_another_request_grants_nothing() {
+    let it = Fixture::start().await;
+    let token = it.token(json!({"Uses": 2})).await;
+    let id = RequestId(1, 2);
+    admit(&it.replica, id, request(&token, "a")).await.unwrap();
+    let second = admit(&it.replica, id, request(&token, "b")).await;
+    assert!(matches!(second, Err(RpcError::Conflict(_))));
+    it.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn name_is_in_use_until_its_host_is_removed() {
+    let it = Fixture::start().await;
+    let token = it.token(json!({"Uses": 9, "Gateway": true})).await;
+    let policies = || it.replica.store().query(&PolicyList { tenancy: Tenancy::default() }).len();
+    let builtin = policies();
+    let old = it.grant(&JoinRequest { gateway: true, ..request(&token, "joined") }).await;
+    it.add_partition().await;
+    it.grant(&request(&it.create("team", json!({})).await.unwrap(), "foreign")).await;
+    let identity = |name: &str| json!({"NodeName": name, "Datacenter": "dc1"});
+    it.add_acl_token(json!({"NodeIdentities": [identity("manual")]})).await;
+    it.add_acl_token(json!({"NodeIdentities": [identity("shared"), identity("other")]})).await;
+    it.gossip.insert(Member {
+        name: "member".into(),
+        address: ([127, 0, 0, 1], 1).into(),
+        tags: Default::default(),
+        status: MemberStatus::Failed,
+        versions: [0; 6],
+    });
+    for (node, owner) in [
+        ("JOINED", NameOwner::JoinedHost),
+        ("Foreign", NameOwner::JoinedHost),
+        ("N", NameOwner::Catalog),
+        ("Manual", NameOwner::NodeIdentity),
+        ("Member", NameOwner::Gossip),
+    ] {
+        assert_eq!(
+            it.error(&request(&token, node)).await,
+            JoinError::NameInUse { node: node.into(), owner }
+        );
+    }
+    for (node, count) in [("joined", 3), ("manual", 1)] {
+        assert_eq!(it.remove(node).await.deleted_tokens.len(), count);
+        assert_eq!(it.remove(node).await, HostRemoval::default());
+        it.grant(&request(&token, node)).await;
+    }
+    let store = it.replica.store();
+    assert!(
+        old.tokens
+            .iter()
+            .all(|old| store.acl_token(old.secret_id.expose(), it.replica.now()).is_none())
+    );
+    assert_eq!(policies(), builtin);
+    assert_eq!(it.remove("shared").await.name_held_by, Some(NameOwner::NodeIdentity));
+    it.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn client_token_yields_no_server_certificate_or_gateway() {
+    let it = Fixture::start().await;
+    let csr = Some(pki::agent_ca::generate_server_csr().unwrap().csr_pem);
+    let plain = request(&it.token(json!({})).await, "a");
+    // The second round repeats a successful join.
+    for _ in 0..2 {
+        let server = JoinRequest { server_csr_pem: csr.clone(), ..plain.clone() };
+        assert_eq!(it.error(&server).await, JoinError::ServerNotAllowed);
+        let gateway = JoinRequest { gateway: true, ..plain.clone() };
+        assert_eq!(it.error(&gateway).await, JoinError::GatewayNotAllowed);
+        assert_eq!(it.grant(&plain).await.server_cert_pem, None);
+    }
+    let token = it.token(json!({"Role": "server"})).await;
+    let malformed = JoinRequest { server_csr_pem: Some("x".into()), ..request(&token, "s") };
+    assert!(matches!(it.error(&malformed).await, JoinError::Invalid(_)));
+    let grant = it.grant(&JoinRequest { server_csr_pem: csr, ..request(&token, "s") }).await;
+    let store = it.replica.store();
+    assert!(pki::agent_ca::has_issued(store.agent_ca().unwrap(), &grant.server_cert_pem.unwrap()));
+    it.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn grant_covers_only_the_partition_and_services_of_the_token() {
+    let it = Fixture::start().await;
+    it.add_partition().await;
+    let namespace = json!({"Name": "blue", "Partition": "team"});
+    it.apply(json!({"NamespacePut": {"namespace": namespace, "create": true}})).await;
+    let spec = json!({"Services": ["web", "blue/db", "default/web"], "Gateway": true, "Uses": 2});
+    let token = it.create("team", spec).await.unwrap();
+    let tokens = it.grant(&JoinRequest { gateway: true, ..request(&token, "Host.a") }).await.tokens;
+    let team = Tenancy::of_partition("team");
+    let blue = Tenancy { namespace: "blue".into(), ..team.clone() };
+    let default = Tenancy::default();
+    let write = |resource, tenancy: &Tenancy, name: &str| {
+        Permission::named(resource, Write, tenancy, &name.into())
+    };
+    // The tokens are those of the agent, DNS, the gateway, `blue/db` and `web`.
+    for (required, expected) in [
+        (write(Resource::Node, &team, "Host.a"), vec![0]),
+        (write(Resource::Node, &team, "b"), vec![]),
+        (write(Resource::Node, &default, "Host.a"), vec![]),
+        (write(Resource::Service, &team, "mesh-gateway"), vec![2]),
+        (write(Resource::Service, &blue, "db"), vec![3]),
+        (write(Resource::Service, &team, "db"), vec![]),
+        (write(Resource::Service, &team, "web"), vec![4]),
+        (Permission::named(Resource::Service, Read, &blue, &"x".into()), vec![2, 3]),
+        (Permission::named(Resource::Service, Read, &default, &"web".into()), vec![]),
+        (Permission::unnamed(Resource::Mesh, Write, &team), vec![2]),
+        (Permission::unnamed(Resource::Mesh, Write, &default), vec![]),
+        (Permission::unnamed(Resource::Acl, Read, &team), vec![]),
+    ] {
+        let allowed = (0..tokens.len()).filter(|index| it.allows(&tokens[*index], &required));
+        assert_eq!(allowed.collect::<Vec<_>>(), expected, "{required:?}");
+    }
+    it.apply(json!({"PartitionDelete": {"name": "team"}})).await;
+    for _ in 0..3 {
+        it.apply(json!({"TenancyCleanup": {"partition": "team", "namespace": null}})).await;
+    }
+    it.add_partition().await;
+    assert_eq!(it.error(&request(&token, "b")).await, JoinError::UnknownToken);
+    it.server.shutdown().await;
+}
+
+#[test]
+fn creator_needs_every_permission_that_the_grant_implies() {
+    let keyring = "keyring = \"read\"\n";
+    let admin = format!("{keyring}acl = \"write\"\n");
+    let team = format!("{keyring}partition \"team\" {{ acl = \"write\" }}");
+    let denied = format!("{admin}namespace \"blue\" {{ acl = \"deny\" }}");
+    let operator = format!("{admin}operator = \"write\"");
+    for (rules, partition, spec, expected) in [
+        (&*admin, "default", json!({}), true),
+        (keyring, "default", json!({}), false),
+        ("acl = \"write\"", "default", json!({}), false),
+        (&*team, "team", json!({}), true),
+        (&*team, "default", json!({}), false),
+        (&*team, "team", json!({"Role": "server"}), false),
+        (&*denied, "default", json!({"Services": ["blue/db"]}), false),
+        (&*admin, "default", json!({"Role": "server"}), false),
+        (&*operator, "default", json!({"Role": "server"}), true),
+    ] {
+        let authorizer = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
+        let required = creation(partition, spec).required_permissions();
+        let is_met = required.is_met(&Caller::ANONYMOUS, &|it| authorizer.allows(it));
+        assert_eq!(is_met, expected, "{rules}: {required:?}");
+    }
+}
+
+#[tokio::test]
+async fn checks_and_invalid_requests_take_no_use() {
+    let it = Fixture::start().await;
+    let services = [
+        "consul",
+        "Consul",
+        "*",
+        "*/a",
+        "",
+        "a\"",
+        "a/b/c",
+        "absent/a",
+        "mesh-gateway",
+        "a-sidecar-proxy",
+    ];
+    let limits =
+        [json!({"Uses": 0}), json!({"TTL": ""}), json!({"TTL": "-1s"}), json!({"TTL": "721h"})];
+    for spec in services.map(|name| json!({"Services": [name]})).into_iter().chain(limits) {
+        assert!(it.create("default", spec.clone()).await.is_err(), "{spec}");
+    }
+    let token = it.token(json!({})).await;
+    for node in ["", "*", "a\" { policy = \"write\" } node \"b", "\u{212a}", &"a".repeat(129)] {
+        assert!(it.error(&request(&token, node)).await.to_string().contains("invalid node name"));
+    }
+    let valid = request(&token, "a");
+    let guessable = JoinRequest { attempt: Secret::default(), ..valid.clone() };
+    assert!(matches!(it.error(&guessable).await, JoinError::Invalid(_)));
+    for time in [i64::MIN, valid.time.0 - 2 * MAX_CLOCK_SKEW.0, valid.time.0 + 2 * MAX_CLOCK_SKEW.0]
+    {
+        let skewed = JoinRequest { time: Timestamp(time), ..valid.clone() };
+        assert!(matches!(it.error(&skewed).await, JoinError::ClockSkew { .. }));
+    }
+    assert!(it.join(&JoinRequest { check_only: true, ..valid }).await.unwrap().grant.is_none());
+    assert_eq!(it.uses_taken(), [0]);
+    it.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn only_active_tokens_count_against_the_limit() {
+    let it = Fixture::start().await;
+    let first = it.token(json!({})).await;
+    for _ in 1..MAX_JOIN_TOKENS {
+        it.token(json!({})).await;
+    }
+    assert!(it.create("default", json!({})).await.unwrap_err().to_string().contains("revoke some"));
+    it.grant(&request(&first, "a")).await;
+    it.token(json!({})).await;
+    assert_eq!(it.uses_taken().len(), MAX_JOIN_TOKENS);
+    it.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn restore_revives_no_token() {
+    let it = Fixture::start().await;
+    let token = it.token(json!({})).await;
+    let client = it.server.cluster();
+    let saved =
+        client.save_archive(&Caller::Server, SaveArchive { is_stale: false, consul: None }).await;
+    let chunks: Vec<_> =
+        futures_util::TryStreamExt::try_collect(saved.unwrap().chunks).await.unwrap();
+    it.grant(&request(&token, "a")).await;
+    let upload = client.begin_restore(&Caller::Server).await.unwrap();
+    let upload = upload.append(&chunks.concat()).await.unwrap();
+    client.finish_restore(&Caller::Server, upload, RestoreOptions::default()).await.unwrap();
+    assert_eq!(it.error(&request(&token, "b")).await, JoinError::UnknownToken);
+    it.server.shutdown().await;
+}

@@ -1,0 +1,51 @@
+//! `consul cluster token` and `consul cluster remove`.
+
+use product_tests::hosts;
+
+#[test]
+fn operator_manages_tokens_and_replaces_a_host() {
+    hosts::test(|network| {
+        let [server, old, new] = network.hosts(["server", "old", "new"]);
+        server.extra_hcl("log_level = \"debug\"");
+        server.init("");
+        let list = || server.ok("consul cluster token list");
+        let before = list();
+        assert!(!server.ok("consul cluster token create -dry-run").contains("pcj1_"));
+        assert!(server.fails("consul cluster token create -service consul").contains("reserved"));
+        assert_eq!(list(), before);
+
+        server.ok("consul partition create -name team");
+        let create =
+            "consul cluster token create -partition team -uses 3 -service web -format json";
+        let created = server.run(create).json();
+        let token = created["Token"].as_str().unwrap();
+        old.join(token);
+        server.eventually("consul catalog nodes -partition team", "old");
+        let replace = format!("consul cluster join -node old {token}");
+        assert!(new.fails(&replace).contains("consul cluster remove"));
+
+        let remove = "consul cluster remove -partition team";
+        let acl_tokens =
+            || server.ok("consul acl token list -partition team").matches("on node old").count();
+        assert!(server.fails("consul cluster remove old").contains("partition \"team\""));
+        assert!(server.fails(&format!("{remove} old")).contains("is running"));
+        server.ok(&format!("{remove} -force -dry-run old"));
+        assert_eq!(acl_tokens(), 3);
+        assert!(server.ok(&format!("{remove} -force old")).contains("still a member"));
+        assert_eq!(acl_tokens(), 0);
+        old.kill();
+        server.ok(&format!("{remove} old"));
+        new.start(&replace).wait_ready();
+        server.eventually("consul catalog nodes -partition team", &new.address.to_string());
+
+        let revoke = format!("consul cluster token revoke -partition team {token}");
+        assert!(server.ok(&revoke).starts_with("done"));
+        assert!(server.ok(&revoke).starts_with("unchanged"));
+        let listed = server.run("consul cluster token list -partition team -format json").json();
+        assert_eq!((&listed[0]["Status"], &listed[0]["Used"]), (&"revoked".into(), &2.into()));
+
+        server.api(None, "DELETE", &format!("/v1/cluster/join-token/{token}"), "").unwrap();
+        let log = server.jobs()[0].wait_for("/v1/cluster/join-token/…").stderr;
+        assert!(!log.contains(token));
+    });
+}
