@@ -155,7 +155,8 @@ pub struct StoredJoinToken {
     pub secret_hash: Str,
 }
 
-/// The HTTP response with a new token. It has no `Debug`, because the text holds the secret.
+/// The HTTP response with a new token.
+#[allow(missing_debug_implementations, reason = "the text holds the secret")]
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CreatedJoinToken {

@@ -38,6 +38,7 @@ fn request(token: &JoinToken, node: &str) -> JoinRequest {
         server_csr_pem: None,
         gateway: false,
         check_only: false,
+        listeners: Vec::new(),
         time: Timestamp::from_millis(rt::unix_millis()),
     }
 }
