@@ -1,8 +1,9 @@
 //! Tests of the commands that set up clusters and services, on hosts in network namespaces.
 
+mod backup;
 mod certificates;
 mod connect_run;
 mod harness;
+mod join_tokens;
 mod processes;
 mod quick_start;
-mod join_tokens;

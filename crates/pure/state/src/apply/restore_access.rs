@@ -96,8 +96,10 @@ fn keep_host(
     tx.put(|store| &mut store.joined_hosts, key.clone(), host.clone());
     let mut result = Ok(());
     for token in &host.tokens {
-        if let Some(token) = running.acl_token(token.secret_id.expose(), tx.now()) {
-            result = result.and(copy_token(tx, running, &token).map(drop));
+        if let Some(token) = running.acl_token(token.secret_id.expose(), tx.now())
+            && let Err(error) = copy_token(tx, running, &token)
+        {
+            result = Err(error);
         }
     }
     result
