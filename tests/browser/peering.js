@@ -1,7 +1,9 @@
 //! Establishing and deleting a peering by following Consul's tutorials.
 
+import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { findViolations } from "./audit.js";
 import { assertNoPageErrors, open } from "./browser.js";
 import { first, second } from "./cluster.js";
 import { expect } from "./expect.js";
@@ -39,6 +41,40 @@ test("the form reports an invalid peer name and an invalid token", async () => {
   await expect(dialog.getByRole("alert")).isVisible();
   await secondPage.close();
   await deletePeering(firstPage, first, "cluster-03");
+});
+
+test("the token dialog previews and adds exports and intentions, but overrides no denial", async () => {
+  const entry = "/v1/config/service-intentions/ledger";
+  const callers = async () => (await first.request("GET", entry)).Sources.map((/** @type {any} */ it) => `${it.Action} ${it.Name}`);
+  await first.request("PUT", "/v1/config", { Kind: "service-intentions", Name: "ledger", Sources: [{ Name: "batch", Peer: "partner", Action: "deny" }] });
+  const page = await open({ width: 360, height: 640 });
+  await page.goto(first.page("peers?add=generate"));
+  const dialog = page.getByRole("dialog");
+  const press = (/** @type {string} */ name) => dialog.getByRole("button", { name }).click();
+  await page.getByLabel("Name of peer").fill("partner");
+  await page.getByLabel("Services to export").fill("ledger");
+  await page.getByLabel("Allowed callers").fill("web, batch");
+  assert.match((await dialog.textContent()) ?? "", /-name partner -export ledger -allow web -allow batch/);
+  await press("Generate token");
+  await expect(dialog.getByRole("alert").getByText("denial of peer:partner/batch => ledger")).isVisible();
+
+  await page.getByLabel("Allowed callers").fill("cart");
+  await press("Preview");
+  await expect(dialog.getByText("Allow cart in partner to call ledger")).isVisible();
+  await expect(dialog.getByText("no service ledger is registered")).isVisible();
+  assert.ok(await dialog.evaluate((it) => it.getBoundingClientRect().bottom <= innerHeight && it.scrollWidth <= it.clientWidth));
+  assert.deepEqual(await findViolations(page), []);
+  assert.deepEqual(await callers(), ["deny batch"]);
+
+  await page.getByLabel("Allowed callers").fill("web");
+  await expect(dialog.getByText("Planned, not applied yet")).isHidden();
+  await press("Generate token");
+  await press("Copy token");
+  await expect(dialog.getByText("Export ledger to partner")).isVisible();
+  assert.deepEqual(await callers(), ["deny batch", "allow web"]);
+  assert.deepEqual(await first.request("GET", "/v1/exported-services"), [{ Service: "ledger", Consumers: { Peers: ["partner"] } }]);
+  for (const path of [entry, "/v1/config/exported-services/default", "/v1/peering/partner"]) await first.request("DELETE", path);
+  assertNoPageErrors();
 });
 
 test("deleting a peering removes it locally and terminates it in the peer", async () => {

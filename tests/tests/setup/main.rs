@@ -7,3 +7,4 @@ mod harness;
 mod join_tokens;
 mod processes;
 mod quick_start;
+mod peer_access;

@@ -95,3 +95,14 @@ fn dns_call_reports_the_failing_check_and_dials_nothing() {
     assert!(dns::addresses(&instances).is_empty());
     assert_eq!(dns::instances(&api, &[], &Nearby::default()).finding().status, Status::Unknown);
 }
+
+#[test]
+fn stale_health_of_several_hops_is_one_finding() {
+    let stale = |summary| Finding::warning("health.stale", summary);
+    let mut trail = Trail::default();
+    trail.extend(["gateways", "v1", "v2", "gateways", "v2"].map(stale)).unwrap();
+    let in_peer = stale("v1").actor("west");
+    trail.push(in_peer.clone()).unwrap();
+    let merged = stale("gateways").detail("Also, v1.").detail("Also, v2.");
+    assert_eq!(trail.findings(), [merged, in_peer]);
+}
