@@ -27,7 +27,7 @@ pub struct JoinRequest {
     pub gateway: bool,
     /// Runs the checks, but changes and grants nothing.
     pub check_only: bool,
-    /// Addresses on which the host listens during a check, so that the server can detect a firewall.
+    /// Addresses on which the host listens during a check, so that a server can detect a firewall.
     #[serde(default)]
     pub listeners: Vec<std::net::SocketAddr>,
     /// The host's clock.

@@ -57,9 +57,14 @@ impl Subcommand for Create {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::CLIENT_PARTITION);
         self.output.bind(set);
-        set.optional_string(&mut self.role, "role", "Either client or server. Default: client.");
+        set.optional_string(
+            &mut self.role,
+            "role",
+            "string",
+            "Either client or server. Default: client.",
+        );
         set.string(&mut self.description, "description", "Note to show in the list of tokens.");
-        set.optional_string(&mut self.ttl, "ttl", "Lifetime, up to 720h. Default: 1h.");
+        set.optional_string(&mut self.ttl, "ttl", "duration", "Lifetime, up to 720h. Default: 1h.");
         set.optional_uint(&mut self.uses, "uses", "Number of hosts that may join. Default: 1.");
         set.list(
             &mut self.services,
