@@ -14,7 +14,7 @@ use model::{
 
 use super::txn::operation_permissions;
 use crate::{
-    Command, Key, Store,
+    Command, GatewayId, Key, Store,
     keys::{check_key, node_key, query_key, service_export_key, service_key},
 };
 
@@ -56,18 +56,7 @@ impl Command {
                     .map(|operation| operation_permissions(operation, store))
                     .collect(),
             ),
-            Self::GatewayVerify(gateway) => {
-                let partition = Tenancy::of_partition(&gateway.tenancy.partition);
-                Required::All(vec![
-                    Permission::named(
-                        Resource::Service,
-                        Write,
-                        &gateway.tenancy,
-                        gateway.service.as_shared(),
-                    ),
-                    Permission::unnamed(Resource::Mesh, Read, &partition),
-                ])
-            }
+            Self::GatewayVerify(gateway) => gateway_permissions(gateway),
             Self::ConfigPut { tenancy, entry, .. } => required_to_write(tenancy, entry),
             Self::ConfigDelete { tenancy, kind, name, .. } => {
                 required_to_delete(tenancy, kind, name)
@@ -147,6 +136,14 @@ impl Command {
             | Self::RaiseApplyVersion { .. } => Required::ServerOnly,
         }
     }
+}
+
+fn gateway_permissions(gateway: &GatewayId) -> Required {
+    let partition = Tenancy::of_partition(&gateway.tenancy.partition);
+    Required::All(vec![
+        Permission::named(Resource::Service, Write, &gateway.tenancy, gateway.service.as_shared()),
+        Permission::unnamed(Resource::Mesh, Read, &partition),
+    ])
 }
 
 /// Returns `true` if the stored namespace has default policies or roles.
