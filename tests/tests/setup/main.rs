@@ -5,6 +5,7 @@ mod certificates;
 mod connect_run;
 mod harness;
 mod join_tokens;
+mod init_and_join;
 mod processes;
 mod quick_start;
 mod peer_access;

@@ -19,6 +19,7 @@ mod help;
 mod host;
 mod input;
 mod manual;
+mod outcome;
 mod output;
 mod reference;
 mod registry;

@@ -3,6 +3,5 @@
 pub(crate) mod columns;
 pub(crate) mod findings;
 pub(crate) mod go_json;
-pub(crate) mod outcome;
 pub(crate) mod progress;
 pub(crate) mod terminal;

@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
-use crate::output::outcome::OutcomeFlags;
+use crate::outcome::OutcomeFlags;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 

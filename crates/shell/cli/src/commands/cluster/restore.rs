@@ -14,7 +14,7 @@ use troubleshoot::report::Finding;
 use crate::client::{Client, Upload};
 use crate::commands::snapshot::source;
 use crate::environment::Environment;
-use crate::output::outcome::Outcome;
+use crate::outcome::Outcome;
 use crate::report::{Failure, ResultExt};
 
 /// A verified backup.

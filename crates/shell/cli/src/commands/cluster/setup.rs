@@ -22,7 +22,7 @@ use crate::commands::connect::HostGateway;
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
 use crate::host::{Host, Processes, SavedTokens};
-use crate::output::outcome::{Outcome, OutcomeFlags};
+use crate::outcome::{Outcome, OutcomeFlags};
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::Invocation;
 

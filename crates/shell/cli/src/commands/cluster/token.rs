@@ -10,9 +10,9 @@ use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::commands::peering::{FORMAT_HELP, Format, parse_format};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
+use crate::outcome::OutcomeFlags;
 use crate::output::columns;
 use crate::output::go_json::Layout;
-use crate::output::outcome::OutcomeFlags;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 

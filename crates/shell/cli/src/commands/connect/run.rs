@@ -20,7 +20,7 @@ use crate::environment::Environment;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::host::has_packaged_units;
-use crate::output::outcome::{Outcome, OutcomeFlags};
+use crate::outcome::{Outcome, OutcomeFlags};
 use crate::report::{Console, Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 

@@ -10,8 +10,8 @@ use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{ApiErrorKind, ClientError};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
+use crate::outcome::Outcome;
 use crate::output::go_json::Layout;
-use crate::output::outcome::Outcome;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, Subcommand};
 

@@ -10,7 +10,7 @@ use troubleshoot::report::{Finding, Status};
 use super::registration::{Ports, Upstream, sidecar_id};
 use crate::client::Client;
 use crate::commands::connect::readiness;
-use crate::output::outcome::Outcome;
+use crate::outcome::Outcome;
 use crate::report::Failure;
 
 /// Time for a new registration's checks to run, or for its state to reach the servers.

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::commands::connect::proxy::from_flags::parse_upstream;
-use crate::output::outcome::Outcome;
+use crate::outcome::Outcome;
 use crate::report::{Failure, ResultExt};
 
 const LOOPBACK: &str = "127.0.0.1";

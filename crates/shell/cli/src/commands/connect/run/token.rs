@@ -7,7 +7,7 @@ use super::local_node::LocalNode;
 use crate::client::flags::ClientFlags;
 use crate::client::{self, Client, ClientError, flag_or_env};
 use crate::host::SavedTokens;
-use crate::output::outcome::Outcome;
+use crate::outcome::Outcome;
 use crate::report::{Failure, ResultExt};
 use crate::subcommand::Invocation;
 
