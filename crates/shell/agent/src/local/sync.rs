@@ -159,7 +159,7 @@ async fn sync_forever(local: &Local, catalog: &impl Catalog) {
                 continue;
             }
             Err(SyncError::Transient(error)) => {
-                if started.elapsed() >= STARTUP_GRACE {
+                if Instant::now() >= started + STARTUP_GRACE {
                     progress.warn(format!(
                         "failed to sync local services and checks to the catalog; will retry: \
                          {error}"

@@ -57,7 +57,7 @@ impl PinnedClient {
         &mut self,
         request: &JoinRequest,
     ) -> Result<(JoinAccepted, IpAddr), Failure> {
-        let start = Instant::now();
+        let deadline = Instant::now() + self.timeout;
         loop {
             let mut causes = Vec::new();
             let mut is_transient = false;
@@ -76,7 +76,7 @@ impl PinnedClient {
                     }
                 }
             }
-            if !is_transient || start.elapsed() >= self.timeout {
+            if !is_transient || Instant::now() >= deadline {
                 let lines =
                     causes.iter().map(|(at, cause)| format!("Cannot join at {at}: {cause}"));
                 return Err(Failure::new(lines.collect::<Vec<_>>().join("\n")));
