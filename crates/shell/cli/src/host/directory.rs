@@ -87,19 +87,6 @@ impl Directory {
         renamed.map_err(|error| self.failure("writing", name, &error))
     }
 
-    /// Removes a file, if it exists.
-    pub(crate) fn remove(&self, name: &str) -> Result<(), Failure> {
-        let remove = || -> io::Result<()> {
-            Ok(unlinkat(self.open(false)?, entry_name(name)?, AtFlags::empty())?)
-        };
-        match remove() {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(self.failure("removing", name, &error))
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Opens or creates a private file for appending.
     pub(super) fn append(&self, name: &str) -> Result<File, Failure> {
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::APPEND;
@@ -233,7 +220,7 @@ mod tests {
             directory.read("file").unwrap_err(),
             directory.create("file", "new", 0o600).unwrap_err(),
             below.create("other", "new", 0o600).unwrap_err(),
-            below.remove("target").unwrap_err(),
+            below.read("target").unwrap_err(),
         ] {
             assert!(error.to_string().contains("symbolic link"), "{error}");
         }

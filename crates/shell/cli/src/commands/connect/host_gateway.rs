@@ -41,11 +41,11 @@ impl fmt::Display for HostGateway {
 impl HostGateway {
     pub(crate) const FLAG_HELP: &str = "Also run a mesh gateway, which peers reach at this \
         address, as HOST or HOST:PORT. The default port is 8443. Peering and calls to peers then \
-        use the gateways.";
+        use the gateways. With `none`, the command no longer starts the gateway.";
 
-    /// Parses the flag. Returns `None` if it is empty.
+    /// Parses the flag. Returns `None` if it is empty or `none`.
     pub(crate) fn parse(flag: &str, interfaces: &[Interface]) -> Result<Option<Self>, Failure> {
-        if flag.is_empty() {
+        if matches!(flag, "" | "none") {
             return Ok(None);
         }
         let text = if flag.contains([':', '{']) { flag.to_owned() } else { format!("{flag}:") };
