@@ -85,9 +85,7 @@ impl Subcommand for Init {
             self.check_repeat(&setup, &identity)?;
             let Record { backup: saved, is_complete, .. } = &setup.record;
             restore::check_repeat(saved.as_deref(), backup.as_ref(), *is_complete)?;
-            if !self.shared.gateway.is_empty() {
-                setup.record.gateway = self.shared.gateway;
-            }
+            setup.record.gateway = self.shared.gateway(&setup.record.gateway);
         } else {
             setup.record = self.plan(&setup, call.environment, servers, backup.as_ref())?;
             setup.save()?;
@@ -197,7 +195,7 @@ impl Init {
             pending,
             servers,
             services: self.services,
-            gateway: self.shared.gateway,
+            gateway: self.shared.gateway(""),
             backup: backup.map(|backup| backup.id().to_owned()),
             ..Record::default()
         })

@@ -127,10 +127,9 @@ impl Join {
             )));
         };
         let mut differences = setup.differences(&self.shared, identity);
-        if setup.record.gateway.is_empty() {
-            differences.compare("-gateway", "", &self.shared.gateway);
-        } else if !self.shared.gateway.is_empty() {
-            setup.record.gateway.clone_from(&self.shared.gateway);
+        setup.record.gateway = self.shared.gateway(&setup.record.gateway);
+        if setup.record.acl_token(&TokenPurpose::Gateway).is_none() {
+            differences.compare("-gateway", "", &setup.record.gateway);
         }
         if let Some(token) = token.filter(|token| *token.id != *used.id) {
             differences.compare("the datacenter", &identity.datacenter, &token.datacenter);
@@ -170,7 +169,7 @@ impl Join {
             attempt: Secret::new(attempt.clone()),
             node: self.shared.node_name()?.as_str().into(),
             server_csr_pem: csr.as_ref().map(|csr| csr.csr_pem.clone()),
-            gateway: !self.shared.gateway.is_empty(),
+            gateway: !self.shared.gateway("").is_empty(),
             check_only: true,
             listeners: Vec::new(),
             time: Timestamp::default(),
@@ -229,7 +228,7 @@ impl Join {
             record.servers = info.uses.saturating_add(1);
         }
         record.services = info.services.iter().map(ToString::to_string).collect();
-        record.gateway.clone_from(&self.shared.gateway);
+        record.gateway = self.shared.gateway("");
         record.identity = Some(identity);
         setup.record = record;
         setup.save()

@@ -35,7 +35,7 @@ const CONCURRENT: &str = "Another `consul cluster init` or `join` is setting up 
 pub(super) struct SetupFlags {
     node: String,
     bind: String,
-    pub(super) gateway: String,
+    gateway: String,
     foreground: bool,
     timeout: Option<GoDuration>,
     output: OutcomeFlags,
@@ -67,6 +67,15 @@ impl SetupFlags {
             "Maximum time to wait for the cluster in each step. Default: 60s.",
         );
         self.output.bind(set);
+    }
+
+    /// Returns the gateway's address, or an empty text. Without the flag, `saved` still applies.
+    pub(super) fn gateway(&self, saved: &str) -> String {
+        match self.gateway.as_str() {
+            "" => saved.to_owned(),
+            "none" => String::new(),
+            address => address.to_owned(),
+        }
     }
 
     pub(super) fn node_name(&self) -> Result<String, Failure> {
@@ -104,7 +113,7 @@ impl Setup {
         // These variables may describe another cluster, which must not get this one's tokens.
         environment.variables.retain(|name, _| !name.starts_with("CONSUL_"));
         let interfaces = (environment.list_interfaces)();
-        HostGateway::parse(&flags.gateway, &interfaces)?;
+        HostGateway::parse(&flags.gateway(""), &interfaces)?;
         let timeout = flags.timeout.unwrap_or(DEFAULT_TIMEOUT).to_std().filter(|it| !it.is_zero());
         let mut setup = Self {
             outcome: flags.output.start()?,
@@ -188,10 +197,6 @@ impl Setup {
         differences.compare("-node", &identity.node, &flags.node);
         let bind = self.bind.map(|address| address.to_string()).unwrap_or_default();
         differences.compare("-bind", identity.address, &bind);
-        // The gateway's address may be the reason why the earlier run failed.
-        if self.record.is_complete && !self.record.gateway.is_empty() {
-            differences.compare("-gateway", &self.record.gateway, &flags.gateway);
-        }
         differences
     }
 
