@@ -37,7 +37,7 @@ pub struct RotateAgentCa;
 
 fn stored(replica: &Replica) -> Result<(AgentCa, &AgentCaLink), RpcError> {
     let link = replica.options().links.agent_ca.as_deref();
-    replica.store().agent_ca().cloned().zip(link).ok_or_else(|| {
+    state::query::agent_ca(&replica.store()).cloned().zip(link).ok_or_else(|| {
         invalid_request(
             "the servers do not manage the agent CA, which only `consul cluster init` sets up; to \
              replace your own CA, see \"Agent certificates\" in the manual",
@@ -55,7 +55,7 @@ pub(crate) async fn import(replica: &Replica) -> Result<(), RpcError> {
 
 pub(crate) fn awaiting_import(replica: &Replica) -> Option<AgentCa> {
     let link = replica.options().links.agent_ca.as_ref()?;
-    link.first.lock().clone().filter(|_| replica.store().agent_ca().is_none())
+    link.first.lock().clone().filter(|_| state::query::agent_ca(&replica.store()).is_none())
 }
 
 /// Begins a rotation, and returns the generation that it leads to.

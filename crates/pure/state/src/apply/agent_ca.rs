@@ -6,7 +6,7 @@ use super::transaction::Transaction;
 use crate::{Key, Reply};
 
 pub(super) fn apply(tx: &mut Transaction<'_>, change: &AgentCaChange) -> Reply {
-    let next = change.apply_to(tx.store.agent_ca());
+    let next = change.apply_to(crate::query::agent_ca(tx.store));
     let is_applied = next.is_some();
     if let Some(next) = next {
         put(tx, next);

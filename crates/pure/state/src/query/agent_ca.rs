@@ -32,9 +32,7 @@ impl StoreQuery for TrustedCasGet {
     }
 }
 
-impl Store {
-    /// Returns the agent CA, with its private key.
-    pub fn agent_ca(&self) -> Option<&AgentCa> {
-        self.agent_ca.get(&Key::of(&[])).map(|ca| &**ca)
-    }
+/// Returns the agent CA, with its private key.
+pub fn agent_ca(store: &Store) -> Option<&AgentCa> {
+    store.agent_ca.get(&Key::of(&[])).map(|ca| &**ca)
 }

@@ -88,7 +88,7 @@ impl ManagedFiles {
         let wait = MAX_WAIT.min(link.cert_ttl / 16);
         loop {
             let watch = server.cached_result(&TrustedCasGet);
-            let stored = server.store().agent_ca().cloned();
+            let stored = state::query::agent_ca(&server.store()).cloned();
             let result = self.renew(stored, link).await;
             self.report(result);
             match watch {

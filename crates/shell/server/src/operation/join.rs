@@ -99,7 +99,7 @@ fn hash_new_secret(secret: &Secret<String>) -> Result<Str, RpcError> {
 }
 
 fn agent_ca<'s>(replica: &Replica, store: &'s Store) -> Result<&'s AgentCa, RpcError> {
-    store.agent_ca().filter(|_| replica.options().acl.enabled).ok_or_else(|| {
+    state::query::agent_ca(store).filter(|_| replica.options().acl.enabled).ok_or_else(|| {
         invalid_request(
             "join tokens need ACLs and the agent CA that `consul cluster init` creates; add hosts \
              to this cluster with configuration files or auto_config",

@@ -149,7 +149,11 @@ pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup)
     {
         let servers = link.progress.lock().clone();
         let store = server.store();
-        findings.extend(troubleshoot::cluster::agent_ca::findings(store.agent_ca(), &servers, now));
+        findings.extend(troubleshoot::cluster::agent_ca::findings(
+            state::query::agent_ca(&store),
+            &servers,
+            now,
+        ));
     }
     if let Some(server) = leader.filter(|_| agent.cluster().acls_enabled()) {
         findings.extend(token_findings(server, caller, now));

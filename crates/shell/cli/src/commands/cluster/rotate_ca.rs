@@ -98,7 +98,7 @@ async fn wait(client: &Client, timeout: Duration) -> Result<AgentCaStatus, Failu
     let start = Instant::now();
     loop {
         let status = client.get(STATUS_PATH).fetch::<AgentCaStatus>().await;
-        if status.as_ref().is_ok_and(is_complete) || start.elapsed() >= timeout {
+        if status.as_ref().is_ok_and(is_complete) || Instant::now() - start >= timeout {
             return status.context("The rotation has begun, but its state cannot be read");
         }
         sleep(POLL_INTERVAL).await;

@@ -263,7 +263,10 @@ async fn client_token_yields_no_server_certificate_or_gateway() {
     assert!(matches!(it.error(&malformed).await, JoinError::Invalid(_)));
     let grant = it.grant(&JoinRequest { server_csr_pem: csr, ..request(&token, "s") }).await;
     let store = it.replica.store();
-    assert!(pki::agent_ca::has_issued(store.agent_ca().unwrap(), &grant.server_cert_pem.unwrap()));
+    assert!(pki::agent_ca::has_issued(
+        state::query::agent_ca(&store).unwrap(),
+        &grant.server_cert_pem.unwrap()
+    ));
     it.server.shutdown().await;
 }
 
