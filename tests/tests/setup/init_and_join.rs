@@ -241,7 +241,16 @@ fn hosts_restart_in_any_order_and_without_the_first_server() {
             assert_contains(&job.wait_ready().stdout, &["reaches its leader"]);
         }
         client.eventually("consul cluster join", "reaches its leader");
-        s1.ok("rm .config/consul/tokens/management.token");
-        assert_contains(&s1.init("").stdout, &["reaches its leader", "no valid management token"]);
+        // Without its log, the first server must rejoin instead of creating a second cluster.
+        s1.ok("rm -r .local/share/consul/{raft,serf}");
+        s1.ok("mv .config/consul/tokens/management.token .");
+        let restart = s1.start("consul cluster init");
+        // The others would contact it only at their next attempt to reconnect.
+        let token = s1.home.join("management.token");
+        s2.eventually(&format!("consul join -token-file {} 10.0.0.1", token.display()), "");
+        assert_contains(
+            &restart.wait_ready().stdout,
+            &["reaches its leader", "no valid management token"],
+        );
     });
 }

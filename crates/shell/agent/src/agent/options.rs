@@ -45,6 +45,7 @@ pub(super) fn server_options(
         metrics: Arc::clone(metrics),
         links: links.clone(),
         bootstrap: match config.raft.mode {
+            BootstrapMode::Alone if has_created_cluster(config) => Bootstrap::Join,
             BootstrapMode::Alone if crate::gossip::may_find_cluster(config) => Bootstrap::Expect(1),
             BootstrapMode::Alone => Bootstrap::Alone,
             BootstrapMode::Expect(servers) => Bootstrap::Expect(servers),
@@ -57,6 +58,13 @@ pub(super) fn server_options(
         reconnect_timeout: config.gossip.reconnect_timeout,
         max_apply_version: config.raft.max_apply_version,
     }
+}
+
+/// Returns `true` once the agent CA's key has moved from its file into the Raft log. If that log is
+/// then lost, electing itself would make the server of `cluster init` a second cluster.
+fn has_created_cluster(config: &AgentConfig) -> bool {
+    let key = config.agent_ca.as_ref().map(|ca| ca.directory.join(model::agent_ca::CA_KEY_FILE));
+    !config.can_self_elect() && key.is_some_and(|key| !key.exists())
 }
 
 pub(super) const fn snapshot_schedule(config: &AgentConfig) -> raft::SnapshotSchedule {

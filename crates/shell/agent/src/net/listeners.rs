@@ -70,6 +70,7 @@ impl ClusterSockets {
             config.server
                 && config.raft.mode == BootstrapMode::Alone
                 && !config.join.is_configured
+                && config.agent_ca.is_none()
                 && !has_former_members(config)
         };
         match Self::bind_at(config, rpc, gossip) {

@@ -101,7 +101,11 @@ impl LocalAgent {
             Ok(leader) if leader.is_empty() => Err("this agent knows none".to_owned()),
             result => result.map(drop).map_err(|error| error.to_string()),
         };
-        self.wait(call, "a leader", attempt).await
+        // A client agent without a valid token gets no certificate, and only its log shows why.
+        let removed = ". If the agent logs \"ACL not found\" instead, this host was removed; move its \
+                       files away and join with a new token";
+        let result = self.wait(call, "a leader", attempt).await;
+        result.map_err(|failure| failure.append(if self.is_server { "" } else { removed }))
     }
 
     /// Waits until the leader has marked the node alive, which takes gossip, TLS and, for a server,
@@ -132,6 +136,8 @@ impl LocalAgent {
         let finding = Finding::ok("setup", summary);
         Ok(if self.is_server && !voters.contains(&self.rpc.to_string()) {
             finding.detail("It is a non-voter until it has been healthy for 10 s, by default.")
+        } else if !self.is_server && voters.len() < 3 {
+            finding.detail("With fewer than three voters, the cluster tolerates no server failure.")
         } else {
             finding
         })
