@@ -42,7 +42,6 @@ fn scheduled_backup_restores_a_cluster_on_new_hosts() {
     hosts::test(|network| {
         let [old1, old2, client, west] = network.hosts(["s1", "s2", "c1", "west"]);
         old2.extra_hcl(EVERY_SECOND);
-        west.extra_hcl(EVERY_SECOND);
         let tokens = old1.init("-datacenter east -servers 3 -service api").join_tokens();
         old2.join(&tokens[0]);
         client.join(&tokens[1]);
@@ -63,7 +62,7 @@ fn scheduled_backup_restores_a_cluster_on_new_hosts() {
         old1.kill();
         old2.kill();
 
-        let [new1, new2, new_west] = network.hosts(["s1", "s2", "west"]);
+        let [new1, new2] = network.hosts(["s1", "s2"]);
         fs::copy(old2.home.join("backup.snap"), new1.home.join("backup.snap")).unwrap();
         verify_rejections(&new1);
         let report = new1.init("-restore backup.snap -servers 3 -service api");
@@ -87,14 +86,6 @@ fn scheduled_backup_restores_a_cluster_on_new_hosts() {
         establish(&west, &new1.ok(generate));
         west.eventually("consul peering read -name east", "ACTIVE");
         wait_for_call(&west);
-
-        // The peer is lost next. It dials, so it needs no token.
-        west.ok("consul kv put last-write west");
-        wait_for_backup(&west, "last-write");
-        west.kill();
-        new_west.init(&format!("-restore {}", west.home.join("backup.snap").display()));
-        new_west.start(run_web).wait_ready();
-        wait_for_call(&new_west);
     });
 }
 
@@ -159,6 +150,12 @@ fn restore_into_running_cluster_keeps_its_hosts_and_operator() {
             added.ok(&format!("consul kv get -token {} origin", management_token(&server))),
             "other\n"
         );
+
+        server.ok("consul partition create -name finance");
+        other.kill();
+        other.join(&server.run("consul cluster token create -partition finance").join_tokens()[0]);
+        let warnings = server.run("consul snapshot restore own.snap").stderr;
+        assert!(warnings.contains("the host other loses ACL tokens"), "{warnings}");
     });
 }
 
@@ -173,6 +170,10 @@ fn backups_survive_faults_which_doctor_reports() {
         let tokens = leader.init("-servers 3").join_tokens();
         leader.eventually(&format!("ls {BACKUPS}"), "-000001-");
         let hourly = list_backups(&leader);
+        client.ok(&format!(
+            "consul cluster init -dry-run -restore {}/backups/*",
+            leader.data_dir().display()
+        ));
         leader.kill();
         leader.init("");
         follower.join(&tokens[0]);

@@ -118,6 +118,10 @@ impl Backups {
         if let Some(remaining) = remaining.filter(|_| !is_restored) {
             return Ok(remaining);
         }
+        // Until the first leader has registered itself, the store does not name its datacenter.
+        if state::restore::server_nodes(&server.store()).is_empty() {
+            return Err(BackupError::NoLeader);
+        }
         let client = server.cluster();
         let request = SaveArchive { is_stale: false, consul: None };
         let mut archive = match client.save_archive(&Caller::Server, request).await {
