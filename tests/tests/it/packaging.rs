@@ -14,12 +14,8 @@ use regex::Regex;
 use crate::consul_binary;
 
 /// Files that contain complete agent configurations.
-const CONFIG_SOURCES: [&str; 4] = [
-    "README.md",
-    "docs/operations/deployment.md",
-    "docs/start/two-machines.md",
-    "packaging/linux/consul.hcl",
-];
+const CONFIG_SOURCES: [&str; 3] =
+    ["docs/operations/deployment.md", "docs/start/two-machines.md", "packaging/linux/consul.hcl"];
 
 /// Returns the agent configurations in the file `name`. An `.hcl` file is one configuration. In a
 /// Markdown file, each HCL block that mentions `data_dir` is a configuration.

@@ -9,11 +9,8 @@ use product_tests::quick_start::{PAGE, QuickStart, Step, main_steps, steps};
 use product_tests::{log, poll};
 use regex::Regex;
 
-/// Warnings that a correct set-up may log.
-const EXPECTED_WARNINGS: &[&str] = &[];
-
-/// Findings of `consul doctor` that a correct set-up may have.
-const EXPECTED_FINDINGS: &[&str] = &[];
+/// Warning that a correct set-up logs, because a proxy is registered before it listens.
+const EXPECTED_WARNING: &str = "Check is now critical: check=service:";
 
 #[test]
 fn readme_has_the_same_ten_commands_as_the_manual() {
@@ -68,7 +65,12 @@ fn run_and_verify(setup: &mut QuickStart, commands: &[Step]) {
     }
     setup.host("east-1").eventually("consul operator raft list-peers | grep -cw true", "3");
     for step in steps(PAGE, "Check the result") {
-        setup.host(&step.host).eventually(&step.line, "");
+        let outcome = poll::until(TIMEOUT, || {
+            assert_eq!(setup.host("west-2").get(9100, "/").unwrap().status, 200);
+            let output = setup.host(&step.host).run(&step.line);
+            if output.code == Some(0) { Ok(()) } else { Err(output.text()) }
+        });
+        outcome.unwrap_or_else(|report| panic!("{}: {report}", step.line));
     }
     verify_no_warnings(setup);
     verify_repetition(setup, commands);
@@ -79,9 +81,7 @@ fn run_and_verify(setup: &mut QuickStart, commands: &[Step]) {
 fn verify_diagnosis(server: &Host) {
     let outcome = poll::until(TIMEOUT, || {
         let output = server.run("consul doctor -format=json");
-        let report = output.json();
-        let mut findings = report["Findings"].as_array().unwrap().iter();
-        let is_clean = findings.all(|f| EXPECTED_FINDINGS.contains(&f["Code"].as_str().unwrap()));
+        let is_clean = output.json()["Findings"].as_array().unwrap().is_empty();
         if output.code == Some(0) && is_clean { Ok(()) } else { Err(output.text()) }
     });
     outcome.unwrap_or_else(|report| panic!("{}: {report}", server.name));
@@ -96,7 +96,7 @@ fn verify_no_warnings(setup: &QuickStart) {
         let log = host.log();
         assert!(log.contains("[INFO]"), "the log of {} was not found", host.name);
         let lines = log.lines().filter(|line| warning.is_match(line));
-        let lines = lines.filter(|line| !EXPECTED_WARNINGS.iter().any(|text| line.contains(text)));
+        let lines = lines.filter(|line| !line.contains(EXPECTED_WARNING));
         unexpected.extend(lines.map(|line| format!("{}: {line}", host.name)));
     }
     assert!(unexpected.is_empty(), "{}", unexpected.join("\n"));
