@@ -65,12 +65,7 @@ fn run_and_verify(setup: &mut QuickStart, commands: &[Step]) {
     }
     setup.host("east-1").eventually("consul operator raft list-peers | grep -cw true", "3");
     for step in steps(PAGE, "Check the result") {
-        let outcome = poll::until(TIMEOUT, || {
-            assert_eq!(setup.host("west-2").get(9100, "/").unwrap().status, 200);
-            let output = setup.host(&step.host).run(&step.line);
-            if output.code == Some(0) { Ok(()) } else { Err(output.text()) }
-        });
-        outcome.unwrap_or_else(|report| panic!("{}: {report}", step.line));
+        setup.host(&step.host).eventually(&step.line, "");
     }
     verify_no_warnings(setup);
     verify_repetition(setup, commands);
