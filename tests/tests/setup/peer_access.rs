@@ -138,3 +138,15 @@ fn concurrent_commands_in_a_namespace_lose_no_change() {
     assert_eq!(exports["Services"][0]["Consumers"].as_array().unwrap().len(), 4);
     assert_eq!(get(east, "/v1/config/"), json!([]));
 }
+
+#[test]
+fn blocked_endpoints_also_block_exports_and_intentions() {
+    for (endpoint, flags) in [("config", "-export api"), ("connect", "-export api -allow web")] {
+        let scratch = Scratch::new("peer-access-blocked").unwrap();
+        let mut spec = AgentSpec::new(&binary::path(Build::Plain).unwrap(), "east", "east");
+        spec.extra_hcl = format!("http_config {{ block_endpoints = [\"/v1/{endpoint}\"] }}");
+        let east = Cluster { agent: Agent::start(&scratch, spec).unwrap(), peer: "west" };
+        run(&east, &format!("{GENERATE} {flags}"), 1, "Endpoint is blocked");
+        run(&east, GENERATE, 0, "");
+    }
+}

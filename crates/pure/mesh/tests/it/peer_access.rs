@@ -134,8 +134,8 @@ fn rejects_caller_whose_intention_would_bypass_a_restriction() {
 
 #[test]
 fn rejects_invalid_names_and_entries() {
-    let redirect =
-        json!({"Kind": "service-resolver", "Name": "far", "Redirect": {"Peer": "north"}});
+    let to_peer = json!({"Service": "far", "Peer": "north"});
+    let redirect = json!({"Kind": "service-resolver", "Name": "far", "Redirect": to_peer});
     let cluster = cluster_with(&[redirect]);
     for (services, callers, reason) in [
         ("a,b", "", "not a service name"),

@@ -23,5 +23,5 @@ export function showPlan(root, { PeeringToken, IsEstablished, Steps, Findings = 
   }
   const problems = Findings.filter(({ Status }) => Status !== "ok").map(({ Summary, Details }) => [`${Summary}.`, ...Details].join(" "));
   for (const text of [...problems, warning].filter(Boolean)) add(plan, "p", `Warning: ${text}`, "notice").dataset.tone = "warn";
-  if (IsEstablished) add(plan, "p", "This peering is already established, so the peer does not need the new token.", "notice");
+  if (IsEstablished) add(plan, "p", "This peering is already established. The peer needs the new token only to establish it again.", "notice");
 }

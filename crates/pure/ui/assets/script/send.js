@@ -62,6 +62,7 @@ export async function sendDryRun(form) {
   if (!validate(form)) return;
   const options = { method: "POST", body: JSON.stringify({ ...body(form), DryRun: true }) };
   await withButtonsDisabled(form, async () => void (await write(form, requestPath(form), options)));
+  find("[data-plan]", form)?.scrollIntoView();
 }
 
 /**
@@ -174,6 +175,7 @@ async function handleSuccess(form, response, warning) {
     setText(/** @type {HTMLElement} */ (find("h2", dialog)), expandPattern(result.dataset.title ?? "", form));
     find("[data-prompt]", dialog)?.replaceWith(part);
     dialog.dataset.secret = "";
+    dialog.scrollTop = 0;
     find("[data-copy]", dialog)?.focus();
     restorePageUrl();
     return reloadAfterWrite();

@@ -112,12 +112,15 @@ impl Subcommand for GenerateToken {
         let response = response.context(&context)?;
         let body_json: Value = response.value().context(&context)?;
         let token = body_json.get("PeeringToken").and_then(Value::as_str).unwrap_or_default();
+        if has_plan {
+            // The warnings come first, so that the output ends with the next step.
+            for warning in response.warnings() {
+                call.print_stderr(&format!("Warning: {warning}"));
+            }
+            let access = response.json().context(&context)?;
+            return Ok(self.report(access, token, matches!(format, Format::Json)));
+        }
         let report = match format {
-            _ if has_plan => self.report(
-                response.json().context(&context)?,
-                token,
-                matches!(format, Format::Json),
-            ),
             Format::Pretty => Report::text(token),
             Format::Json => Report::json(&json!({ "PeeringToken": token }), Layout::Compact),
         };
@@ -140,7 +143,9 @@ impl GenerateToken {
             return outcome.report();
         }
         let next = if access.is_established {
-            format!("{name} is already peered and does not need this token. To check it, run")
+            format!(
+                "{name} is already peered and needs the token only to peer again. To check, run"
+            )
         } else {
             format!("In {name}, run this with the token")
         };
