@@ -107,8 +107,11 @@ fn follows_the_remedy_for_a_missing_token(server: &Host, client: &Host) {
 fn runs_in_a_partition(server: &Host, tenant: &Host) {
     server.ok("consul partition create -name team");
     server.ok("consul namespace create -partition team -name shop");
-    let created = server.run("consul cluster token create -partition team -service shop/api");
-    tenant.join(&created.join_tokens()[0]);
+    let created =
+        server.run("consul cluster token create -partition team -service shop/api -gateway");
+    let joined = tenant.join(&format!("{} -gateway 10.0.0.3", created.join_tokens()[0]));
+    assert_contains(&joined.stdout, &["only its partition's calls"]);
+    server.ok("consul config read -partition team -kind proxy-defaults -name global");
     tenant.serve(9001);
     tenant.start("consul connect run shop/api -port 9001").wait_ready();
     server.ok("consul intention create -allow team/shop/web team/shop/api");

@@ -49,6 +49,15 @@ fn gateway_extends_config_entries_and_ends_with_its_command() {
         server.fails("consul config read -kind proxy-defaults -name global");
         assert_eq!(job.interrupt().code, Some(0));
         assert_eq!(edge.ok("ss -Hltn"), "");
+
+        edge.join("-gateway none");
+        assert!(!edge.ok("ss -Hltn").contains(":8443"));
+        let moved = "consul cluster join -gateway 10.0.0.2:9443";
+        let refused = edge.run(moved).text();
+        assert_contains(&refused, &["registered at another address"]);
+        edge.ok(refused.split('`').find(|part| part.starts_with("consul services")).unwrap());
+        edge.start(moved).wait_ready();
+        server.connect(edge.address, 9443).unwrap();
     });
 }
 
@@ -74,10 +83,10 @@ fn reports_an_early_exit_and_limits_the_saved_token() {
             assert_contains(&host.fails(line), &["Permission denied"]);
         }
 
-        host.extra_hcl(r#"node_meta { reloaded = "yes" }"#);
+        host.extra_hcl(r#"service { name = "reloaded" }"#);
         let pid = job.process().id();
         host.ok(&format!("kill -HUP {pid}"));
-        host.eventually("consul catalog nodes -detailed", "reloaded=yes");
+        host.eventually("consul catalog services", "reloaded");
     });
 }
 

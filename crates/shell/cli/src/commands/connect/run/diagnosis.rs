@@ -40,10 +40,15 @@ pub(super) async fn diagnose(
         }
     });
     let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
+    let mut reported = Vec::new();
     for upstream in ports.upstreams.iter().filter(|upstream| upstream.local_bind_port != 0) {
         if upstream.is_service() {
             for finding in trace(client, name, upstream, deadline).await {
-                outcome.finding(finding);
+                // Each trace repeats the findings about the sidecar.
+                if !reported.contains(&finding) {
+                    reported.push(finding.clone());
+                    outcome.finding(finding);
+                }
             }
         }
         let url = quoted(&format!("http://{}/", upstream.address()));
@@ -80,7 +85,21 @@ async fn trace(
                 vec![Finding::unknown("upstream.unknown", summary)]
             }
         };
-        findings.retain(|finding| finding.status != Status::Ok);
+        // A service's token may not ask a peer about its side, so only this side is reported.
+        let is_peers_side = |finding: &Finding| {
+            !upstream.destination_peer.is_empty() && finding.code == "destination.unreadable"
+        };
+        let is_partial = findings.iter().any(is_peers_side);
+        findings.retain(|finding| finding.status != Status::Ok && !is_peers_side(finding));
+        if findings.is_empty() && is_partial {
+            let finding =
+                Finding::ok("upstream", format!("{destination} is imported and reachable"))
+                    .detail(
+                        "The peer's intentions were not checked. With the management token, run:",
+                    )
+                    .detail(format!("  consul troubleshoot call {name} {}", quoted(&destination)));
+            return vec![finding];
+        }
         if findings.is_empty() {
             return vec![Finding::ok("upstream", format!("{name} can call {destination}"))];
         }
