@@ -81,7 +81,7 @@ fn verify_diagnosis(server: &Host) {
     });
     outcome.unwrap_or_else(|report| panic!("{}: {report}", server.name));
     assert_eq!(server.api(None, "PUT", "/v1/kv/key", "value").unwrap().status, 403);
-    assert_eq!(server.get(8500, "/ui/").unwrap().status, 200);
+    assert!(server.ok("curl --fail --location http://127.0.0.1:8500/ui/").contains("<html"));
 }
 
 fn verify_no_warnings(setup: &QuickStart) {
