@@ -79,11 +79,13 @@ fn init_changes_nothing_on_a_host_that_it_cannot_set_up() {
         for (hcl, cause) in [
             ("retry_join = [\"10.0.0.9\"]", "retry_join in"),
             ("acl { default_policy = \"allow\" }", "acl.default_policy in"),
-            ("no_such_key = 1", "no_such_key"),
         ] {
             host.extra_hcl(hcl);
             assert_refused(&host, init, &[cause, "zz-extra.hcl"]);
         }
+        host.extra_hcl("no_such_key = 1");
+        assert_contains(&host.fails(init), &["no_such_key", "zz-extra.hcl"]);
+        assert!(!host.data_dir().exists());
         host.extra_hcl("");
         for (path, cause) in [
             (host.data_dir().join("node-id"), "data of another agent"),
@@ -156,7 +158,8 @@ fn refused_join_takes_no_use_and_a_second_run_succeeds() {
             assert_eq!(host.ok(readable), "cluster.hcl\n");
             let public = host.ok("cat .config/consul/consul.d/cluster.hcl");
             assert!(!public.contains("tokens") && !public.contains("\nencrypt"), "{public}");
-            let log = host.log();
+            // The server logs the handshakes that the wrong pin and clock aborted.
+            let log = host.log().replace("[WARN]  rpc: rejected an RPC connection", "");
             assert!(log.contains("agent running") && !log.contains("[WARN]"), "{log}");
         }
     });

@@ -4,10 +4,8 @@ use model::Secret;
 use model::agent_ca::DEFAULT_CERT_TTL;
 use model::join::{HostToken, JoinRole, TokenPurpose, Workloads};
 use serde_json::json;
-use troubleshoot::cluster::ClusterReport;
-use troubleshoot::report::Finding;
 
-use super::local_agent::{LocalAgent, missing_servers};
+use super::local_agent::{LocalAgent, diagnose_cluster, missing_servers};
 use super::record::{Differences, Identity, Record, SetupFile};
 use super::restore::{self, Backup};
 use super::settings::{self, Generated};
@@ -278,16 +276,7 @@ impl FirstServer {
             first_tokens::offer(setup, client, JoinRole::Server).await?;
         }
         first_tokens::offer(setup, client, JoinRole::Client).await?;
-        let findings = match client.get("/v1/operator/doctor").fetch::<ClusterReport>().await {
-            Ok(report) => report.findings,
-            Err(error) => {
-                vec![Finding::unknown(
-                    "setup.not-checked",
-                    format!("the diagnosis failed: {error}"),
-                )]
-            }
-        };
-        for finding in findings {
+        for finding in diagnose_cluster(client).await {
             setup.outcome.finding(finding);
         }
         setup.outcome.next("Then check the cluster from this host", "consul doctor");

@@ -7,7 +7,8 @@ use std::time::Duration;
 use config::AgentConfig;
 use model::Secret;
 use serde_json::Value;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
+use troubleshoot::cluster::ClusterReport;
 use troubleshoot::report::Finding;
 
 use super::network;
@@ -17,6 +18,8 @@ use crate::report::{Failure, ResultExt};
 use crate::subcommand::Invocation;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Time that the other agents get to reconnect to a restarted server.
+const RECONNECT_WAIT: Duration = Duration::from_secs(8);
 const NOTICE_DELAY: Duration = Duration::from_secs(5);
 
 pub(super) struct LocalAgent {
@@ -158,4 +161,22 @@ pub(super) async fn missing_servers(
     let finding = Finding::warning("setup.servers-missing", summary)
         .detail("A cluster needs three voters to tolerate the loss of a server.");
     Ok((joined < expected as usize).then_some(finding))
+}
+
+/// Returns the findings of `consul doctor`.
+pub(super) async fn diagnose_cluster(client: &Client) -> Vec<Finding> {
+    let deadline = Instant::now() + RECONNECT_WAIT;
+    loop {
+        let findings = match client.get("/v1/operator/doctor").fetch::<ClusterReport>().await {
+            Ok(report) => report.findings,
+            Err(error) => {
+                let summary = format!("the diagnosis failed: {error}");
+                return vec![Finding::unknown("setup.not-checked", summary)];
+            }
+        };
+        if !findings.iter().any(Finding::is_broken) || Instant::now() >= deadline {
+            return findings;
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
 }
