@@ -7,7 +7,10 @@ use product_tests::{
     poll,
 };
 
-const SERVER_HCL: &str = r#"agent_ca { cert_ttl = "4s" } performance { raft_multiplier = 2 }
+/// A client agent's certificate is so short-lived that it can expire during an election. Requests
+/// are held for long enough to cover both the election and the renewal on a busy machine.
+const HCL: &str = r#"agent_ca { cert_ttl = "4s" }
+    performance { raft_multiplier = 2 rpc_hold_timeout = "20s" }
     autopilot { server_stabilization_time = "200ms" }"#;
 const CLIENT_RENEWAL: &str = "auto_encrypt: obtained a certificate";
 const SERVER_RENEWAL: &str = "agent_ca: renewed";
@@ -21,13 +24,17 @@ fn file(host: &Host, name: &str) -> String {
     fs::read_to_string(host.data_dir().join("agent-tls").join(name)).unwrap()
 }
 
+fn agent_log(host: &Host) -> String {
+    fs::read_to_string(host.home.join(".local/state/consul/agent.log")).unwrap()
+}
+
 fn management_token(first: &Host) -> String {
     first.ok("cat .config/consul/tokens/management.token").trim().to_owned()
 }
 
 /// Sets up three voters and a client agent. Returns the management token.
 fn set_up([first, second, third, client]: [&Host; 4]) -> String {
-    [first, second, third].iter().for_each(|server| server.extra_hcl(SERVER_HCL));
+    [first, second, third, client].iter().for_each(|host| host.extra_hcl(HCL));
     let tokens = first.init("-datacenter east -servers 3 -service api").join_tokens();
     thread::scope(|scope| {
         for (host, token) in [(second, &tokens[0]), (third, &tokens[0]), (client, &tokens[1])] {
@@ -35,6 +42,9 @@ fn set_up([first, second, third, client]: [&Host; 4]) -> String {
         }
     });
     first.eventually("consul operator raft list-peers | grep -c true", "3");
+    for host in [second, third, client] {
+        assert!(!agent_log(host).contains("check ca_file"), "{}", agent_log(host));
+    }
     management_token(first)
 }
 
@@ -45,7 +55,7 @@ fn restart(host: &Host) {
 /// Waits until each host has renewed its certificate `count` more times.
 fn await_renewals(hosts: &[&Host], count: usize) {
     let renewals = |host: &Host| {
-        let log = fs::read_to_string(host.home.join(".local/state/consul/agent.log")).unwrap();
+        let log = agent_log(host);
         log.matches(CLIENT_RENEWAL).count() + log.matches(SERVER_RENEWAL).count()
     };
     let before: Vec<usize> = hosts.iter().map(|host| renewals(host)).collect();
@@ -75,7 +85,7 @@ fn await_generation(host: &Host, generation: u64) {
 fn calls_continue_through_renewals_a_rotation_and_the_loss_of_the_first_server() {
     hosts::test(|network| {
         let [s1, s2, s3, c1, west, s4] = network.hosts(["s1", "s2", "s3", "c1", "west", "s4"]);
-        west.extra_hcl(SERVER_HCL);
+        west.extra_hcl(HCL);
         let west_init = west.start("consul cluster init -datacenter west -service web");
         let token = set_up([&s1, &s2, &s3, &c1]);
         west_init.wait_ready();
@@ -166,7 +176,8 @@ fn hosts_recover_after_missing_an_expiry_and_a_rotation() {
         for host in [&s1, &s2, &s3, &c1] {
             await_write(host, &token);
             await_generation(host, 3);
-            assert!(!host.log().contains("renew it"), "{}", host.log());
+            let log = host.jobs().last().unwrap().output().text();
+            assert!(log.contains("agent running") && !log.contains("renew it"), "{log}");
         }
     });
 }

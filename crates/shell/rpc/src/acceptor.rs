@@ -201,6 +201,7 @@ impl Shared {
             Ok(Ok(Handshake::Native(admitted))) => {
                 return Box::pin(self.dispatch(admitted, retired, calls)).await;
             }
+            Ok(Err(error)) if self.tls.is_expected(&error) => return,
             Ok(Err(error)) => tls::describe_setup_error(&error),
             Err(_) => format!(
                 "no handshake within {:?} (limits.rpc_handshake_timeout)",

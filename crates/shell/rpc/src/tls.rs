@@ -1,6 +1,14 @@
 //! The replaceable TLS configuration that an agent's client and acceptor share.
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use parking_lot::RwLock;
 use pki::RpcTlsConfig;
@@ -16,6 +24,10 @@ pub struct Tls {
     state: Arc<RwLock<State>>,
     rejected_by: watch::Sender<Option<SocketAddr>>,
     retirements: watch::Sender<()>,
+    /// `true` if `auto_encrypt` supplies the certificate.
+    is_automatic: bool,
+    /// `true` on a server that cannot verify such certificates yet.
+    awaits_roots: Arc<AtomicBool>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -40,7 +52,11 @@ impl Tls {
 
     /// Creates a handle that permits no connection until [`Self::replace`] is called.
     pub fn awaiting_certificate() -> Self {
-        Self { state: Arc::new(RwLock::new(State::AwaitingCertificate)), ..Self::default() }
+        Self {
+            state: Arc::new(RwLock::new(State::AwaitingCertificate)),
+            is_automatic: true,
+            ..Self::default()
+        }
     }
 
     /// Replaces the configuration for future connections. Established ones are unaffected.
@@ -64,6 +80,23 @@ impl Tls {
     /// Subscribes to the address of each server that rejects this agent's certificate from now on.
     pub fn rejections(&self) -> watch::Receiver<Option<SocketAddr>> {
         self.rejected_by.subscribe()
+    }
+
+    /// States whether this server has yet to receive the roots of the Connect CA.
+    pub fn set_awaits_roots(&self, awaits_roots: bool) {
+        self.awaits_roots.store(awaits_roots, Ordering::Relaxed);
+    }
+
+    /// Returns `true` if a server that is still joining explains the failed handshake, which then
+    /// needs no warning. `auto_encrypt` itself reports a rejection by a member of its cluster.
+    pub(crate) fn is_expected(&self, error: &io::Error) -> bool {
+        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(Error::AlertReceived(AlertDescription::UnknownCA)) => self.is_automatic,
+            Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
+                self.awaits_roots.load(Ordering::Relaxed)
+            }
+            _ => false,
+        }
     }
 
     /// Notifies the subscribers if `error` is a rejection of this agent's certificate.

@@ -106,7 +106,8 @@ fn auto_encrypt_outlasts_a_lost_quorum_and_the_replacement_of_all_servers() {
     dc.kill("dc1-s2");
     dc.launch("dc1-s1");
     read(&dc, "/v1/kv/key?stale");
-    assert!(!dc.agent("auto").process.log().contains("UnknownCA"));
+    let log = dc.agent("auto").process.log();
+    assert!(!log.contains("UnknownCA") && !log.contains("certificate was rejected"), "{log}");
 
     dc.kill("dc1-s1");
     fs::remove_dir_all(dc.data_dir("dc1-s1").join("raft")).unwrap();

@@ -17,7 +17,10 @@ use crate::{
     auto_encrypt::signer::{Signer, trust_stored_roots},
     net::{listeners::ClusterSockets, rpc::RpcListener},
     storage::cluster_secret::SecretFile,
-    tls::rpc::RpcTls,
+    tls::{
+        managed::{self, ManagedFiles},
+        rpc::RpcTls,
+    },
 };
 
 /// The components that connect an agent to its cluster.
@@ -47,12 +50,13 @@ impl ClusterNode {
         node_id: &str,
         sockets: ClusterSockets,
         rpc_tls: RpcTls,
+        managed: Option<&mut ManagedFiles>,
         tokens: &AgentTokens,
         metrics: &Arc<Metrics>,
     ) -> Result<Self, StartError> {
         let ClusterSockets { rpc: rpc_socket, gossip_udp, gossip_tcp, wan, is_isolated } = sockets;
         let followed = followed_cluster::load(config)?;
-        let agent_ca = crate::tls::managed::link(config)?;
+        let agent_ca = managed::link(config)?;
         let pool = LanPool::start(config, node_id, gossip_udp, gossip_tcp, is_isolated, metrics)?;
         let wan_pool = WanPool::start(config, node_id, wan, pool.serf());
         let gossip = Arc::new(pool.clone());
@@ -99,6 +103,10 @@ impl ClusterNode {
                 return Err(error.into());
             }
         };
+        // The certificate may have expired while this server was off.
+        if let Some(files) = managed {
+            Box::pin(files.refresh(&server)).await;
+        }
         // Client agents reconnect at once, and would take a rejection for a bad certificate.
         if config.tls.auto_encrypt.issues_certificates {
             trust_stored_roots(&server, &rpc_tls);

@@ -76,7 +76,7 @@ impl Agent {
             let tls = TlsFiles::read(&config)?;
             let rpc_tls =
                 RpcTls::open(&config, &tls).map_err(|error| StartError::Tls(error.to_string()))?;
-            let managed = ManagedFiles::read(&config, &rpc_tls)?;
+            let mut managed = ManagedFiles::read(&config, &rpc_tls)?;
             let data_dir = config.data_dir.clone();
             let bound = Listeners::bind(&config);
             let Listeners { api, dns, grpc, grpc_tls, cluster } =
@@ -96,8 +96,15 @@ impl Agent {
             let metrics = Arc::default();
             let agent_tokens =
                 AgentTokens::open(&config.agent_tokens, data_dir.as_deref(), config.server)?;
-            let node =
-                ClusterNode::open(&config, &node_id, cluster, rpc_tls, &agent_tokens, &metrics);
+            let node = ClusterNode::open(
+                &config,
+                &node_id,
+                cluster,
+                rpc_tls,
+                managed.as_mut(),
+                &agent_tokens,
+                &metrics,
+            );
             let node = Box::pin(node).await?;
             if let Some(server) = node.server.as_ref().filter(|it| it.standby().is_serving()) {
                 resolved_id.warn_of_missing_files(server.has_new_log(), data_dir.as_deref());

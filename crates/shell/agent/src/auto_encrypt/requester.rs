@@ -76,8 +76,10 @@ impl Requester {
         *self.response.lock() = self.install_persisted();
         let mut delay = BACKOFF.initial;
         let mut rejection_delay = Duration::ZERO;
-        while let Some(server) = self.choose_server().await {
+        let mut failed = None;
+        while let Some(server) = self.choose_server(failed).await {
             let obtained = self.obtain(server).await;
+            failed = obtained.is_err().then_some(server);
             *self.last_error.lock() = obtained.as_ref().err().cloned();
             match obtained {
                 Ok(leaf) => {
@@ -109,13 +111,15 @@ impl Requester {
         }
     }
 
-    /// Waits until gossip knows a live server, and returns one at random.
-    async fn choose_server(&mut self) -> Option<SocketAddr> {
+    /// Waits until gossip knows a live server, and returns one at random. Gossip takes seconds to
+    /// notice a failure, so the server that has just `failed` is the last choice.
+    async fn choose_server(&mut self, failed: Option<SocketAddr>) -> Option<SocketAddr> {
         loop {
             let members = Arc::clone(&self.members.borrow_and_update());
             let alive = members.values().filter(|member| member.status == MemberStatus::Alive);
-            let server =
-                alive.filter_map(|member| member.server_address()).choose(&mut rand::rng());
+            let servers: Vec<_> = alive.filter_map(|member| member.server_address()).collect();
+            let others = servers.iter().filter(|server| Some(**server) != failed);
+            let server = others.choose(&mut rand::rng()).or(servers.first()).copied();
             if server.is_some() {
                 return server;
             }

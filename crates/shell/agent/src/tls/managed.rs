@@ -84,13 +84,19 @@ impl ManagedFiles {
         }
     }
 
+    /// Brings a server's credentials up to date with its store.
+    pub(crate) async fn refresh(&mut self, server: &Server) {
+        let Some(link) = &server.options().links.agent_ca else { return };
+        let stored = state::query::agent_ca(&server.store()).cloned();
+        let result = self.renew(stored, link).await;
+        self.report(result);
+    }
+
     async fn follow_store(mut self, server: &Server, link: &AgentCaLink) {
         let wait = MAX_WAIT.min(link.cert_ttl / 16);
         loop {
             let watch = server.cached_result(&TrustedCasGet);
-            let stored = state::query::agent_ca(&server.store()).cloned();
-            let result = self.renew(stored, link).await;
-            self.report(result);
+            self.refresh(server).await;
             match watch {
                 Ok(watch) => timeout(wait, watch.changed()).await.unwrap_or_default(),
                 Err(_) => sleep(wait).await,

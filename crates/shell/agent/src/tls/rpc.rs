@@ -98,7 +98,10 @@ impl RpcTls {
 
     /// Trusts the PEM `roots` of the Connect CA for the certificates of client agents.
     pub(crate) fn set_connect_roots(&self, roots: Vec<String>) -> Result<(), RpcTlsError> {
-        self.update(|inputs| inputs.settings.connect_roots = roots)
+        let awaits_roots = roots.is_empty();
+        self.update(|inputs| inputs.settings.connect_roots = roots)?;
+        self.handle.set_awaits_roots(awaits_roots);
+        Ok(())
     }
 
     pub(crate) fn set_managed(
