@@ -45,7 +45,7 @@ fn operator_manages_tokens_and_replaces_a_host() {
         assert_eq!((&listed[0]["Status"], &listed[0]["Used"]), (&"revoked".into(), &2.into()));
 
         server.api(None, "DELETE", &format!("/v1/cluster/join-token/{token}"), "").unwrap();
-        let log = server.jobs()[0].wait_for("/v1/cluster/join-token/…").stderr;
+        let log = server.eventually("cat .local/state/consul/agent.log", "/join-token/…");
         assert!(!log.contains(token));
     });
 }

@@ -407,7 +407,7 @@ impl OperationRouter {
                 Outcome::IssueHostTokens(params.run(&self.replica, request).await?)
             }
             Operation::RemoveHost(params) => {
-                Outcome::RemoveHost(params.run(&self.replica, request).await?)
+                Outcome::RemoveHost(params.run(&self.replica, &self.autopilot, request).await?)
             }
             Operation::JoinRequest(params) => {
                 Outcome::JoinRequest(join::join(&self.replica, request, params).await?)

@@ -1,11 +1,13 @@
 //! `/v1/cluster/`: join tokens, and the ACL tokens of hosts.
 
+use std::time::Duration;
+
 use agent::{AgentAction, ForceLeaveError};
 use http::{Method, StatusCode};
 use model::{
     NodeName, Secret,
     join::{CreatedJoinToken, HostToken, JoinTokenInfo, NameOwner},
-    member::MemberStatus,
+    member::{MemberStatus, Members},
 };
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -14,6 +16,8 @@ use state::{ApplyError, Command, query::JoinTokenList};
 
 use super::acl::require_acls_enabled;
 use crate::{call::Call, error::HttpError, response::reply::Reply};
+
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// `PUT /v1/cluster/join-token`
 pub(super) async fn create_token(call: Call) -> Result<Reply, HttpError> {
@@ -96,13 +100,14 @@ async fn remove(call: &Call, request: RemoveHost) -> Result<Reply, HttpError> {
         } else {
             let outcome = serf.probe_and_force_leave(&member.name, true).await;
             matches!(outcome, Err(ForceLeaveError::Alive { .. }))
+                || !has_left(call, &member.name).await
         };
     }
     if is_running && !force {
         return Err(HttpError::new(
             StatusCode::CONFLICT,
-            "the host's agent is running; run `consul leave` there first, or use -force to delete \
-             its ACL tokens now",
+            "the host's agent is running, or its failure is not confirmed yet; run `consul leave` \
+             there and retry, or use -force to delete its ACL tokens now",
         ));
     }
     let mut removal = call.operate(RemoveHost { is_running, ..request }).await?;
@@ -111,6 +116,16 @@ async fn remove(call: &Call, request: RemoveHost) -> Result<Reply, HttpError> {
         removal.name_held_by = Some(NameOwner::Gossip);
     }
     call.json(&removal)
+}
+
+/// Waits while gossip confirms a member's failure. Until then the member can refute its removal,
+/// and its name is in use.
+async fn has_left(call: &Call, name: &str) -> bool {
+    let status = |members: &Members| members.get(name).map(|member| member.status);
+    let mut members = call.api.agent().pool().serf().members();
+    let decided = members.wait_for(|members| status(members) != Some(MemberStatus::Leaving));
+    let decided = tokio::time::timeout(LEAVE_TIMEOUT, decided).await;
+    matches!(decided, Ok(Ok(members)) if status(&members) != Some(MemberStatus::Alive))
 }
 
 fn body<T: DeserializeOwned>(call: &Call) -> Result<T, HttpError> {

@@ -15,6 +15,7 @@ use model::{
         StoredJoinToken, TokenPurpose, Workloads, validate_node_name,
     },
     member::MemberStatus,
+    tenancy::DEFAULT,
 };
 use serde::{Deserialize, Serialize};
 use state::{ApplyError, Command, RequestId, Store, join::Attempt};
@@ -24,6 +25,7 @@ use super::auto_config::{gossip_key, retry_join};
 use crate::{
     RpcError,
     error::invalid_request,
+    membership::autopilot::Autopilot,
     replica::{Replica, uuid_from_request},
 };
 
@@ -295,12 +297,23 @@ impl RemoveHost {
     pub(super) async fn run(
         self,
         replica: &Replica,
+        autopilot: &Autopilot,
         request: RequestId,
     ) -> Result<HostRemoval, RpcError> {
         let Self { partition, node, is_running, dry_run } = self;
         replica.wait_ready().await?;
-        let removal = state::join::plan_removal(&replica.store(), &partition, &node);
+        let mut removal = state::join::plan_removal(&replica.store(), &partition, &node);
+        // Autopilot would keep a pruned member as a voter, because it no longer sees it as left.
+        let mut peers = replica.consensus().replication();
+        peers.retain(|it| !is_running && &*partition == DEFAULT && node.matches(&it.server.name));
+        removal.found |= !peers.is_empty();
         if !dry_run {
+            if peers.iter().any(|it| it.server.node_id == replica.options().node_id) {
+                return Err(invalid_request("the host is the leader; run `consul leave` there"));
+            }
+            for peer in &peers {
+                autopilot.remove_server(&peer.server).await?;
+            }
             let command = Command::HostRemove { partition, node: node.clone(), is_running };
             replica.commit(request, command).await?;
             if removal.found {

@@ -12,7 +12,10 @@ use serde_json::{Value, json};
 use state::query::{JoinTokenList, PolicyList};
 
 use super::*;
-use crate::{RestoreOptions, SaveArchive, Server, SetToken, test_cluster::FakeGossip};
+use crate::{
+    RestoreOptions, SaveArchive, Server, SetToken,
+    test_cluster::{FakeGossip, TestCluster},
+};
 
 struct Fixture {
     server: Server,
@@ -403,4 +406,25 @@ async fn restore_revives_no_token() {
     client.finish_restore(&Caller::Server, upload, RestoreOptions::default()).await.unwrap();
     assert_eq!(it.error(&request(&token, "b")).await, JoinError::UnknownToken);
     it.server.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn removing_a_server_removes_its_raft_peer() {
+    let mut cluster = TestCluster::start(3).await;
+    let leader = cluster.leader().await;
+    let follower = cluster.followers().await[0];
+    cluster.kill(follower).await;
+    for (partition, number, dry_run, peers) in [
+        ("default", leader, false, 3),
+        ("team", follower, false, 3),
+        ("default", follower, true, 3),
+        ("default", follower, false, 2),
+    ] {
+        let node = TestCluster::name(number).into();
+        let request = RemoveHost { partition: partition.into(), node, is_running: false, dry_run };
+        let outcome = cluster.client(leader).operate(&Caller::Server, request).await;
+        assert_eq!(outcome.is_err(), number == leader, "{outcome:?}");
+        assert_eq!(cluster.replica(leader).consensus().configuration().len(), peers);
+    }
+    cluster.shutdown().await;
 }
