@@ -20,7 +20,9 @@ peering = "read"
 service "mesh-gateway" { policy = "write" }
 service_prefix "" { policy = "read" }
 node_prefix "" { policy = "read" }
-namespace_prefix "" {
+"#;
+/// Only a policy of the default partition may have rules for other namespaces.
+const ALL_NAMESPACES_RULES: &str = r#"namespace_prefix "" {
   service_prefix "" { policy = "read" }
 }
 "#;
@@ -100,11 +102,12 @@ impl HostToken {
             }
             TokenPurpose::Gateway => {
                 grants.policies.push(Link { id: accessor_id.clone(), name: "".into() });
+                let wider = if &**partition == DEFAULT { ALL_NAMESPACES_RULES } else { "" };
                 policy = Some(Policy {
                     name: format!("{GATEWAY_SERVICE}-{accessor_id}").into(),
                     id: accessor_id,
                     description: format!("Mesh gateway on node {}", node.node_name).into(),
-                    rules: GATEWAY_RULES.into(),
+                    rules: [GATEWAY_RULES, wider].concat().into(),
                     ..Policy::new(&tenancy)
                 });
                 "Mesh gateway".to_owned()

@@ -252,7 +252,7 @@ async fn name_is_in_use_until_its_host_is_removed() {
 async fn client_token_yields_no_server_certificate_or_gateway() {
     let it = Fixture::start().await;
     let csr = Some(pki::agent_ca::generate_server_csr().unwrap().csr_pem);
-    let plain = request(&it.token(json!({})).await, "a");
+    let plain = request(&it.token(json!({"Uses": 2})).await, "a");
     // The second round repeats a successful join.
     for _ in 0..2 {
         let server = JoinRequest { server_csr_pem: csr.clone(), ..plain.clone() };
@@ -297,7 +297,7 @@ async fn grant_covers_only_the_partition_and_services_of_the_token() {
         (write(Resource::Service, &blue, "db"), vec![3]),
         (write(Resource::Service, &team, "db"), vec![]),
         (write(Resource::Service, &team, "web"), vec![4]),
-        (Permission::named(Resource::Service, Read, &blue, &"x".into()), vec![2, 3]),
+        (Permission::named(Resource::Service, Read, &blue, &"x".into()), vec![3]),
         (Permission::named(Resource::Service, Read, &default, &"web".into()), vec![]),
         (Permission::unnamed(Resource::Mesh, Write, &team), vec![2]),
         (Permission::unnamed(Resource::Mesh, Write, &default), vec![]),
@@ -305,6 +305,13 @@ async fn grant_covers_only_the_partition_and_services_of_the_token() {
     ] {
         let allowed = (0..tokens.len()).filter(|index| it.allows(&tokens[*index], &required));
         assert_eq!(allowed.collect::<Vec<_>>(), expected, "{required:?}");
+    }
+    let edge = request(&it.token(json!({"Gateway": true})).await, "edge");
+    let edge = it.grant(&JoinRequest { gateway: true, ..edge }).await.tokens;
+    for (partition, expected) in [("default", true), ("team", false)] {
+        let tenancy = Tenancy { partition: partition.into(), ..blue.clone() };
+        let read = Permission::named(Resource::Service, Read, &tenancy, &"x".into());
+        assert_eq!(it.allows(&edge[2], &read), expected);
     }
     it.apply(json!({"PartitionDelete": {"name": "team"}})).await;
     for _ in 0..3 {
