@@ -10,6 +10,13 @@ use throttle::LogThrottle;
 pub(crate) struct ThrottledLog(LogThrottle<1>);
 
 impl ThrottledLog {
+    /// Like [`Self::warn`], for an event that also occurs in normal operation.
+    pub(crate) fn info(&self, text: fmt::Arguments<'_>) {
+        if self.0.admit(Instant::now()).is_some() {
+            tracing::info!("{text}");
+        }
+    }
+
     /// Logs a warning, unless this category has already logged one within the last second.
     pub(crate) fn warn(&self, text: fmt::Arguments<'_>) {
         match self.0.admit(Instant::now()) {

@@ -51,6 +51,7 @@ pub(crate) struct Server {
     pool: Arc<Pool>,
     clients: Arc<ClientLimiter>,
     early_closes: ThrottledLog,
+    unrouted_peerings: ThrottledLog,
 }
 
 /// A connection that has just been accepted.
@@ -78,6 +79,9 @@ enum SetupFailure {
     Disconnected,
     Handshake(String),
     Unmatched(String),
+    /// No route to a cluster's servers. This is normal while a peering is established, because the
+    /// server dials its gateway until the new route has arrived.
+    UnroutedPeering(String),
     /// The filter chain carries no traffic.
     Closed(String),
 }
@@ -100,6 +104,7 @@ impl Server {
             clients: ClientLimiter::new(&connections.limits),
             connections,
             early_closes: ThrottledLog::default(),
+            unrouted_peerings: ThrottledLog::default(),
         })
     }
 
@@ -233,7 +238,7 @@ impl Server {
             found => {
                 socket.enable_reset_on_drop();
                 let closed = found.and_then(|chain| chain.closed.clone());
-                let unmatched = || SetupFailure::Unmatched(unmatched_reason(&key, needs_hello));
+                let unmatched = || unmatched_failure(&key, needs_hello);
                 return Err(closed.map_or_else(unmatched, SetupFailure::Closed));
             }
         };
@@ -274,7 +279,9 @@ impl Server {
                 stats.failed_handshakes.increment();
                 failures.warn(format_args!("TLS handshake with {from} failed: {reason}"));
             }
-            SetupFailure::Unmatched(reason) | SetupFailure::Closed(reason) => {
+            SetupFailure::Unmatched(reason)
+            | SetupFailure::UnroutedPeering(reason)
+            | SetupFailure::Closed(reason) => {
                 let is_closed = matches!(failure, SetupFailure::Closed(_));
                 self.count_failure(
                     flow,
@@ -282,7 +289,12 @@ impl Server {
                     reason,
                 );
                 stats.unmatched.increment();
-                failures.warn(format_args!("closed connection from {from}: {reason}"));
+                if matches!(failure, SetupFailure::UnroutedPeering(_)) {
+                    self.unrouted_peerings
+                        .info(format_args!("closed connection from {from}: {reason}"));
+                } else {
+                    failures.warn(format_args!("closed connection from {from}: {reason}"));
+                }
             }
         }
     }
@@ -419,15 +431,21 @@ impl Server {
     }
 }
 
-fn unmatched_reason(key: &ChainKey, has_read_hello: bool) -> String {
-    match &key.server_name {
+fn unmatched_failure(key: &ChainKey, has_read_hello: bool) -> SetupFailure {
+    let reason = match &key.server_name {
+        Some(name) if name.starts_with("server.") && name.rsplit('.').nth(2) == Some("peering") => {
+            return SetupFailure::UnroutedPeering(format!(
+                "no route to the servers {name:?} yet; if this lasts, run consul peering doctor"
+            ));
+        }
         Some(name) => format!(
             "the server name {name:?} is not forwarded: check that the service is exported to the \
              caller's cluster"
         ),
         None if has_read_hello => "the client sent no valid TLS server name (SNI)".to_owned(),
         None => "the listener does not accept connections from this address".to_owned(),
-    }
+    };
+    SetupFailure::Unmatched(reason)
 }
 
 /// Returns the service whose intentions decide the chain's connections as a whole.
@@ -460,5 +478,25 @@ async fn wait_for_revocation(uri: &str, mut handle: ChainHandle) {
             return;
         }
         was_allowed = is_allowed;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missing_route_to_servers_is_not_reported_as_a_missing_export() {
+        let failure = |name: &str| {
+            unmatched_failure(&ChainKey { server_name: Some(name.into()), source: None }, true)
+        };
+        assert!(matches!(
+            failure("server.east.peering.x.consul"),
+            SetupFailure::UnroutedPeering(_)
+        ));
+        assert!(matches!(
+            failure("server.default.peering.west.external.x.consul"),
+            SetupFailure::Unmatched(_)
+        ));
     }
 }
