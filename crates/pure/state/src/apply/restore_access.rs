@@ -13,7 +13,7 @@ const MAX_LISTED_HOSTS: usize = 20;
 /// Replaces the joined hosts of `archive` with those of `running`, and adds the `caller`'s token.
 /// Returns warnings for the operator. Changes nothing unless `running` has an agent CA.
 pub fn keep(archive: &mut Store, running: &Store, caller: Option<&Secret<String>>) -> Vec<String> {
-    if crate::query::agent_ca(running).is_none() {
+    if running.agent_ca.rows.is_empty() {
         return Vec::new();
     }
     let tx = &mut Transaction::new(archive);
