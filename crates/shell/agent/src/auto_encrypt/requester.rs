@@ -119,7 +119,7 @@ impl Requester {
             let alive = members.values().filter(|member| member.status == MemberStatus::Alive);
             let servers: Vec<_> = alive.filter_map(|member| member.server_address()).collect();
             let others = servers.iter().filter(|server| Some(**server) != failed);
-            let server = others.choose(&mut rand::rng()).or(servers.first()).copied();
+            let server = others.choose(&mut rand::rng()).or_else(|| servers.first()).copied();
             if server.is_some() {
                 return server;
             }
