@@ -1,4 +1,4 @@
-//! The quick start, as written, on an open network and with gateways as the only route.
+//! The quick start, as written, with direct routes and with gateways as the only route.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
@@ -21,7 +21,11 @@ fn readme_has_the_same_ten_commands_as_the_manual() {
 
 #[test]
 fn quick_start_connects_two_secure_clusters() {
-    hosts::test(|network| run_and_verify(&mut QuickStart::new(network), &main_steps()));
+    hosts::test(|network| {
+        let mut setup = QuickStart::new(network);
+        setup.hosts.iter().for_each(allow_only_documented_ports);
+        run_and_verify(&mut setup, &main_steps());
+    });
 }
 
 #[test]
@@ -56,6 +60,15 @@ fn quick_start_works_with_gateways_as_the_only_route() {
             assert!(setup.host(from).connect(address, port).is_err(), "{from} reaches {to}:{port}");
         }
     });
+}
+
+fn allow_only_documented_ports(host: &Host) {
+    let for_peer = if host.name.starts_with("east") { &["8503", "21000:21255"][..] } else { &[] };
+    for port in ["8300:8301"].iter().chain(for_peer) {
+        host.iptables(&format!("-A INPUT -p tcp --dport {port} -j ACCEPT"));
+    }
+    host.iptables("-A INPUT -i eth0 -p tcp --syn -j DROP");
+    host.iptables("-A INPUT -i eth0 -p udp ! --dport 8301 -j DROP");
 }
 
 fn run_and_verify(setup: &mut QuickStart, commands: &[Step]) {
