@@ -153,7 +153,7 @@ fn refused_join_takes_no_use_and_a_second_run_succeeds() {
         assert_contains(&server.fails("consul cluster init -datacenter x"), &["dc1 (not x)"]);
         assert_eq!(uses(&server), ["client 1"]);
         for host in [&server, &client] {
-            let readable = "find .config .local/share/consul/{agent-tls,cluster*} -type f \
+            let readable = "find .config .local/share/consul/{agent-tls,cluster-*} -type f \
                             -perm /077 -not -name ca.pem -printf '%f\\n'";
             assert_eq!(host.ok(readable), "cluster.hcl\n");
             let public = host.ok("cat .config/consul/consul.d/cluster.hcl");
