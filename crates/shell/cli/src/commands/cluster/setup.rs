@@ -5,7 +5,10 @@
 //! repeated, so a command that was killed continues with the same keys and tokens.
 
 use std::fs::{File, TryLockError};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::IpAddr;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
 use config::AgentConfig;
@@ -105,6 +108,8 @@ pub(super) struct Setup {
     pub(super) bind: Option<IpAddr>,
     pub(super) timeout: Duration,
     lock: Option<File>,
+    /// See [`Self::lock_without_file`].
+    socket_lock: Option<UnixDatagram>,
 }
 
 impl Setup {
@@ -124,9 +129,12 @@ impl Setup {
             saved_tokens: SavedTokens::locate(environment)?,
             record: Record::default(),
             lock: None,
+            socket_lock: None,
         };
         if setup.host.data.read(LOCK_FILE)?.is_some() {
             setup.acquire_lock()?;
+        } else {
+            setup.lock_without_file()?;
         }
         if let Some(text) = setup.host.data.read(RECORD_FILE)? {
             // The parser's message could quote a secret.
@@ -147,6 +155,20 @@ impl Setup {
             setup.require_empty_host()?;
         }
         Ok(setup)
+    }
+
+    /// Excludes other runs during the checks, which must create no file. Two runs would otherwise
+    /// report each other's test of the ports as a port in use.
+    fn lock_without_file(&mut self) -> Result<(), Failure> {
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(self.host.data.path());
+        let address = SocketAddr::from_abstract_name(format!("consul-setup-{hash:x}"));
+        self.socket_lock = match address.and_then(|address| UnixDatagram::bind_addr(&address)) {
+            Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => {
+                return Err(Failure::new(CONCURRENT));
+            }
+            result => Some(result.context("Error locking the data directory")?),
+        };
+        Ok(())
     }
 
     fn acquire_lock(&mut self) -> Result<(), Failure> {
