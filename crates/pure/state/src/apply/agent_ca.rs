@@ -3,10 +3,14 @@
 use model::agent_ca::{AgentCa, AgentCaChange};
 
 use super::transaction::Transaction;
-use crate::{Key, Reply};
+use crate::{Key, Reply, Store};
+
+pub(super) fn stored(store: &Store) -> Option<&AgentCa> {
+    store.agent_ca.get(&Key::of(&[])).map(|ca| &**ca)
+}
 
 pub(super) fn apply(tx: &mut Transaction<'_>, change: &AgentCaChange) -> Reply {
-    let next = change.apply_to(crate::query::agent_ca(tx.store));
+    let next = change.apply_to(stored(tx.store));
     let is_applied = next.is_some();
     if let Some(next) = next {
         put(tx, next);

@@ -80,7 +80,7 @@ pub(super) fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result
     let Store { index, shift, now, apply_version, ref replies, ref autopilot, .. } = *tx.store;
     let autopilot = autopilot.get(&Key::of(&[])).cloned();
     let quota = tx.store.import_quota.get(&Key::of(&[])).cloned();
-    let running_ca = crate::query::agent_ca(tx.store).cloned();
+    let running_ca = agent_ca::stored(tx.store).cloned();
     let next = index.max(restored.index + 1);
     *tx.store = Store {
         index: next,
