@@ -232,6 +232,9 @@ fn hosts_restart_in_any_order_and_without_the_first_server() {
         assert_contains(&s2.join(&tokens[0]).stdout, &["2 of 3 servers"]);
         assert!(!s3.join(&tokens[0]).stdout.contains("of 3 servers"));
         s1.eventually("consul operator raft list-peers | grep -c true", "3");
+        // The list includes a joint configuration, whose quorum needs s1. The first write follows
+        // its commit, and the second follows that of the final configuration.
+        s1.ok("consul kv put a 1 && consul kv put a 2");
         for host in [&s2, &s3, &client] {
             host.eventually("grep -o '10.0.0.[23]' .local/share/consul/serf/members.json", "10.");
         }
