@@ -160,6 +160,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "xds",
             "log-lines",
             "connector",
+            "rpc",
             "profiles",
             "pki",
             "tls-files",
