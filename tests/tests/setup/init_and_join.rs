@@ -130,6 +130,11 @@ fn refused_join_takes_no_use_and_a_second_run_succeeds() {
             assert_refused(&client, &with(&tokens[token]), &[&address, "firewall"]);
             host.unblock_all();
         }
+        for host in [&server, &client] {
+            host.iptables("-A INPUT -p udp --dport 8301 -j DROP");
+            assert_refused(&client, &join, &["not over UDP", "allow UDP port 8301"]);
+            host.unblock_all();
+        }
         let listener = client.inside(|| TcpListener::bind("127.0.0.1:8500")).unwrap();
         assert_refused(&client, &join, &["127.0.0.1:8500", "ports.http"]);
         drop(listener);
@@ -258,5 +263,37 @@ fn hosts_restart_in_any_order_and_without_the_first_server() {
             &restart.wait_ready().stdout,
             &["reaches its leader", "no valid management token"],
         );
+    });
+}
+
+#[test]
+fn only_the_saved_token_bootstraps_acls_and_only_once() {
+    hosts::test(|network| {
+        let host = network.host("s1");
+        // `init` writes its files, and then cannot open the agent's log.
+        host.write(".local/state/consul", "");
+        host.fails("consul cluster init");
+        let file = ".local/share/consul/agent-tls/bootstrap.token";
+        assert_eq!(host.ok(&format!("rm .local/state/consul; stat -c %a {file}")), "600\n");
+        let start = || {
+            host.start("consul agent -config-dir .config/consul/consul.d");
+            let bootstrap = || host.api(None, "PUT", "/v1/acl/bootstrap", "");
+            assert_eq!(poll::until(hosts::TIMEOUT, bootstrap).unwrap().status, 403);
+            host.eventually(&format!("test ! -e {file}"), "");
+        };
+        start();
+        let own = host.run("consul acl token read -self -format=json").json();
+        host.kill();
+        host.init("");
+        let other = host.run("consul acl token create -policy-name global-management -format=json");
+        let (other, id) = (&other.json()["SecretID"], &own["AccessorID"]);
+        host.ok(&format!("consul acl token delete -token {other} -accessor-id {id}"));
+        host.kill();
+        // A crash may undo the deletion of the file.
+        host.write(file, own["SecretID"].as_str().unwrap());
+        start();
+        let tokens = host.ok(&format!("consul acl token list -token {other}"));
+        assert_eq!(tokens.matches("global-management").count(), 1, "{tokens}");
+        assert_contains(&host.fails("consul acl token list"), &["ACL not found"]);
     });
 }

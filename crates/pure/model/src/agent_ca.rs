@@ -17,6 +17,8 @@ pub const CA_FILE: &str = "ca.pem";
 pub const SERVER_FILE: &str = "server.pem";
 /// The key of a new CA, until the first leader has imported it.
 pub const CA_KEY_FILE: &str = "ca-key.pem";
+/// The secret of a new cluster's management token, until the first leader has bootstrapped ACLs.
+pub const BOOTSTRAP_TOKEN_FILE: &str = "bootstrap.token";
 
 /// The default of `agent_ca.cert_ttl`, and the lifetime of each server's first certificate.
 pub const DEFAULT_CERT_TTL: Duration = Duration::from_secs(30 * 86_400);

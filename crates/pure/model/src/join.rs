@@ -19,7 +19,9 @@ pub use error::{JoinError, NameOwner};
 pub use host::{
     HostRemoval, HostToken, JoinClaim, JoinedHost, ProposedToken, TokenPurpose, validate_node_name,
 };
-pub use request::{JoinAccepted, JoinGrant, JoinRequest, JoinResponse, MAX_CLOCK_SKEW};
+pub use request::{
+    JoinAccepted, JoinGrant, JoinRequest, JoinResponse, MAX_CLOCK_SKEW, UDP_TEST_PREFIX,
+};
 pub use stored::{
     CreatedJoinToken, JoinRole, JoinTokenInfo, JoinTokenSpec, JoinTokenStatus, MAX_JOIN_TOKENS,
     StoredJoinToken,

@@ -32,6 +32,12 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 
 fn handle_packet(shared: &Shared, packet: &[u8], source: SocketAddr) {
     let source = SocketAddr::new(source.ip().to_canonical(), source.port());
+    if let Some(Ok(nonce)) =
+        packet.strip_prefix(model::join::UDP_TEST_PREFIX).map(TryInto::try_into)
+    {
+        let _ = shared.udp_echoes.send(nonce);
+        return;
+    }
     shared.options.metrics.add("memberlist.udp.received", packet.len() as f64);
     if !shared.options.config.allows(source.ip()) {
         let reason = gossip::Rejection::AddressNotAllowed(source.ip());

@@ -30,6 +30,8 @@ use crate::{
 
 /// Time in which a member must answer to prevent a forced leave.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const UDP_TEST_ATTEMPTS: usize = 10;
+const UDP_TEST_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A running member of a gossip pool. Clones share the member, which runs until
 /// [`Serf::shutdown`].
@@ -199,6 +201,21 @@ impl Serf {
     /// Returns up to 16 addresses whose gossip could not be decrypted in the last 90 seconds.
     pub fn undecryptable_senders(&self) -> Vec<IpAddr> {
         self.0.undecryptable.recent(Instant::now())
+    }
+
+    /// Returns `true` if a host that is about to join returns a datagram to the gossip port. The
+    /// datagram is not encrypted, because the host has no key yet.
+    pub async fn test_udp(&self, host: std::net::SocketAddr) -> bool {
+        let nonce: [u8; 16] = rand::random();
+        let mut echoes = self.0.udp_echoes.subscribe();
+        for _ in 0..UDP_TEST_ATTEMPTS {
+            self.0.send_packet(host, &[model::join::UDP_TEST_PREFIX, nonce.as_slice()].concat());
+            let echo = async { while echoes.recv().await != Ok(nonce) {} };
+            if tokio::time::timeout(UDP_TEST_INTERVAL, echo).await.is_ok() {
+                return true;
+            }
+        }
+        false
     }
 
     /// Stops all tasks without announcing a leave. The UDP socket closes with the last handle.

@@ -34,6 +34,7 @@ use crate::{
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_QUEUED_DIALS: usize = 16;
 const MAX_QUEUED_KEY_QUERIES: usize = 64;
+const MAX_QUEUED_ECHOES: usize = 64;
 const MAX_QUEUED_EVENTS: usize = 512;
 /// Maximum number of bytes that all incoming streams together may buffer.
 const MAX_BUFFERED_BYTES: usize = 64 << 20;
@@ -67,6 +68,8 @@ pub(crate) struct Shared {
     pub(crate) warnings: Warnings,
     pub(crate) responder: OnceLock<Arc<dyn Responder>>,
     pub(crate) undecryptable: UndecryptableSenders,
+    /// The nonces that hosts have returned to [`crate::Serf::test_udp`].
+    pub(crate) udp_echoes: broadcast::Sender<[u8; 16]>,
     pub(crate) tasks: TaskTracker,
     pub(crate) stop: CancellationToken,
 }
@@ -135,6 +138,7 @@ impl Shared {
             keyring_permit: Semaphore::new(1),
             warnings: Warnings::new(options.config.is_wan()),
             undecryptable: UndecryptableSenders::default(),
+            udp_echoes: broadcast::Sender::new(MAX_QUEUED_ECHOES),
             responder: OnceLock::new(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
@@ -257,12 +261,16 @@ impl Shared {
         let Some(packet) = self.envelope().seal_packet(payload) else {
             return self.warnings.warn(format_args!("failed to encrypt a packet for {to}"));
         };
+        self.send_packet(to, &packet);
+    }
+
+    pub(crate) fn send_packet(&self, to: SocketAddr, packet: &[u8]) {
         let target = match (self.local_ip, to.ip()) {
             (Some(IpAddr::V6(_)), IpAddr::V4(ip)) => (ip.to_ipv6_mapped(), to.port()).into(),
             _ => to,
         };
         // Tokio's `try_send_to` fails until the reactor has first reported the socket as writable.
-        match SockRef::from(&self.udp).send_to(&packet, &target.into()) {
+        match SockRef::from(&self.udp).send_to(packet, &target.into()) {
             Ok(len) => self.options.metrics.add("memberlist.udp.sent", len as f64),
             Err(error) => {
                 self.warnings.warn(format_args!("failed to send a packet to {to}: {error}"))

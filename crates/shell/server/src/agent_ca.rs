@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
 use futures_util::future::join_all;
 use model::{
-    Str,
+    Secret, Str,
     agent_ca::{AgentCa, AgentCaChange, AgentCaStatus, ServerProgress, server_key},
 };
 use raft::{ServerInfo, rt};
@@ -48,9 +48,21 @@ fn stored(replica: &Replica) -> Result<(AgentCa, &AgentCaLink), RpcError> {
 /// Stores the CA from `consul cluster init`, unless the cluster has one.
 pub(crate) async fn import(replica: &Replica) -> Result<(), RpcError> {
     if let Some(first) = awaiting_import(replica) {
+        // After the import, the agent deletes the token's file together with the key's.
+        if awaiting_bootstrap(replica).is_some() {
+            return Err(RpcError::Unavailable("ACLs have not been bootstrapped yet".to_owned()));
+        }
         replica.command(Command::AgentCa(AgentCaChange::Replace(Box::new(first)))).await?;
     }
     Ok(())
+}
+
+/// Returns the token with which `consul cluster init` has the leader bootstrap ACLs. Unlike
+/// `initial_management`, it applies only once, so that it stays deleted.
+pub(crate) fn awaiting_bootstrap(replica: &Replica) -> Option<Secret<String>> {
+    let options = replica.options();
+    let secret = options.links.agent_ca.as_ref()?.bootstrap_token.lock().clone();
+    secret.filter(|_| options.acl.enabled && !replica.store().acl_is_bootstrapped())
 }
 
 pub(crate) fn awaiting_import(replica: &Replica) -> Option<AgentCa> {

@@ -78,6 +78,8 @@ pub struct AgentCaLink {
     pub ca_ttl: Duration,
     /// The CA from `consul cluster init`, until the store has one.
     pub first: Mutex<Option<AgentCa>>,
+    /// The management token from `consul cluster init`, until the store has a CA.
+    pub bootstrap_token: Mutex<Option<Secret<String>>>,
     /// The revision of the trusted CAs that this server uses and has saved, with its certificate.
     pub applied: AtomicU64,
     /// The result of the leader's last poll during a rotation.

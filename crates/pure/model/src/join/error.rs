@@ -61,4 +61,10 @@ pub enum JoinError {
     Invalid(String),
     #[error("the servers cannot admit a host now: {0}; run `consul doctor` on a server, and retry")]
     Unavailable(String),
+    #[error(
+        "gossip between the server and {0} works over TCP but not over UDP; allow UDP port {port} \
+         in both directions in the firewalls of all hosts, and repeat the command",
+        port = .0.port()
+    )]
+    UdpBlocked(std::net::SocketAddr),
 }

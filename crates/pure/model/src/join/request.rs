@@ -28,11 +28,15 @@ pub struct JoinRequest {
     /// Runs the checks, but changes and grants nothing.
     pub check_only: bool,
     /// Addresses on which the host listens during a check, so that a server can detect a firewall.
+    /// The first is for gossip, and returns the datagrams that start with [`UDP_TEST_PREFIX`].
     #[serde(default)]
     pub listeners: Vec<std::net::SocketAddr>,
     /// The host's clock.
     pub time: Timestamp,
 }
+
+/// The start of a datagram with which a server tests UDP. No gossip packet starts like it.
+pub const UDP_TEST_PREFIX: &[u8] = b"proconsul-udp-test";
 
 pub type JoinResponse = Result<JoinAccepted, JoinError>;
 

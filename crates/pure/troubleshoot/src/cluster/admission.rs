@@ -5,8 +5,14 @@ use crate::report::Finding;
 
 const WRONG_KEY: &str =
     "Set encrypt to the pool's key, delete serf/local.keyring in its data_dir, and restart it.";
-const PORT_BLOCKED: &str = "The RPC port (ports.server, 8300) is blocked. Allow TCP connections to \
-                            it in the firewalls on the way.";
+/// A server answers gossip before it has loaded its data and serves RPC.
+const PORT_BLOCKED: &str = "Unless the server is still starting, the RPC port (ports.server, 8300) \
+                            is blocked. Allow TCP connections to it in the firewalls on the way.";
+const NO_CERTIFICATE: &str = "It has no certificate from auto_encrypt yet, which needs a leader. It \
+                              retries within 15 s; if this lasts, read its log.";
+/// Parts of the errors of a connection that reached no server, in lowercase.
+const NETWORK_ERRORS: [&str; 5] =
+    ["refused", "no response", "timed out", "unreachable", "no route"];
 /// Parts of the errors of an RPC connection, each with its remedy. The first match applies.
 const CONNECTION_REMEDIES: [(&str, &str); 11] = [
     (
@@ -73,8 +79,11 @@ pub struct AdmissionErrors {
 
 /// Returns the remedy for a failed RPC connection to a server that is known to run.
 pub(super) fn connection_remedy(error: &str) -> &'static str {
-    let known = CONNECTION_REMEDIES.iter().find(|(part, _)| error.contains(part));
-    known.map_or(PORT_BLOCKED, |(_, remedy)| remedy)
+    known_remedy(error).unwrap_or(PORT_BLOCKED)
+}
+
+fn known_remedy(error: &str) -> Option<&'static str> {
+    CONNECTION_REMEDIES.iter().find(|(part, _)| error.contains(part)).map(|(_, remedy)| *remedy)
 }
 
 fn known_cause(error: &str) -> Option<&'static str> {
@@ -89,10 +98,13 @@ impl AdmissionErrors {
     /// Describes an agent that reaches the servers only through gossip. It quotes no error.
     pub fn disconnected(&self, name: &str) -> Option<Finding> {
         let error = self.connection.as_ref()?;
+        // The error of auto_encrypt may be a server's response, or precede that server's start.
+        let is_unreachable = NETWORK_ERRORS.iter().any(|part| error.to_lowercase().contains(part));
+        let fallback = if is_unreachable { PORT_BLOCKED } else { NO_CERTIFICATE };
         let remedy = match self.auto_encrypt.as_deref() {
             Some(error) => match known_cause(error).filter(|_| !error.contains("TLS handshake")) {
                 Some(cause) => format!("It gets no certificate from auto_encrypt: {cause}."),
-                None => connection_remedy(error).to_owned(),
+                None => known_remedy(error).unwrap_or(fallback).to_owned(),
             },
             None => connection_remedy(error).to_owned(),
         };
@@ -167,6 +179,20 @@ mod tests {
         let mut report = unverified("c1", Outage::NoServers);
         errors.explain(&mut report, may_read);
         report.findings.remove(0).details
+    }
+
+    #[test]
+    fn blames_the_port_only_while_the_servers_cannot_be_reached() {
+        let refused = "Connection refused (os error 111)";
+        for (request, connection, remedy) in [
+            ("No cluster leader", "received fatal alert: CertificateRequired", NO_CERTIFICATE),
+            (refused, "received fatal alert: CertificateRequired", NO_CERTIFICATE),
+            (refused, refused, PORT_BLOCKED),
+        ] {
+            let [auto_encrypt, connection] = [request, connection].map(|it| Some(it.to_owned()));
+            let errors = AdmissionErrors { join: None, auto_encrypt, connection };
+            assert_eq!(errors.disconnected("c1").unwrap().details[1], remedy);
+        }
     }
 
     #[test]

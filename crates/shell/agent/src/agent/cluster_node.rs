@@ -111,7 +111,7 @@ impl ClusterNode {
         if config.tls.auto_encrypt.issues_certificates {
             trust_stored_roots(&server, &rpc_tls);
         }
-        let signer = Signer::new(&server, config);
+        let signer = Signer::new(&server, pool.serf().clone(), config);
         let handler = ReportService { next: Arc::new(signer), state: Arc::clone(&doctor) };
         // The largest write that the configuration permits must fit.
         let write_bytes = server.options().max_value_bytes.min(rpc::MAX_REQUEST_BYTES);

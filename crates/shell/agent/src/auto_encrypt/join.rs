@@ -7,6 +7,7 @@ use model::{
     Caller,
     join::{JoinError, JoinRequest, JoinResponse, JoinRole},
 };
+use serf::Serf;
 use server::ClusterClient;
 use tokio::{net::TcpStream, time::timeout};
 
@@ -22,15 +23,16 @@ const SERVER_SETTINGS: &[&str] =
 /// Passes join requests to the leader, and adds the settings with which this server started.
 pub(super) struct JoinService {
     cluster: ClusterClient,
+    serf: Serf,
     settings: BTreeMap<String, String>,
 }
 
 impl JoinService {
-    pub(super) fn new(cluster: ClusterClient, config: &AgentConfig) -> Self {
+    pub(super) fn new(cluster: ClusterClient, serf: Serf, config: &AgentConfig) -> Self {
         let keys = AGENT_SETTINGS.iter().chain(SERVER_SETTINGS).copied();
         let explicit = keys.filter(|key| config.settings.is_explicit(key));
         let entry = |key: &str| (key.to_owned(), config.settings.display_value(key).to_string());
-        Self { cluster, settings: explicit.map(entry).collect() }
+        Self { cluster, serf, settings: explicit.map(entry).collect() }
     }
 
     pub(super) async fn join(&self, from: SocketAddr, request: JoinRequest) -> JoinResponse {
@@ -46,7 +48,7 @@ impl JoinService {
                 tracing::info!(%from, join_token = %id, "rejected a new host: {error}");
             }
         })?;
-        check_listeners(from, &listeners).await?;
+        check_listeners(&self.serf, from, &listeners).await?;
         if accepted.grant.is_some() {
             tracing::info!(%from, join_token = %id, "accepted a join token");
         }
@@ -58,14 +60,21 @@ impl JoinService {
     }
 }
 
-/// Connects back to a host whose token is valid, and sends nothing. Only the caller's own address
+/// Connects back to a host whose token is valid, and tests UDP. Only the caller's own address
 /// is tried, so that it cannot use this server to probe other hosts or the server's loopback.
-async fn check_listeners(from: SocketAddr, listeners: &[SocketAddr]) -> Result<(), JoinError> {
+async fn check_listeners(
+    serf: &Serf,
+    from: SocketAddr,
+    listeners: &[SocketAddr],
+) -> Result<(), JoinError> {
     let caller = from.ip().to_canonical();
     let own = listeners.iter().filter(|it| it.ip() == caller && !caller.is_loopback());
     for address in own.take(MAX_LISTENERS).copied().collect::<Vec<_>>() {
         if !matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_))) {
             return Err(JoinError::PortBlocked(address));
+        }
+        if listeners.first() == Some(&address) && !serf.test_udp(address).await {
+            return Err(JoinError::UdpBlocked(address));
         }
     }
     Ok(())

@@ -42,11 +42,11 @@ impl Handler for Signer {
 }
 
 impl Signer {
-    pub(crate) fn new(server: &Server, config: &config::AgentConfig) -> Self {
+    pub(crate) fn new(server: &Server, serf: serf::Serf, config: &config::AgentConfig) -> Self {
         Self {
             next: server.rpc_handler(),
             cluster: server.cluster(),
-            joins: JoinService::new(server.cluster(), config),
+            joins: JoinService::new(server.cluster(), serf, config),
             is_enabled: config.tls.auto_encrypt.allow_tls,
         }
     }

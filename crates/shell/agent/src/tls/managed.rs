@@ -15,7 +15,7 @@ use std::{
 use config::{AgentCaConfig, AgentConfig};
 use model::{
     Caller, Secret, Timestamp,
-    agent_ca::{AgentCa, CA_FILE, CA_KEY_FILE, SERVER_FILE, TrustedCas},
+    agent_ca::{AgentCa, BOOTSTRAP_TOKEN_FILE, CA_FILE, CA_KEY_FILE, SERVER_FILE, TrustedCas},
 };
 use pki::{ClientCaBundle, OperatorChain, agent_ca};
 use server::{AgentCaLink, ClusterClient, ReadOptions, Server};
@@ -30,13 +30,15 @@ const MAX_WAIT: Duration = Duration::from_secs(10);
 const CLIENT_WAIT: Duration = Duration::from_secs(300);
 const CLIENT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Returns a server's link, with the CA that `consul cluster init` has left for the import.
+/// Returns a server's link, with the CA and the token that `consul cluster init` has left.
 pub(crate) fn link(config: &AgentConfig) -> Result<Option<Arc<AgentCaLink>>, StartError> {
     let Some(settings) = config.agent_ca.as_ref().filter(|_| config.server) else {
         return Ok(None);
     };
     let AgentCaConfig { directory, cert_ttl, ca_ttl } = settings.clone();
     let link = AgentCaLink { cert_ttl, ca_ttl, ..AgentCaLink::default() };
+    let token = small_file::read(&directory.join(BOOTSTRAP_TOKEN_FILE))?.trim().to_owned();
+    *link.bootstrap_token.lock() = (!token.is_empty()).then(|| Secret::new(token));
     let path = directory.join(CA_KEY_FILE);
     let key = Secret::new(small_file::read(&path)?);
     if !key.expose().is_empty() {
@@ -151,7 +153,7 @@ impl ManagedFiles {
         let revision = trusted.revision;
         self.install(trusted, identity.transpose().map_err(|it| it.to_string())?)?;
         self.save().await?;
-        self.delete_imported_key(link)?;
+        self.delete_imported_secrets(link)?;
         link.applied.store(revision, Ordering::Release);
         Ok(())
     }
@@ -207,16 +209,19 @@ impl ManagedFiles {
         Ok(())
     }
 
-    fn delete_imported_key(&self, link: &AgentCaLink) -> Result<(), String> {
-        if link.first.lock().is_none() {
+    fn delete_imported_secrets(&self, link: &AgentCaLink) -> Result<(), String> {
+        if link.first.lock().is_none() && link.bootstrap_token.lock().is_none() {
             return Ok(());
         }
-        let path = self.directory.join(CA_KEY_FILE);
-        if let Err(error) = std::fs::remove_file(&path)
-            && error.kind() != ErrorKind::NotFound
-        {
-            return Err(format!("failed to delete the imported key {}: {error}", path.display()));
+        // The key comes first, because with it a server creates a cluster, which needs the token.
+        for path in [CA_KEY_FILE, BOOTSTRAP_TOKEN_FILE].map(|name| self.directory.join(name)) {
+            if let Err(error) = std::fs::remove_file(&path)
+                && error.kind() != ErrorKind::NotFound
+            {
+                return Err(format!("failed to delete the imported {}: {error}", path.display()));
+            }
         }
+        *link.bootstrap_token.lock() = None;
         *link.first.lock() = None;
         Ok(())
     }

@@ -9,7 +9,7 @@ use model::{
 use state::{Accepted, AclCommand, Command, TableId, WALL_CLOCK_VERSION, query};
 
 use super::tokens::management_policy_link;
-use crate::{RpcError, replica::Replica, tasks::Term};
+use crate::{RpcError, agent_ca::awaiting_bootstrap, replica::Replica, tasks::Term};
 
 /// Minimum interval between sweeps for expired tokens, so that tokens that expire close together
 /// are deleted in one batch.
@@ -66,7 +66,7 @@ async fn expire_tokens(replica: &Replica) -> Result<(), RpcError> {
     Ok(())
 }
 
-/// Writes the built-in policies, the anonymous token and the configured initial management token.
+/// Writes the built-in policies, the anonymous token and the initial management token.
 pub(crate) async fn write_builtin_acl(replica: &Replica) -> Result<(), RpcError> {
     for policy in builtin_policies() {
         let query = query::PolicyGet { tenancy: Tenancy::default(), id: policy.id.clone() };
@@ -86,15 +86,15 @@ pub(crate) async fn write_builtin_acl(replica: &Replica) -> Result<(), RpcError>
         token.create_time = replica.now();
         replica.command(Command::Acl(AclCommand::TokenPut { token, create: true })).await?;
     }
+    if let Some(secret) = awaiting_bootstrap(replica) {
+        let token = initial_token(replica, secret);
+        replica.command(Command::Acl(AclCommand::Bootstrap { token, reset: None })).await?;
+    }
     let Some(secret) = replica.options().acl.initial_management.clone() else { return Ok(()) };
     if replica.store().acl_token(secret.expose(), replica.now()).is_some() {
         return Ok(());
     }
-    let accessor: Str = uuid::Uuid::new_v4().to_string().into();
-    let mut token = Token::new(&Tenancy::default(), accessor, secret);
-    token.description = "Initial Management Token".into();
-    token.grants.policies = vec![management_policy_link()];
-    token.create_time = replica.now();
+    let token = initial_token(replica, secret);
     // If ACLs have not been bootstrapped yet, creating this token counts as the bootstrap.
     let command = if replica.store().acl_is_bootstrapped() {
         AclCommand::TokenPut { token, create: true }
@@ -102,4 +102,13 @@ pub(crate) async fn write_builtin_acl(replica: &Replica) -> Result<(), RpcError>
         AclCommand::Bootstrap { token, reset: None }
     };
     replica.command(Command::Acl(command)).await.map(drop)
+}
+
+fn initial_token(replica: &Replica, secret: Secret<String>) -> Token {
+    let accessor: Str = uuid::Uuid::new_v4().to_string().into();
+    let mut token = Token::new(&Tenancy::default(), accessor, secret);
+    token.description = "Initial Management Token".into();
+    token.grants.policies = vec![management_policy_link()];
+    token.create_time = replica.now();
+    token
 }

@@ -249,6 +249,11 @@ impl TokenWriter {
             let text = "Permission denied: acl.tokens.initial_management is configured; use that token instead of bootstrapping";
             return Err(RpcError::PermissionDenied(text.to_owned()));
         }
+        if crate::agent_ca::awaiting_bootstrap(&self.replica).is_some() {
+            let text = "Permission denied: use the management token that `consul cluster init` \
+                        has saved instead of bootstrapping";
+            return Err(RpcError::PermissionDenied(text.to_owned()));
+        }
         let secret = match params.secret {
             None => new_secret(),
             Some(secret) => {

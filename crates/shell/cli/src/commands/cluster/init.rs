@@ -88,8 +88,14 @@ impl Subcommand for Init {
             setup.record = self.plan(&setup, call.environment, servers, backup.as_ref())?;
             setup.save()?;
         }
-        let agent = LocalAgent::new(&setup.write_files(call.environment)?, setup.timeout)?;
+        let config = Box::new(setup.config(call.environment)?);
+        let agent = LocalAgent::new(&config, setup.timeout)?;
         let token = management_token(&mut setup, &agent)?;
+        if let Some(token) = token.as_ref().filter(|_| !setup.record.pending.is_empty()) {
+            // It precedes the configuration, so that no server ever accepts another bootstrap.
+            setup.record.pending.insert(0, (SetupFile::BootstrapToken, token.expose().clone()));
+        }
+        setup.write_files(&config)?;
         let mut processes = Processes::new(&setup.host);
         let report = Box::pin(async {
             setup.start_agent(&mut processes, &agent).await?;
@@ -255,7 +261,7 @@ impl FirstServer {
             return first_tokens::offer(setup, client, JoinRole::Client).await;
         }
         processes.watch(agent.wait_for_leader(call)).await?;
-        let is_manager = self.bootstrap_acls(setup, call).await?;
+        let is_manager = self.check_token(setup).await?;
         if let Some(backup) = backup {
             backup.restore(call.environment, client, &mut setup.outcome).await?;
         }
@@ -284,39 +290,28 @@ impl FirstServer {
     }
 
     /// Returns `true` if the cluster accepts the management token.
-    async fn bootstrap_acls(
-        &self,
-        setup: &mut Setup,
-        call: &Invocation<'_>,
-    ) -> Result<bool, Failure> {
-        let Some(token) = &self.token else { return Ok(false) };
-        let context = "Error bootstrapping ACLs";
-        if setup.record.is_complete {
-            return self.is_token_valid().await.context(context);
+    async fn check_token(&self, setup: &mut Setup) -> Result<bool, Failure> {
+        if self.token.is_none() {
+            return Ok(false);
         }
-        failpoint();
-        let anonymous = call.client(&self.agent.flags(&Secret::default()))?;
-        let body = json!({"BootstrapSecret": token.expose()});
-        let result = anonymous.put("/v1/acl/bootstrap").json(&body).send_ok().await;
-        setup.outcome.step(result.is_ok(), BOOTSTRAP_STEP);
-        match result {
-            Ok(_) => Ok(true),
-            Err(_) if self.is_token_valid().await == Ok(true) => Ok(true),
-            Err(ClientError::Status { code: 403, .. }) => Err(Failure::new(format!(
-                "ACLs were bootstrapped with another token; if it is yours, write it to {}, and \
-                 otherwise {}",
+        let is_valid = match self.client.get("/v1/acl/token/self").send_ok().await {
+            Err(ClientError::Status { code: 403, .. }) => false,
+            result => result.map(|_| true).context("Error checking the management token")?,
+        };
+        if setup.record.is_complete {
+            return Ok(is_valid);
+        }
+        if !is_valid {
+            return Err(Failure::new(format!(
+                "The server rejects the token in {}; write a management token of this cluster to \
+                 that file, or {}",
                 setup.saved_tokens.management_path().display(),
                 setup.start_over()
-            ))),
-            Err(error) => Err(error).context(context),
+            )));
         }
-    }
-
-    async fn is_token_valid(&self) -> Result<bool, ClientError> {
-        match self.client.get("/v1/acl/token/self").send_ok().await {
-            Err(ClientError::Status { code: 403, .. }) => Ok(false),
-            result => result.map(|_| true),
-        }
+        failpoint();
+        setup.outcome.step(true, BOOTSTRAP_STEP);
+        Ok(true)
     }
 
     /// Creates the missing tokens of this host. The agent gets only new ones, so that it keeps a

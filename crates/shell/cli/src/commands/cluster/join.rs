@@ -76,7 +76,9 @@ impl Subcommand for Join {
             }
             (None, None) => return Err(Failure::new(USAGE)),
         }
-        let agent = LocalAgent::new(&setup.write_files(call.environment)?, setup.timeout)?;
+        let config = Box::new(setup.config(call.environment)?);
+        let agent = LocalAgent::new(&config, setup.timeout)?;
+        setup.write_files(&config)?;
         save_service_tokens(&mut setup)?;
         let mut processes = Processes::new(&setup.host);
         let report = Box::pin(async {
@@ -199,7 +201,14 @@ impl Join {
         check_gossip(address, &accepted.retry_join).await?;
         let mut listeners = vec![config.cluster.serf_lan_advertise];
         listeners.extend(config.server.then_some(config.cluster.rpc_advertise));
-        servers.send(&JoinRequest { listeners, ..request.clone() }).await?;
+        let check = JoinRequest { listeners, ..request.clone() };
+        tokio::select! {
+            biased;
+            result = network::echo_udp_tests(config.cluster.serf_lan_bind) => {
+                result.context("Error testing UDP on the gossip port")?;
+            }
+            result = servers.send(&check) => drop(result?),
+        }
         let mut record = Record::default();
         if setup.outcome.is_dry_run() {
             let summary =

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
 
 use config::{AgentConfig, Interface, ListenAddr};
+use model::join::UDP_TEST_PREFIX;
 use tokio::net::{TcpSocket, TcpStream};
 
 use crate::host::Host;
@@ -78,6 +79,21 @@ pub(super) async fn connect(source: IpAddr, target: SocketAddr) -> io::Result<Tc
     socket.bind((source, 0).into())?;
     socket.set_nodelay(true)?;
     tokio::time::timeout(CONNECT_TIMEOUT, socket.connect(target)).await?
+}
+
+/// Returns a server's test datagrams to it. Ends only with an error.
+pub(super) async fn echo_udp_tests(gossip: SocketAddr) -> io::Result<()> {
+    let receiver = tokio::net::UdpSocket::bind(gossip).await?;
+    // A stateful firewall would pass a reply from the same port, although it blocks new packets.
+    let sender = tokio::net::UdpSocket::bind((gossip.ip(), 0)).await?;
+    let mut buffer = [0; 64];
+    loop {
+        let (len, server) = receiver.recv_from(&mut buffer).await?;
+        if let Some(packet) = buffer.get(..len).filter(|it| it.starts_with(UDP_TEST_PREFIX)) {
+            // If this host's firewall rejects the packet, the server reports that.
+            let _ = sender.send_to(packet, server).await;
+        }
+    }
 }
 
 fn tcp_addresses(listeners: &[ListenAddr]) -> Vec<SocketAddr> {

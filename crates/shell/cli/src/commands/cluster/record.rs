@@ -71,6 +71,7 @@ pub(super) struct UsedToken {
 /// to write.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum SetupFile {
+    BootstrapToken,
     Ca,
     CaKey,
     Certificate,
@@ -81,6 +82,7 @@ pub(super) enum SetupFile {
 impl SetupFile {
     pub(super) const fn name(self) -> &'static str {
         match self {
+            Self::BootstrapToken => model::agent_ca::BOOTSTRAP_TOKEN_FILE,
             Self::Ca => model::agent_ca::CA_FILE,
             Self::CaKey => model::agent_ca::CA_KEY_FILE,
             Self::Certificate => model::agent_ca::SERVER_FILE,

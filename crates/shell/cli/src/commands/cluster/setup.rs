@@ -238,11 +238,8 @@ impl Setup {
         self.host.data.replace(RECORD_FILE, &format!("{:#}\n", json!(self.record)))
     }
 
-    /// Writes the pending files, and returns the agent's configuration.
-    pub(super) fn write_files(
-        &mut self,
-        environment: &Environment,
-    ) -> Result<AgentConfig, Failure> {
+    /// Returns the configuration that the agent has once the pending files are written.
+    pub(super) fn config(&self, environment: &Environment) -> Result<AgentConfig, Failure> {
         let config = settings::load(environment, &self.host, &self.record.pending);
         // Without its generated files, a server could start without TLS or ACLs.
         let path = SetupFile::Settings.path(&self.host);
@@ -251,7 +248,12 @@ impl Setup {
             let remedy = self.start_over();
             return Err(Failure::new(format!("{path} is missing; restore it, or {remedy}")));
         }
-        let config = config?;
+        config
+    }
+
+    /// Writes the pending files in their order.
+    pub(super) fn write_files(&mut self, config: &AgentConfig) -> Result<(), Failure> {
+        let path = SetupFile::Settings.path(&self.host);
         let is_needed = !self.record.pending.is_empty();
         let certificates = SetupFile::Ca.directory(&self.host).path();
         self.outcome
@@ -275,7 +277,7 @@ impl Setup {
         for (name, value) in fields {
             self.outcome.field(name, value);
         }
-        Ok(config)
+        Ok(())
     }
 
     /// Starts the agent unless it runs, or this is a dry run.
