@@ -9,9 +9,6 @@ use product_tests::quick_start::{PAGE, QuickStart, Step, main_steps, steps};
 use product_tests::{log, poll};
 use regex::Regex;
 
-/// Warning that a correct set-up logs, because a proxy is registered before it listens.
-const EXPECTED_WARNING: &str = "Check is now critical: check=service:";
-
 #[test]
 fn readme_has_the_same_ten_commands_as_the_manual() {
     let steps = steps("README.md", "Quick start");
@@ -81,9 +78,37 @@ fn run_and_verify(setup: &mut QuickStart, commands: &[Step]) {
         setup.host(&step.host).eventually(&step.line, "");
     }
     verify_no_warnings(setup);
+    verify_trace(setup);
     verify_repetition(setup, commands);
+    let absent = r#"{"Name": "absent", "Kind": "connect-proxy", "Port": 9, "Proxy":
+        {"DestinationServiceName": "db"}, "Check": {"TCP": "127.0.0.1:9", "Interval": "1s"}}"#;
+    let server = setup.host("west-1");
+    server
+        .api(Some(&management_token(server)), "PUT", "/v1/agent/service/register", absent)
+        .unwrap();
     verify_other_caller_is_refused(setup);
+    verify_denied_requests_are_not_ok(setup);
     verify_secrets(setup);
+    // The warning about a proxy that never starts is only postponed.
+    server.eventually("cat .local/state/consul/agent.log", "now critical: check=service:absent");
+}
+
+fn verify_trace(setup: &QuickStart) {
+    let caller = setup.host("west-2");
+    caller.eventually("consul connect run web", "accepted a test connection from web");
+    assert_eq!(caller.get(9100, "/").unwrap().status, 200);
+    let trace = "consul troubleshoot call web peer:east/api";
+    setup.host("west-1").eventually(trace, "web can call api at peer east");
+}
+
+/// An HTTP service completes the handshake of a caller that it denies.
+fn verify_denied_requests_are_not_ok(setup: &QuickStart) {
+    let entry = r#"{"Kind": "service-defaults", "Name": "api", "Protocol": "http"}"#;
+    setup.host("east-1").ok(&format!("echo '{entry}' | consul config write -"));
+    let caller = setup.host("west-1");
+    caller.start("consul connect run audit -upstream peer:east/api:9101").wait_ready();
+    caller.eventually("consul connect run audit", "UNKNOWN  peer:east/api accepts connections");
+    assert_eq!(caller.get(9101, "/").unwrap().status, 403);
 }
 
 fn verify_diagnosis(server: &Host) {
@@ -104,7 +129,6 @@ fn verify_no_warnings(setup: &QuickStart) {
         let log = host.log();
         assert!(log.contains("[INFO]"), "the log of {} was not found", host.name);
         let lines = log.lines().filter(|line| warning.is_match(line));
-        let lines = lines.filter(|line| !line.contains(EXPECTED_WARNING));
         unexpected.extend(lines.map(|line| format!("{}: {line}", host.name)));
     }
     assert!(unexpected.is_empty(), "{}", unexpected.join("\n"));
@@ -126,7 +150,8 @@ fn verify_repetition(setup: &mut QuickStart, commands: &[Step]) {
 
 fn verify_other_caller_is_refused(setup: &QuickStart) {
     let caller = setup.host("west-1");
-    caller.start("consul connect run billing -upstream peer:east/api:9100").wait_ready();
+    let job = caller.start("consul connect run billing -upstream peer:east/api:9100");
+    assert!(job.wait_ready().text().contains("BROKEN"), "{}", job.output().text());
     poll::until(TIMEOUT, || caller.connect([127, 0, 0, 1].into(), 9100)).unwrap();
     assert!(caller.get(9100, "/").is_err());
     // The missing intention was the only obstacle.

@@ -5,13 +5,14 @@
 
 use std::time::Duration;
 
-use model::mesh::traffic::{Flow, FlowState, Reason};
+use model::mesh::traffic::{CURRENT_AGE, Flow, FlowState, Reason};
 
 use super::{
     reasons::{self, REWRITE_ADVICE, REWRITE_KEYS, TLS_ADVICE, TLS_KEYS},
     request::Exchange,
     settings::Settings,
     trail::{CLOSED, CallRequest},
+    vantage::OTHER_NODE,
 };
 use crate::{
     destination::{Facts, Subject},
@@ -44,6 +45,10 @@ pub struct Evidence {
     pub unrouted: Vec<Flow>,
     /// Descriptions of the source's proxies that do not report their calls.
     pub unreported: Vec<String>,
+    /// Descriptions of the source's proxies on other machines than the agent's.
+    pub remote: Vec<String>,
+    /// Set if ACLs may hide calls from the trace.
+    pub may_be_filtered: bool,
     /// The services to which the discovery chain leads.
     pub destinations: Vec<(Subject, Facts)>,
     /// The address that the source must call.
@@ -147,6 +152,11 @@ impl Evidence {
             self.revise(last, &seen);
             return findings;
         }
+        if let Some(untested) = findings.iter_mut().find(|it| it.code == OTHER_NODE)
+            && let Some(tested) = self.remote_network().filter(|_| seen.cause.is_none())
+        {
+            *untested = tested;
+        }
         let mut verdict = match seen.cause {
             Some(cause) => self.failure(request, &seen, cause, &findings),
             None => {
@@ -173,12 +183,30 @@ impl Evidence {
             }
             sent => added.extend(sent),
         }
-        if seen.state != FlowState::Idle || self.unreported.is_empty() {
+        if seen.state != FlowState::Idle || (self.unreported.is_empty() && !self.may_be_filtered) {
             added.push(verdict);
         }
         added.sort_by_key(Finding::is_broken);
         findings.extend(added);
         findings
+    }
+
+    /// Reports the network of the other machines, if current calls of each proxy have crossed it.
+    fn remote_network(&self) -> Option<Finding> {
+        let has_succeeded = |proxy: &String| {
+            self.outbound.iter().any(|(flow, name)| {
+                name == proxy
+                    && flow.state() == FlowState::Succeeding
+                    && flow.last_call_age <= CURRENT_AGE
+            })
+        };
+        let proxies = match &self.remote[..] {
+            [] => return None,
+            [only] => only.clone(),
+            all => format!("the {} proxies on other nodes", all.len()),
+        };
+        let summary = format!("the network carried the latest calls of {proxies}");
+        self.remote.iter().all(has_succeeded).then(|| Finding::ok("reach", summary))
     }
 
     /// Compares a broken hop with the calls.

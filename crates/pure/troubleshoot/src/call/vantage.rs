@@ -1,11 +1,13 @@
 //! The agent that makes a trace's connections, and the nodes whose network it cannot test.
 
-use model::Node;
+use model::{Node, mesh::traffic::CURRENT_AGE};
 use syntax::shell::quoted;
 
 use super::trail::CallRequest;
 use crate::{address::is_loopback, proxies::is_synthetic, report::Finding};
 
+/// Code of a source whose network the agent cannot test.
+pub(super) const OTHER_NODE: &str = "reach.other-node";
 /// Maximum number of nodes that a finding lists.
 const MAX_LISTED: usize = 5;
 
@@ -53,7 +55,7 @@ impl Vantage<'_> {
         names.truncate(MAX_LISTED);
         let summary =
             format!("the network from node{plural} {}{more} was not tested", names.join(", "));
-        let finding = Finding::unknown("reach.other-node", summary);
+        let finding = Finding::unknown(OTHER_NODE, summary);
         let with_agent = others.iter().filter(|it| !is_synthetic(it) && !agentless.contains(it));
         let Some(first) = with_agent.map(|node| node.node.as_str()).min() else {
             return Some(finding.detail(format!(
@@ -64,10 +66,16 @@ impl Vantage<'_> {
         };
         let flag =
             if request.uses_dns { "-dns".to_owned() } else { format!("-node={}", quoted(first)) };
-        let finding = finding.detail(format!(
-            "The connections were made from node {}, which a firewall may treat differently. Run \
-             the command on node {first} to test from there.",
+        let mut finding = finding.detail(format!(
+            "The connections were made from node {}, which a firewall may treat differently.",
             self.node
+        ));
+        finding.details.extend((!request.uses_dns).then(|| {
+            format!("Make the call there, and repeat this trace here within {CURRENT_AGE:?}.")
+        }));
+        let finding = finding.detail(format!(
+            "To test without a call, run the command below on node {first}. With ACLs, it needs \
+             the source's token."
         ));
         Some(finding.command(request.command(&flag)))
     }

@@ -76,6 +76,8 @@ async fn gather(tracer: &mut Tracer<'_>) -> Evidence {
         listener: path.listener.clone(),
         exchange: path.exchange.clone(),
         local_gateways,
+        may_be_filtered: !tracer.may_read(&request.source_target())
+            || !tracer.may_read(&request.destination),
         ..Evidence::default()
     };
     let names = path.upstreams.iter().chain([&request.destination]);
@@ -84,6 +86,9 @@ async fn gather(tracer: &mut Tracer<'_>) -> Evidence {
     for row in &path.proxies {
         let id = row.service.effective_id();
         let name = format!("{id} on node {}", row.node.node);
+        if !tracer.vantage().shares_machine(&row.node) {
+            evidence.remote.push(name.clone());
+        }
         let is_own = own.node == row.node.node && own.partition == row.node.partition;
         let scoped = ScopedId::new(&request.source.tenancy.namespace, id);
         // This agent's own figures are newer than those of the servers.

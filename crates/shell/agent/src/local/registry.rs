@@ -62,6 +62,8 @@ pub(super) struct CheckEntry {
     /// Start of the check's current run of critical results. `None` if the last result was not
     /// critical or the check has no result yet.
     pub(super) critical_since: Option<Instant>,
+    /// `true` while the warning about a new proxy's failing check is postponed.
+    pub(super) is_starting: bool,
     /// Time of the first restart since which the status has had no result, in Unix seconds.
     pub(super) unconfirmed_since: Option<i64>,
     /// Time until which syncing the new output is deferred.
@@ -318,6 +320,7 @@ impl Registry {
             token,
             generation: 0,
             critical_since: None,
+            is_starting: false,
             unconfirmed_since: None,
             output_deferred_until: None,
         };
@@ -342,6 +345,7 @@ impl Registry {
             row.status = previous.row.status.clone();
             row.output = previous.row.output.clone();
             entry.critical_since = previous.critical_since;
+            entry.is_starting = previous.is_starting;
             // A repeated registration is treated as in `put_service`, unless the check is written
             // with its instance anyway.
             self.changes.needs_comparison |= previous.row == entry.row
@@ -447,13 +451,9 @@ impl Registry {
         if entry.unconfirmed_since.take().is_some() || !same_status {
             self.unsaved_statuses.insert(id.clone());
         }
-        let is_critical = outcome.status == CheckStatus::Critical;
-        // Checks start as critical, so log a first critical result even though the status is
-        // unchanged.
-        if !same_status || (is_critical && entry.critical_since.is_none()) {
-            status_log::log_status_change(id, &outcome);
-        }
-        if is_critical {
+        let is_proxy = self.ids_with_kind.contains(&ScopedId::from_check_service(&entry.row));
+        status_log::log_result(id, entry, is_proxy, &outcome, change_time.now);
+        if outcome.status == CheckStatus::Critical {
             entry.critical_since.get_or_insert(change_time.now);
         } else {
             entry.critical_since = None;

@@ -1,13 +1,48 @@
 //! Logging of check status transitions.
 
+use std::time::Duration;
+
 use checks::Outcome;
-use model::{CheckStatus, agent::ScopedId};
+use model::{
+    CheckStatus,
+    agent::{CheckDefinition, CheckKind, ScopedId},
+};
+use tokio::time::Instant;
+
+use super::registry::CheckEntry;
 
 /// Maximum number of output characters in a log line.
 const MAX_OUTPUT_CHARS: usize = 300;
+/// Time for a proxy to start listening, which it can do only once it is registered.
+const PROXY_START: Duration = Duration::from_secs(5);
 
-/// Logs the new status of check `id`.
-pub(super) fn log_status_change(id: &ScopedId, outcome: &Outcome) {
+/// Logs a result that `entry` does not have yet, unless it repeats what was logged.
+pub(super) fn log_result(
+    id: &ScopedId,
+    entry: &mut CheckEntry,
+    is_proxy: bool,
+    outcome: &Outcome,
+    now: Instant,
+) {
+    let is_same = entry.row.status == outcome.status;
+    // Checks start as critical, so a first critical result leaves the status unchanged.
+    let is_first_failure =
+        is_same && outcome.status == CheckStatus::Critical && entry.critical_since.is_none();
+    let is_overdue = entry.is_starting
+        && entry.critical_since.is_some_and(|since| now.duration_since(since) >= PROXY_START);
+    // A TCP check runs again, and the check that an alias follows has its own warning.
+    let kind = entry.definition.as_deref().and_then(CheckDefinition::kind);
+    if is_first_failure && is_proxy && matches!(kind, Some(CheckKind::Tcp | CheckKind::Alias)) {
+        entry.is_starting = true;
+        let output = to_single_line(&outcome.output);
+        tracing::info!(check = %id, output = output, "Check of a new proxy does not pass yet");
+    } else if !is_same || is_first_failure || is_overdue {
+        entry.is_starting = false;
+        log_status_change(id, outcome);
+    }
+}
+
+fn log_status_change(id: &ScopedId, outcome: &Outcome) {
     let output = to_single_line(&outcome.output);
     match outcome.status {
         CheckStatus::Critical => {

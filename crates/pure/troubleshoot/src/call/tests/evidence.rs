@@ -91,6 +91,28 @@ fn proxy_that_does_not_report_is_not_idle() {
 }
 
 #[test]
+fn hidden_calls_are_not_idle() {
+    let hidden = Evidence { may_be_filtered: true, ..Evidence::default() };
+    assert_eq!(hidden.conclude(&request(), vec![]), []);
+}
+
+#[test]
+fn only_current_successes_of_every_remote_proxy_test_its_network() {
+    for (second, code) in [
+        (Some(aged(healthy(), 20)), "reach"),
+        (Some(aged(healthy(), 21)), "reach.other-node"),
+        (Some(flow(5, Reason::ConnectTimeout, 503)), "reach.other-node"),
+        (None, "reach.other-node"),
+    ] {
+        let remote = vec!["web-1".to_owned(), "web-2".to_owned()];
+        let outbound = std::iter::once(healthy()).chain(second).zip(remote.clone()).collect();
+        let evidence = Evidence { outbound, remote, ..Evidence::default() };
+        let found = evidence.conclude(&request(), vec![Finding::unknown("reach.other-node", "")]);
+        assert_eq!(found[0].code, code);
+    }
+}
+
+#[test]
 fn names_only_the_settings_for_the_destination() {
     let overrides = ["db", "api"].map(|name| json!({"Name": name, "ConnectTimeoutMs": 1}));
     let entry = json!({

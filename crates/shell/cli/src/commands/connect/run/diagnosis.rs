@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
 use syntax::shell::quoted;
 use tokio::time::{Instant, sleep};
 use troubleshoot::call::CallReport;
@@ -92,13 +93,7 @@ async fn trace(
         let is_partial = findings.iter().any(is_peers_side);
         findings.retain(|finding| finding.status != Status::Ok && !is_peers_side(finding));
         if findings.is_empty() && is_partial {
-            let finding =
-                Finding::ok("upstream", format!("{destination} is imported and reachable"))
-                    .detail(
-                        "The peer's intentions were not checked. With the management token, run:",
-                    )
-                    .detail(format!("  consul troubleshoot call {name} {}", quoted(&destination)));
-            return vec![finding];
+            return vec![without_peers_side(client, name, upstream).await];
         }
         if findings.is_empty() {
             return vec![Finding::ok("upstream", format!("{name} can call {destination}"))];
@@ -108,4 +103,22 @@ async fn trace(
         }
         sleep(readiness::POLL_INTERVAL * 3).await;
     }
+}
+
+/// Reports an imported upstream that kept the trace's connection open. A TCP service closes the
+/// connection of a caller that it denies, but an HTTP service decides for each request.
+async fn without_peers_side(client: &Client, name: &str, upstream: &Upstream) -> Finding {
+    let destination = upstream.destination();
+    let request = client.get(&format!("/v1/health/connect/{}", upstream.destination_name));
+    let instances = request.query("peer", &upstream.destination_peer).fetch::<Vec<Value>>().await;
+    let is_tcp = |it: &Value| it["Service"]["Connect"]["PeerMeta"]["Protocol"] == "tcp";
+    let finding = if instances.is_ok_and(|all| !all.is_empty() && all.iter().all(is_tcp)) {
+        Finding::ok("upstream", format!("{destination} accepted a test connection from {name}"))
+    } else {
+        let summary = format!("{destination} accepts connections, but may deny {name}'s requests");
+        Finding::unknown("upstream.unknown", summary)
+    };
+    finding
+        .detail("To check the peer's intentions, run this where the management token is saved:")
+        .detail(format!("  consul troubleshoot call {name} {}", quoted(&destination)))
 }
