@@ -182,6 +182,7 @@ impl Shared {
         };
         let limit = Some(limits.handshake_timeout).filter(|limit| !limit.is_zero());
         let retired = Box::pin(self.tls.retired());
+        let is_expected = self.tls.expected_failures();
         // Boxed, so that an established connection does not retain the memory of the handshake.
         let admit = Box::pin(self.admit(io, remote));
         let reason = match timeout(limit.unwrap_or(Duration::MAX), admit).await {
@@ -201,7 +202,7 @@ impl Shared {
             Ok(Ok(Handshake::Native(admitted))) => {
                 return Box::pin(self.dispatch(admitted, retired, calls)).await;
             }
-            Ok(Err(error)) if self.tls.is_expected(&error) => return,
+            Ok(Err(error)) if is_expected(&error) => return,
             Ok(Err(error)) => tls::describe_setup_error(&error),
             Err(_) => format!(
                 "no handshake within {:?} (limits.rpc_handshake_timeout)",

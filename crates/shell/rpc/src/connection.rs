@@ -85,7 +85,7 @@ pub(crate) async fn connect(
     let greeted = greet(io, config.as_deref(), trust, hello, address).await;
     let (io, server) = greeted.map_err(|error| {
         tls.record_failure(address, &error);
-        if !hello.is_server && tls.is_expected(&error) {
+        if !hello.is_server && tls.expected_failures()(&error) {
             return ConnectError::Unreachable(tls::describe_setup_error(&error));
         }
         ConnectError::Handshake(match error.kind() {

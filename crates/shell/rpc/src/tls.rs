@@ -84,17 +84,18 @@ impl Tls {
 
     /// States whether this server has yet to receive the roots of the Connect CA.
     pub fn set_awaits_roots(&self, awaits_roots: bool) {
-        self.awaits_roots.store(awaits_roots, Ordering::Relaxed);
+        self.awaits_roots.store(awaits_roots, Ordering::Release);
     }
 
-    /// Returns `true` if a server that is still joining explains the failed handshake, which then
-    /// needs no warning. `auto_encrypt` itself reports a rejection by a member of its cluster.
-    pub(crate) fn is_expected(&self, error: &io::Error) -> bool {
-        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+    /// Returns a test for the failed handshakes that a joining server explains, which need no
+    /// warning. `auto_encrypt` itself reports a rejection by a member of its cluster.
+    ///
+    /// A server must call this before the handshake, which does not use roots that arrive later.
+    pub(crate) fn expected_failures(&self) -> impl Fn(&io::Error) -> bool + Send {
+        let awaits_roots = self.awaits_roots.load(Ordering::Acquire);
+        move |error| match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(Error::AlertReceived(AlertDescription::UnknownCA)) => self.is_automatic,
-            Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-                self.awaits_roots.load(Ordering::Relaxed)
-            }
+            Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => awaits_roots,
             _ => false,
         }
     }
@@ -151,4 +152,15 @@ pub(crate) fn describe_setup_error(error: &io::Error) -> String {
         _ => "check ca_file and cert_file in tls.internal_rpc on both agents",
     };
     format!("TLS handshake failed: {cause}; {fix}")
+}
+
+#[test]
+fn unknown_issuer_is_expected_if_the_roots_arrive_during_the_handshake() {
+    let error = io::Error::other(Error::InvalidCertificate(CertificateError::UnknownIssuer));
+    let tls = Tls::default();
+    tls.set_awaits_roots(true);
+    let is_expected = tls.expected_failures();
+    tls.set_awaits_roots(false);
+    assert!(is_expected(&error));
+    assert!(!tls.expected_failures()(&error));
 }
