@@ -22,6 +22,7 @@ fn quick_start_connects_two_secure_clusters() {
         let mut setup = QuickStart::new(network);
         setup.hosts.iter().for_each(allow_only_documented_ports);
         run_and_verify(&mut setup, &main_steps());
+        verify_advice_on_wrong_hosts(&setup);
     });
 }
 
@@ -91,6 +92,22 @@ fn run_and_verify(setup: &mut QuickStart, commands: &[Step]) {
     verify_secrets(setup);
     // The warning about a proxy that never starts is only postponed.
     server.eventually("cat .local/state/consul/agent.log", "now critical: check=service:absent");
+}
+
+fn verify_advice_on_wrong_hosts(setup: &QuickStart) {
+    for (host, command, advice) in [
+        ("west-2", "doctor", "that ran `consul cluster init`"),
+        ("east-2", "peering generate-token -name west", "that ran `consul cluster init`"),
+        ("west-2", "troubleshoot call web peer:east/api", "tokens/service-web.token"),
+        ("east-1", "troubleshoot call web peer:east/api", "this cluster is east itself"),
+        ("west-2", "connect run api -port 9001", "only for web"),
+        ("east-1", "peering establish -name east -peering-token PEERING_TOKEN", "other cluster"),
+        ("west-1", "peering generate-token -name west -export api", "peering delete -name west"),
+        ("east-1", "peering generate-token -name west -export apj -allow web", "intention delete"),
+    ] {
+        let text = setup.host(host).run(&setup.expand(&format!("consul {command}"))).text();
+        assert!(text.contains(advice), "{command} on {host}: {text}");
+    }
 }
 
 fn verify_trace(setup: &QuickStart) {

@@ -75,6 +75,13 @@ async fn follow_path(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
         tracer.check_quota_at_source().await?;
         return tracer.check_destination(&request.destination).await;
     }
+    if request.destination.peer.matches(tracer.agent.startup_config().node.datacenter.as_str())
+        && tracer.peering(&request.destination, false).await?.code == "peering.missing"
+        && tracer.may_act_as_source()
+        && tracer.instances(&request.source_target(), false).await?.is_empty()
+    {
+        return Err(tracer.trail.stop(source::in_wrong_cluster(request)));
+    }
     if request.uses_dns {
         Box::pin(dns::trace(tracer)).await
     } else {

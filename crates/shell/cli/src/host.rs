@@ -11,6 +11,7 @@ mod layout;
 mod processes;
 mod saved_tokens;
 mod systemd;
+mod token_advice;
 
 pub use child::{CHILD_ARGV0, exec_child};
 pub(crate) use directory::Directory;
@@ -18,3 +19,4 @@ pub(crate) use layout::Host;
 pub(crate) use processes::Processes;
 pub(crate) use saved_tokens::SavedTokens;
 pub(crate) use systemd::has_packaged_units;
+pub(crate) use token_advice::token_advice;

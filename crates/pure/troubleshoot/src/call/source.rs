@@ -99,6 +99,16 @@ pub fn at_peer(request: &CallRequest) -> Finding {
         .actor(&*request.source_peer)
 }
 
+/// Reports a trace that was probably meant for the caller's cluster, and runs in the destination's.
+pub fn in_wrong_cluster(request: &CallRequest) -> Finding {
+    let summary = format!(
+        "this cluster is {} itself: it has no such peer, and no service {}",
+        request.destination.peer,
+        request.source_target()
+    );
+    Finding::unknown("source.missing", summary).detail("Run the command in the source's cluster.")
+}
+
 fn hidden(source: &Target, quantifier: &str) -> Finding {
     let summary = format!("ACLs may hide sidecars of {source}");
     Finding::unknown("source.hidden", summary).detail(format!(
@@ -164,7 +174,7 @@ fn without_sidecar(
                 (unregistered(status, request).detail(format!("Did you mean {name}?")), Next::Stop)
             }
             None => {
-                let advice = "Register it with `consul services register`.";
+                let advice = "Register it with `consul services register` or `consul connect run`.";
                 (unregistered(status, request).detail(advice), through_chain)
             }
         },

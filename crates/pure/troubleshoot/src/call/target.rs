@@ -146,7 +146,8 @@ impl Nearby {
         let finding = Finding::broken(code, format!("{target} is not registered"));
         match closest(&target.service.name, self.local_names.iter().map(|name| &**name)) {
             Some(name) => finding.detail(format!("Did you mean {name}?")),
-            None => finding.detail("Register it with `consul services register`."),
+            None => finding
+                .detail("Register it with `consul services register` or `consul connect run`."),
         }
     }
 }

@@ -320,11 +320,13 @@ impl<'f> UpstreamFacts<'f> {
         let fields = fields.iter().filter(|(_, _, is_needed)| *is_needed);
         let fields: Vec<String> =
             fields.map(|(key, value, _)| format!("destination_{key} = {value:?}")).collect();
-        finding.detail(format!(
-            "Add {{ {}, local_bind_port = PORT }} to the upstreams of its definition, and run \
+        finding
+            .detail(format!(
+                "Add {{ {}, local_bind_port = PORT }} to the upstreams of its definition, and run \
              `consul services register` or `consul reload` on that node.",
-            fields.join(", ")
-        ))
+                fields.join(", ")
+            ))
+            .detail("With `consul connect run`, add -upstream and -replace instead.")
     }
 
     fn registered_target(&self, upstream: &Upstream) -> Target {

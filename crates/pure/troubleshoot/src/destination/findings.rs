@@ -207,7 +207,8 @@ impl View<'_> {
                     .detail("Requests that its service-router sends to no other service fail.")
             }
             true => Finding::broken(code, summary)
-                .detail("Register it with `consul services register`."),
+                .detail("Register it with `consul services register` or `consul connect run`.")
+                .detail("If its agent was stopped, start that and the sidecar again instead."),
             false => Finding::broken(code, summary).detail(
                 "Register it with `consul services register`, or correct the service-router, \
                  service-splitter or service-resolver that leads to it.",

@@ -58,6 +58,13 @@ impl AccessSubject {
         let is_established = store.query(&query).is_some_and(|row| {
             row.peering.state.is_live() && has_ever_connected(store, &row.peering)
         });
+        if !is_established && peer.matches(datacenter) {
+            let summary = format!("the peer's name, {peer}, is also this cluster's");
+            let delete = peering_command(store, "delete", partition, peer);
+            findings.push(Finding::warning("peering.own-name", summary).detail(format!(
+                "-name names the other cluster. If this was the wrong host, run `{delete}`."
+            )));
+        }
         let next_command = if is_established {
             peering_command(store, "doctor", partition, peer)
         } else {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use model::Secret;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -84,6 +84,19 @@ impl SavedTokens {
 
     pub(crate) fn service(&self, service: &str) -> Result<Option<Secret<String>>, Failure> {
         self.read(&service_file(service))
+    }
+
+    /// Returns the services that have a token, sorted by name.
+    pub(crate) fn services(&self) -> Vec<String> {
+        let files = std::fs::read_dir(self.directory.path()).into_iter().flatten().flatten();
+        let names = files.filter_map(|file| {
+            let file = file.file_name();
+            let name = file.to_str()?.strip_prefix("service-")?.strip_suffix(".token")?;
+            Some(percent_decode_str(name).decode_utf8_lossy().into_owned())
+        });
+        let mut names: Vec<_> = names.collect();
+        names.sort();
+        names
     }
 
     /// Saves a service's token in place of an earlier one, which an operator can read or recreate.

@@ -125,7 +125,8 @@ impl Subcommand for Run {
         );
         let flag = token_file.map(|file| format!(" -token-file {file}")).unwrap_or_default();
         Ok(proxy.await?.notice(format!(
-            "{name} stays registered. To remove it: consul services deregister -id {name}{flag}"
+            "{name} stays registered with this agent, and is in the catalog while the agent runs. \
+             To remove it: consul services deregister -id {name}{flag}"
         )))
     }
 }

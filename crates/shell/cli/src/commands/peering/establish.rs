@@ -125,8 +125,16 @@ impl Subcommand for Establish {
             && is_active_with(&client, name, partition, &source.token).await
         {
             return Err(Failure::new(format!(
-                "{context}: {error}\nThe peering with {name} is already active and was not \
-                 changed. It needs no new token."
+                "{context}: {error}\nYou can ignore this error: a token works only once, and the \
+                 peering with {name} is already active and was not changed."
+            )));
+        }
+        if let Err(error) = &response
+            && error.to_string().contains("within the same cluster")
+        {
+            return Err(Failure::new(format!(
+                "{context}: {error}\nThis cluster generated the token. Run the command in the \
+                 other cluster."
             )));
         }
         let response = response.context(&context)?;

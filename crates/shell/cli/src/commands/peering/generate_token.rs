@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use syntax::shell::quoted;
 use troubleshoot::peerings::AccessReport;
 
 use super::{Format, parse_format, require_flag};
@@ -132,6 +133,10 @@ impl GenerateToken {
     fn report(&self, access: AccessReport, token: &str, is_json: bool) -> Report {
         let name = &self.name;
         let mut outcome = Outcome::new(self.dry_run, is_json);
+        let may_be_mistake = access.steps.iter().any(|step| step.is_change)
+            && access.findings.iter().any(|finding| {
+                matches!(finding.code.as_str(), "destination.unregistered" | "peering.own-name")
+            });
         for step in access.steps {
             outcome.step(step.is_change, step.summary);
         }
@@ -150,6 +155,22 @@ impl GenerateToken {
             format!("In {name}, run this with the token")
         };
         outcome.next(next, access.next_command);
+        if may_be_mistake {
+            let entry = match self.http.partition.as_deref().map(quoted) {
+                Some(partition) => format!("{partition} -partition {partition}"),
+                None => "default".to_owned(),
+            };
+            outcome.next(
+                "To undo a mistaken export, edit this entry and pass it to `consul config write`",
+                format!("consul config read -kind exported-services -name {entry}"),
+            );
+        }
+        if may_be_mistake && !self.callers.is_empty() {
+            outcome.next(
+                "To undo a mistaken intention",
+                format!("consul intention delete peer:{name}/CALLER SERVICE"),
+            );
+        }
         outcome.field("PeeringToken", token);
         // Scripts read the token from standard output.
         if is_json { outcome.report() } else { Report::text(token).notice(outcome.text()) }

@@ -6,6 +6,7 @@ use troubleshoot::report::{EXIT_COULD_NOT_RUN, Status};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
+use crate::host::token_advice;
 use crate::output::findings::format_findings;
 use crate::output::go_json::Layout;
 use crate::output::terminal::escape_line;
@@ -102,11 +103,17 @@ impl Call {
             .query_if_set("dns", if self.dns { "true" } else { "" });
         let response = request.send_ok().await.context(CONTEXT)?;
         let trace: CallReport = response.json().context(CONTEXT)?;
-        let report = if is_json {
+        let mut report = if is_json {
             Report::json(&response.value().context(CONTEXT)?, Layout::Compact)
         } else {
             Report::text(format_trace(&trace))
         };
+        if trace.status == Status::Unknown
+            && !client.has_token()
+            && let Some(advice) = token_advice(call.environment, Some(source))
+        {
+            report = report.notice(advice);
+        }
         Ok(report.exit(trace.status.exit_code()))
     }
 }

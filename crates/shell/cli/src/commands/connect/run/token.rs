@@ -117,6 +117,12 @@ impl ServiceToken {
                 }
                 Access::Rejected => format!("The token in {path} was deleted or has expired"),
             }
+        } else if let others @ [_, ..] = tokens.services().as_slice() {
+            format!(
+                "No token for {service} is saved on this host, only for {}. Check the name and the \
+                 host.\nIf both are right, {service} needs a token",
+                others.join(", ")
+            )
         } else {
             format!(
                 "No token for {service} is saved in {path}: this host's join token did not name \
