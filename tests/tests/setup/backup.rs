@@ -100,6 +100,7 @@ fn verify_rejections(host: &Host) {
     }
     let plan = host.ok("consul cluster init -restore backup.snap -dry-run");
     assert!(plan.contains("planned    Restore backup.snap"), "{plan}");
+    assert!(plan.contains("keys: 1") && !plan.contains("WARNING"), "{plan}");
     assert!(!host.config_dir().exists());
 }
 
@@ -170,10 +171,11 @@ fn backups_survive_faults_which_doctor_reports() {
         let tokens = leader.init("-servers 3").join_tokens();
         leader.eventually(&format!("ls {BACKUPS}"), "-000001-");
         let hourly = list_backups(&leader);
-        client.ok(&format!(
+        let plan = client.ok(&format!(
             "consul cluster init -dry-run -restore {}/backups/*",
             leader.data_dir().display()
         ));
+        assert!(plan.contains("keys: 0") && plan.contains("WARNING  the backup has no"), "{plan}");
         leader.kill();
         leader.init("");
         follower.join(&tokens[0]);
@@ -208,5 +210,7 @@ fn backups_survive_faults_which_doctor_reports() {
         wait_for_backup(&follower, "missed-write");
         client.eventually(&format!("({doctor}) | grep -c backup | grep -x 0"), "0");
         assert_eq!(list_backups(&leader), hourly, "a restart continues the schedule");
+        leader.ok(&format!("rm -r {BACKUPS}"));
+        wait_for_backup(&leader, "missed-write");
     });
 }

@@ -135,6 +135,14 @@ fn refused_join_takes_no_use_and_a_second_run_succeeds() {
             assert_refused(&client, &join, &["not over UDP", "allow UDP port 8301"]);
             host.unblock_all();
         }
+        // Under sudo, root follows no link in the user's home directory.
+        client.write(
+            "bin/getent",
+            "#!/bin/sh\necho user:x:$3:$3::$([ $3 = 0 ] && echo ~ || echo ~/user):",
+        );
+        client.ok("chmod +x bin/getent && mkdir user && ln -s ~/bin user/.config");
+        let sudo = format!("PATH=~/bin:$PATH SUDO_UID=1000 {join}");
+        assert_refused(&client, &sudo, &["symbolic link", "XDG_CONFIG_HOME"]);
         let listener = client.inside(|| TcpListener::bind("127.0.0.1:8500")).unwrap();
         assert_refused(&client, &join, &["127.0.0.1:8500", "ports.http"]);
         drop(listener);
@@ -157,6 +165,9 @@ fn refused_join_takes_no_use_and_a_second_run_succeeds() {
         assert_contains(&client.fails("consul cluster init"), &["has joined dc1"]);
         assert_contains(&server.fails("consul cluster init -datacenter x"), &["dc1 (not x)"]);
         assert_eq!(uses(&server), ["client 1"]);
+        let later = server.run("consul cluster token create -service db").join_tokens();
+        let advice = ["was not used", "consul/tokens away", "acl token create -service-identity"];
+        assert_contains(&client.ok(&with(&later[0])), &advice);
         for host in [&server, &client] {
             let readable = "find .config .local/share/consul/{agent-tls,cluster-*} -type f \
                             -perm /077 -not -name ca.pem -printf '%f\\n'";
@@ -285,6 +296,13 @@ fn only_the_saved_token_bootstraps_acls_and_only_once() {
         let own = host.run("consul acl token read -self -format=json").json();
         host.kill();
         host.init("");
+        let listed = host.run("consul acl token list -format=json").json();
+        let agent = listed.as_array().unwrap().iter().find(|it| it["NodeIdentities"].is_array());
+        let custom = host.run("consul acl token create -node-identity s1:dc1 -format=json").json();
+        host.ok(&format!("consul acl set-agent-token agent {}", custom["SecretID"]));
+        host.ok(&format!("consul acl token delete -accessor-id {}", agent.unwrap()["AccessorID"]));
+        host.ok("consul cluster init");
+        assert!(!host.ok("consul acl token list").contains("Agent on node"));
         let other = host.run("consul acl token create -policy-name global-management -format=json");
         let (other, id) = (&other.json()["SecretID"], &own["AccessorID"]);
         host.ok(&format!("consul acl token delete -token {other} -accessor-id {id}"));

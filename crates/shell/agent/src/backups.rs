@@ -28,6 +28,8 @@ use crate::system::wall_clock;
 const RETRY: Backoff = Backoff::from_millis(1_000, 60_000);
 /// Maximum time until a restore or a new leader is noticed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Time until the loss of all files is noticed.
+const LISTING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The state of the schedule, which `consul doctor` and the gauges read.
 #[derive(Debug, Default)]
@@ -38,6 +40,8 @@ struct Progress {
     /// The series to which `newest` belongs.
     series: Option<Series>,
     newest: Option<Newest>,
+    /// Earliest time for the next check that a file remains.
+    next_listing: Option<Instant>,
     /// Start of the first attempt since the last success.
     due_since: Option<Instant>,
     error: Option<BackupError>,
@@ -112,6 +116,7 @@ impl Backups {
         let label = format!("{}-{}", options.datacenter, options.node_name);
         let owner = format!("{cluster} {}", options.node_id);
         let series = Series::new(&settings.directory, &label, &owner);
+        self.notice_loss(&series, settings.interval).await?;
         let newest = self.newest(&series).await?;
         let remaining = newest.and_then(|it| settings.interval.checked_sub(it.age()));
         let is_restored = newest.is_some_and(|it| it.index < server.store().restored_at());
@@ -156,7 +161,7 @@ impl Backups {
         Ok(Duration::ZERO)
     }
 
-    /// Returns the newest backup. Reads the directory only if the series has changed.
+    /// Returns the newest backup. Verifies files only if the series has changed.
     async fn newest(&self, series: &Series) -> Result<Option<Newest>, BackupError> {
         if self.0.lock().series.as_ref() != Some(series) {
             let found = run_blocking(series, |series| series.newest(wall_clock::now())).await?;
@@ -166,6 +171,21 @@ impl Backups {
             progress.newest = found.map(|(index, age)| Newest { index, seen, age_when_seen: age });
         }
         Ok(self.0.lock().newest)
+    }
+
+    /// Makes a backup due if no file remains. That happens at most once per `interval`, because a
+    /// job may move every file away.
+    async fn notice_loss(&self, series: &Series, interval: Duration) -> Result<(), BackupError> {
+        let now = Instant::now();
+        let Progress { newest, next_listing, .. } = *self.0.lock();
+        if newest.is_some() && next_listing.is_none_or(|next| now >= next) {
+            let is_lost = run_blocking(series, Series::is_empty).await?;
+            let mut progress = self.0.lock();
+            progress.newest = newest.filter(|_| !is_lost);
+            progress.next_listing =
+                now.checked_add(if is_lost { interval } else { LISTING_INTERVAL });
+        }
+        Ok(())
     }
 }
 

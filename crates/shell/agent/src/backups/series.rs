@@ -72,6 +72,10 @@ impl Series {
         Ok(path)
     }
 
+    pub(super) fn is_empty(&self) -> io::Result<bool> {
+        Ok(self.list()?.is_empty())
+    }
+
     /// Deletes all but the newest `retain` backups.
     pub(super) fn prune(&self, retain: usize) -> io::Result<()> {
         self.list()?.iter().skip(retain).try_for_each(|(_, path)| remove(path))

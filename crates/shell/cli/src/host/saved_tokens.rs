@@ -45,6 +45,10 @@ impl SavedTokens {
         Ok(Self { directory: parent.subdirectory("tokens") })
     }
 
+    pub(crate) fn path(&self) -> PathBuf {
+        self.directory.path()
+    }
+
     pub(crate) fn management_path(&self) -> PathBuf {
         self.directory.path().join(MANAGEMENT)
     }
@@ -109,7 +113,9 @@ impl SavedTokens {
     }
 
     fn read(&self, name: &str) -> Result<Option<Secret<String>>, Failure> {
-        let token = self.directory.read(name)?.map(|text| text.trim().to_owned());
+        let remedy = ". To keep the tokens elsewhere, set XDG_CONFIG_HOME (after `sudo`, if any)";
+        let text = self.directory.read(name).map_err(|failure| failure.append(remedy))?;
+        let token = text.map(|text| text.trim().to_owned());
         Ok(token.filter(|token| !token.is_empty()).map(Secret::new))
     }
 }

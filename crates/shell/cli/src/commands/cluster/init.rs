@@ -270,7 +270,9 @@ impl FirstServer {
         }
         let agent_token = setup.record.acl_token(&TokenPurpose::Agent).unwrap_or_default();
         let as_agent = call.client(&agent.flags(&agent_token))?;
-        setup.outcome.finding(processes.watch(agent.diagnose(call, &as_agent)).await?);
+        // The operator may have replaced the recorded token. `doctor` checks the one in use.
+        let reader = if is_manager { client } else { &as_agent };
+        setup.outcome.finding(processes.watch(agent.diagnose(call, reader)).await?);
         setup.start_gateway(call, processes, agent).await?;
         if !is_manager {
             let summary = "This host has no valid management token. With one, check the cluster";
@@ -314,12 +316,18 @@ impl FirstServer {
         Ok(true)
     }
 
-    /// Creates the missing tokens of this host. The agent gets only new ones, so that it keeps a
-    /// token that the operator has set.
+    /// Creates the tokens of this host. A restart does not replace those that the operator has
+    /// deleted or set.
     async fn install_tokens(&self, setup: &mut Setup) -> Result<(), Failure> {
         let context = "Error creating the agent's ACL tokens";
-        let workloads =
-            Workloads { services: Vec::new(), gateway: !setup.record.gateway.is_empty() };
+        let record = &mut setup.record;
+        let gateway = !record.gateway.is_empty();
+        record.acl_tokens.retain(|(purpose, _)| gateway || *purpose != TokenPurpose::Gateway);
+        if record.is_complete && (!gateway || record.acl_token(&TokenPurpose::Gateway).is_some()) {
+            setup.outcome.step(false, TOKENS_STEP);
+            return Ok(());
+        }
+        let workloads = Workloads { services: Vec::new(), gateway };
         let request = self.client.put(&format!("/v1/cluster/host/{}", self.agent.node));
         let tokens: Vec<HostToken> =
             request.json(&json!(workloads)).fetch().await.context(context)?;
@@ -330,7 +338,9 @@ impl FirstServer {
                 TokenPurpose::Dns => "/v1/agent/token/dns",
                 TokenPurpose::Gateway | TokenPurpose::Service(_) => continue,
             };
-            if setup.record.acl_token(purpose).as_ref() != Some(secret_id) {
+            if !setup.record.is_complete
+                && setup.record.acl_token(purpose).as_ref() != Some(secret_id)
+            {
                 is_changed = true;
                 let body = json!({"Token": secret_id.expose()});
                 self.client.put(path).json(&body).send_ok().await.context(context)?;

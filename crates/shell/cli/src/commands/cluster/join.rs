@@ -144,7 +144,16 @@ impl Join {
             }
             let summary = "this host had already joined, so the new token was not used and its \
                            partition and services do not apply";
-            setup.outcome.finding(Finding::warning("setup.token-unused", summary));
+            setup.outcome.finding(Finding::warning("setup.token-unused", summary).detail(format!(
+                "To apply them, run `consul cluster remove {}` on a server and {}.",
+                identity.node,
+                setup.start_over()
+            )));
+            setup.outcome.next(
+                "To only add a service, create its token on the host with the management token, \
+                 and give the SecretID to `consul connect run -token-file` here",
+                "consul acl token create -service-identity SERVICE",
+            );
         }
         differences.require_none(&format!(
             "start the agent with `consul cluster join` alone, or run `consul cluster remove {}` \
@@ -189,6 +198,10 @@ impl Join {
                 ca_pin: hex::encode(token.ca_pin),
             }),
         };
+        // An unusable directory must not cost a use of the token.
+        for service in &accepted.token.services {
+            setup.saved_tokens.service(service)?;
+        }
         let host = setup.host.clone();
         let files = |accepted: &JoinAccepted| {
             let mut generated = Generated::new(&host, &identity);

@@ -105,8 +105,8 @@ impl LocalAgent {
             result => result.map(drop).map_err(|error| error.to_string()),
         };
         // A client agent without a valid token gets no certificate, and only its log shows why.
-        let removed = ". If the agent logs \"ACL not found\" instead, this host was removed; move its \
-                       files away and join with a new token";
+        let removed = ". If the agent logs \"ACL not found\" instead, this host was removed; \
+                       stop the agent, move its files away and join with a new token";
         let result = self.wait(call, "a leader", attempt).await;
         result.map_err(|failure| failure.append(if self.is_server { "" } else { removed }))
     }
@@ -130,7 +130,7 @@ impl LocalAgent {
         if !self.wait(call, &format!("{node} to become a member"), attempt).await? {
             return Err(Failure::new(format!(
                 "The servers reject the ACL token that {node} got when it was set up; if the host \
-                 was removed, move its files away and join with a new token"
+                 was removed, stop the agent, move its files away and join with a new token"
             )));
         }
         let voters: Vec<String> =

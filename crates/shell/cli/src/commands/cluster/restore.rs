@@ -6,7 +6,7 @@
 
 use std::{fs::File, io::Seek};
 
-use model::{Scope, tenancy::default_name};
+use model::{Scope, Timestamp, tenancy::default_name};
 use state::{Store, query::NodeServices, restore::ALREADY_RESTORED_NOTICE};
 use syntax::shell::quoted;
 use troubleshoot::report::Finding;
@@ -24,6 +24,8 @@ pub(super) struct Backup {
     size: u64,
     id: String,
     datacenter: Option<String>,
+    /// The number of objects of each kind, by which the operator recognizes the backup.
+    counts: [(&'static str, usize); 4],
     /// For each peer that dials this cluster, the command that generates its new token.
     peering_commands: Vec<String>,
 }
@@ -40,7 +42,14 @@ impl Backup {
         let packed = Box::new(source::SnapshotFile::new(environment, path)?);
         let archive = state::Archive::open_for_restore(packed).map_err(unusable)?;
         let store = archive.to_store().map_err(unusable)?.store;
+        let usage = store.usage();
         Ok(Self {
+            counts: [
+                ("keys", usage.kv_entries),
+                ("service instances", usage.billable_service_instances),
+                ("config entries", usage.config_entries.values().sum()),
+                ("peerings", usage.peerings),
+            ],
             path: path.to_owned(),
             file,
             size,
@@ -70,11 +79,21 @@ impl Backup {
     }
 
     pub(super) fn plan(&self, out: &mut Outcome) {
-        out.step(true, self.summary());
+        self.step(out, true);
     }
 
-    fn summary(&self) -> String {
-        format!("Restore {}", self.path)
+    fn step(&self, out: &mut Outcome, is_needed: bool) -> bool {
+        if self.counts.iter().all(|(_, count)| *count == 0) {
+            let summary = "the backup has no keys, services, config entries or peerings";
+            out.finding(Finding::warning("setup.backup-empty", summary).detail(
+                "A cluster saves its first backup when it is created. Use a later one if you have \
+                 it; `consul snapshot restore FILE` replaces the data of a running cluster.",
+            ));
+        }
+        let millis = self.id.rsplit('-').next().and_then(|text| text.parse::<u64>().ok());
+        let time = millis.map(|it| format!(" of {}", Timestamp::from_millis(it - it % 1_000)));
+        let counts = self.counts.map(|(kind, count)| format!("{kind}: {count}")).join(", ");
+        out.step(is_needed, format!("Restore {}{} ({counts})", self.path, time.unwrap_or_default()))
     }
 
     /// Restores the backup, unless the cluster has already restored one.
@@ -96,7 +115,7 @@ impl Backup {
             Failure::new(format!("Error restoring the backup: {error}; run this command again"))
         })?;
         let body = String::from_utf8_lossy(&response.body);
-        if out.step(body.trim_end() != ALREADY_RESTORED_NOTICE, self.summary()) {
+        if self.step(out, body.trim_end() != ALREADY_RESTORED_NOTICE) {
             let finding = Finding::ok("setup.restored", "The cluster has the data of the backup");
             out.finding(body.lines().fold(finding, Finding::detail));
         }

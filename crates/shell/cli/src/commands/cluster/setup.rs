@@ -207,9 +207,11 @@ impl Setup {
 
     pub(super) fn start_over(&self) -> String {
         format!(
-            "start over: stop the agent, and move {}/cluster*.hcl and {} away",
+            "start over: stop the agent, and move {}/cluster*.hcl, {} and {} away; keep them, \
+             because they may hold the only backups and management token",
             self.host.config.path().display(),
-            self.host.data.path().display()
+            self.host.data.path().display(),
+            self.saved_tokens.path().display()
         )
     }
 
