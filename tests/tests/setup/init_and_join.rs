@@ -242,7 +242,9 @@ fn hosts_restart_in_any_order_and_without_the_first_server() {
         let other = runs[1 - winner].wait();
         let is_refused = other.stderr.contains("is setting up this host");
         assert!(is_refused || other.join_tokens() == tokens, "{}", other.text());
-        assert_contains(&first.stdout, &["1 of 3 servers"]);
+        assert_contains(&first.stdout, &["1 of 3 servers", "run no service"]);
+        let refusal = s1.fails("consul cluster init -service web");
+        assert_contains(&refusal, &["token create -role client -service web"]);
 
         client.join(&tokens[1]);
         assert_contains(&s2.join(&tokens[0]).stdout, &["2 of 3 servers"]);
@@ -258,7 +260,9 @@ fn hosts_restart_in_any_order_and_without_the_first_server() {
             host.kill();
         }
         // Without a leader, the command reports the cause and keeps the agent running.
-        assert_contains(&client.join("-timeout 1s").stdout, &["BROKEN", "majority of the servers"]);
+        let report = client.join("-timeout 1s");
+        assert_contains(&report.stdout, &["BROKEN", "majority of the servers"]);
+        assert_contains(&report.stderr, &["start them now"]);
         for job in [&s2, &s3].map(|host| host.start("consul cluster join")) {
             assert_contains(&job.wait_ready().stdout, &["reaches its leader"]);
         }

@@ -82,5 +82,11 @@ pub(super) async fn offer(
     let sudo = if setup.host.uses_systemd() { "sudo " } else { "" };
     setup.outcome.next(summary, format!("{sudo}consul cluster join {text}"));
     setup.outcome.field(field, text);
+    if !is_server && setup.record.services.is_empty() {
+        setup.outcome.next(
+            "That token lets a client run no service. For one that does, run here",
+            "consul cluster token create -service NAME",
+        );
+    }
     Ok(())
 }

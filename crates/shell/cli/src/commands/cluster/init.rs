@@ -6,7 +6,7 @@ use model::join::{HostToken, JoinRole, TokenPurpose, Workloads};
 use serde_json::json;
 
 use super::local_agent::{LocalAgent, diagnose_cluster, missing_servers};
-use super::record::{Differences, Identity, Record, SetupFile};
+use super::record::{Identity, Record, SetupFile};
 use super::restore::{self, Backup};
 use super::settings::{self, Generated};
 use super::setup::{Setup, SetupFlags, failpoint};
@@ -98,7 +98,7 @@ impl Subcommand for Init {
         setup.write_files(&config)?;
         let mut processes = Processes::new(&setup.host);
         let report = Box::pin(async {
-            setup.start_agent(&mut processes, &agent).await?;
+            setup.start_agent(call, &mut processes, &agent).await?;
             let client = call.client(&agent.flags(&token.clone().unwrap_or_default()))?;
             let server = FirstServer { agent, client, token, backup };
             let result = server.configure(&mut setup, call, &mut processes).await;
@@ -140,14 +140,17 @@ impl Init {
         let mut differences = setup.differences(&self.shared, identity);
         differences.compare("-datacenter", &identity.datacenter, &self.datacenter);
         differences.require_none(&format!("omit what differs, or {}", setup.start_over()))?;
-        let mut differences = Differences::default();
-        let servers = self.servers.map(|count| count.to_string()).unwrap_or_default();
-        differences.compare("-servers", setup.record.servers, &servers);
-        differences.compare("-service", setup.record.services.join(","), &self.services.join(","));
-        differences.require_none(
-            "omit what differs, and admit further servers or services with `consul cluster token \
-             create`",
-        )
+        let more_servers = self.servers.is_some_and(|it| it != u64::from(setup.record.servers));
+        if !more_servers && (self.services.is_empty() || self.services == setup.record.services) {
+            return Ok(());
+        }
+        let (flag, role) =
+            if more_servers { ("-servers", "server") } else { ("-service", "client") };
+        let services: String = self.services.iter().map(|it| format!(" -service {it}")).collect();
+        Err(Failure::new(format!(
+            "{flag} applies only to the join tokens of the first run, so nothing was changed. Omit \
+             it, and get a new token with `consul cluster token create -role {role}{services}`"
+        )))
     }
 
     /// Checks the host, and generates the keys and the configuration in memory.

@@ -82,7 +82,7 @@ impl Subcommand for Join {
         save_service_tokens(&mut setup)?;
         let mut processes = Processes::new(&setup.host);
         let report = Box::pin(async {
-            setup.start_agent(&mut processes, &agent).await?;
+            setup.start_agent(call, &mut processes, &agent).await?;
             let result = verify(&mut setup, call, &mut processes, &agent).await;
             setup.conclude(result)
         })

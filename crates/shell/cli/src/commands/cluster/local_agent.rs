@@ -89,9 +89,8 @@ impl LocalAgent {
         .await;
         outcome.map_err(|_| {
             Failure::new(format!(
-                "Timed out waiting for {goal} ({cause}); start a majority of the servers, allow \
-                 TCP port {} to every server and TCP and UDP port {} between all hosts, and \
-                 repeat the command",
+                "Timed out waiting for {goal} ({cause}); start a majority of the servers, and \
+                 allow TCP port {} to every server and TCP and UDP port {} between all hosts",
                 self.rpc.port(),
                 self.gossip_port
             ))

@@ -285,6 +285,7 @@ impl Setup {
     /// Starts the agent unless it runs, or this is a dry run.
     pub(super) async fn start_agent(
         &mut self,
+        call: &mut Invocation<'_>,
         processes: &mut Processes,
         agent: &LocalAgent,
     ) -> Result<(), Failure> {
@@ -293,6 +294,12 @@ impl Setup {
         self.outcome.step(is_stopped, format!("Start {agent} {how}"));
         if !self.outcome.is_dry_run() {
             failpoint();
+            if is_stopped && self.record.is_complete {
+                call.print_stderr(&format!(
+                    "Starting {agent}. If other servers are stopped, start them now: the cluster \
+                     needs a majority of them."
+                ));
+            }
             processes.start_agent().await?;
         }
         Ok(())
@@ -331,7 +338,11 @@ impl Setup {
             }
             // A member keeps running, because the other servers may need it to elect a leader.
             Err(failure) if self.record.is_complete => {
-                self.outcome.finding(Finding::broken("setup.not-ready", failure.to_string()));
+                let finding = Finding::broken("setup.not-ready", failure.to_string());
+                self.outcome.finding(finding.detail(
+                    "A running agent keeps trying. Repeating this command, also in another \
+                     terminal, checks it again and starts its gateway, if any.",
+                ));
                 self.outcome.next("Read the agent's log", self.host.log_command());
             }
             Err(failure) => {
