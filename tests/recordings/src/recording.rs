@@ -67,13 +67,37 @@ pub fn check<T: Deserialize<'static>>(
     check_releases(&file, format, reencode);
 }
 
+/// Checks a message that no release has had yet: the next release can record it, and this build
+/// reads what it writes. Like [`check`], it writes the recording of a release.
+///
+/// # Panics
+/// Panics if a sample loses something, or if a release has recorded `name`.
+pub fn check_unreleased<T: Deserialize<'static>>(
+    name: &str,
+    format: Format,
+    encode: impl Fn(T) -> Vec<u8>,
+    reencode: Reencode,
+) {
+    if const { RELEASE_TO_RECORD.is_some() } {
+        return check(name, format, encode, reencode);
+    }
+    let paths = recorded_paths(&format.file_name(name));
+    assert!(paths.is_empty(), "{name} is released; replay it with `check` instead");
+    let bytes: Vec<u8> = generate::samples().into_iter().flat_map(encode).collect();
+    assert_eq!(replay(&bytes, format, reencode).join("\n"), "", "{name}");
+}
+
 fn data_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("data").join("protocol")
 }
 
-fn check_releases(file: &str, format: Format, reencode: Reencode) {
+fn recorded_paths(file: &str) -> Vec<PathBuf> {
     let paths = data_dir().read_dir().unwrap().map(|release| release.unwrap().path().join(file));
-    let paths: Vec<_> = paths.filter(|path| path.exists()).collect();
+    paths.filter(|path| path.exists()).collect()
+}
+
+fn check_releases(file: &str, format: Format, reencode: Reencode) {
+    let paths = recorded_paths(file);
     assert!(!paths.is_empty(), "no release has recorded {file}; a released method keeps its name");
     for path in paths {
         let problems = replay(&fs::read(&path).unwrap(), format, reencode);

@@ -8,14 +8,23 @@ use crate::{
     forward::{decode, encode},
 };
 
+fn write<T: Serialize>(message: T) -> Vec<u8> {
+    encode(&message).unwrap().into()
+}
+
+fn reencode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Vec<u8>, String> {
+    decode(bytes).map(write::<T>).map_err(|error| error.to_string())
+}
+
 /// Checks the recordings of one of a method's messages.
 pub(crate) fn check_message<T: Serialize + DeserializeOwned>(method: &str, part: &str) {
-    fn write<T: Serialize>(message: T) -> Vec<u8> {
-        encode(&message).unwrap().into()
-    }
-    recordings::check(&format!("{method}.{part}"), Format::MessagePack, write::<T>, |bytes| {
-        decode(bytes).map(write::<T>).map_err(|error| error.to_string())
-    });
+    recordings::check(&format!("{method}.{part}"), Format::MessagePack, write::<T>, reencode::<T>);
+}
+
+/// Checks a message that the next release will record.
+pub(crate) fn check_unreleased<T: Serialize + DeserializeOwned>(method: &str, part: &str) {
+    let name = format!("{method}.{part}");
+    recordings::check_unreleased(&name, Format::MessagePack, write::<T>, reencode::<T>);
 }
 
 pub(crate) fn check_method<Request, Response>(method: &str)
