@@ -10,7 +10,10 @@ fn operator_manages_tokens_and_replaces_a_host() {
         server.init("");
         let list = || server.ok("consul cluster token list");
         let before = list();
-        assert!(!server.ok("consul cluster token create -dry-run").contains("pcj1_"));
+        for (flags, scope) in [("", "no service"), ("-service a -gateway", "a, a mesh gateway")] {
+            let plan = server.ok(&format!("consul cluster token create -dry-run {flags}"));
+            assert!(plan.contains(scope) && !plan.contains("pcj1_"), "{plan}");
+        }
         assert!(server.fails("consul cluster token create -service consul").contains("reserved"));
         assert_eq!(list(), before);
 
@@ -31,7 +34,8 @@ fn operator_manages_tokens_and_replaces_a_host() {
         assert!(server.fails(&format!("{remove} old")).contains("is running"));
         server.ok(&format!("{remove} -force -dry-run old"));
         assert_eq!(acl_tokens(), 3);
-        assert!(server.ok(&format!("{remove} -force old")).contains("still a member"));
+        let forced = server.ok(&format!("{remove} -force old"));
+        assert!(forced.contains("still a member") && forced.contains("of old (3)"), "{forced}");
         assert_eq!(acl_tokens(), 0);
         old.kill();
         server.ok(&format!("{remove} old"));
@@ -47,5 +51,25 @@ fn operator_manages_tokens_and_replaces_a_host() {
         server.api(None, "DELETE", &format!("/v1/cluster/join-token/{token}"), "").unwrap();
         let log = server.eventually("cat .local/state/consul/agent.log", "/join-token/…");
         assert!(!log.contains(token));
+    });
+}
+
+#[test]
+fn restore_keeps_a_caller_whose_role_and_policy_are_newer_than_the_snapshot() {
+    hosts::test(|network| {
+        let server = network.host("server");
+        server.init("");
+        let create = |level: &str| {
+            server.ok(&format!("consul acl policy create -name ops -rules 'acl = \"{level}\"'"));
+            server.ok("consul acl role create -name ops -policy-name ops");
+        };
+        create("deny");
+        server.ok("consul snapshot save old.snap");
+        server.ok("consul acl role delete -name ops && consul acl policy delete -name ops");
+        create("write");
+        let token = server.run("consul acl token create -role-name ops -format json").json();
+        let consul = format!("CONSUL_HTTP_TOKEN={} consul", token["SecretID"]);
+        server.ok(&format!("{consul} snapshot restore old.snap"));
+        assert!(server.ok(&format!("{consul} acl role list")).contains("kept-"));
     });
 }

@@ -48,3 +48,16 @@ fn signing_keeps_its_released_format() {
     check_message::<SignRequest>(rpc::AUTO_ENCRYPT_METHOD, "request");
     check_message::<SignResponse>(rpc::AUTO_ENCRYPT_METHOD, "response");
 }
+
+#[test]
+fn joining_gets_a_released_format() {
+    use model::join::{JoinRequest, JoinResponse};
+    use server::{AutoConfigure, AutoConfigured};
+
+    use crate::test_recordings::check_unreleased;
+
+    check_unreleased::<JoinRequest>(rpc::JOIN_METHOD, "request");
+    check_unreleased::<JoinResponse>(rpc::JOIN_METHOD, "response");
+    check_unreleased::<AutoConfigure>(rpc::AUTO_CONFIG_METHOD, "request");
+    check_unreleased::<Result<AutoConfigured, String>>(rpc::AUTO_CONFIG_METHOD, "response");
+}

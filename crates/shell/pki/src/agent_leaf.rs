@@ -88,6 +88,12 @@ impl AgentCsr {
         Some(Self { id: AgentId::parse(&request.uri)?, request: request.clone() })
     }
 
+    /// Returns `true` if the request has no name besides `localhost` and loopback addresses.
+    pub fn names_only_loopback(&self) -> bool {
+        self.request.dns_names.iter().all(|name| name == "localhost")
+            && self.request.addresses.iter().all(IpAddr::is_loopback)
+    }
+
     pub(crate) fn approve(
         &self,
         root: &CaRoot,

@@ -326,6 +326,16 @@ impl CaManager {
         if let LeafCsr::Ingress(request) = &request {
             leaf::check_ingress_names(&self.replica.store(), request)?;
         }
+        // Otherwise any joined host could pose as an ingress gateway, or as another agent's API.
+        if let LeafCsr::Agent(request) = &request
+            && !request.names_only_loopback()
+            && state::query::agent_ca(&self.replica.store()).is_some()
+        {
+            return Err(invalid_request(
+                "a cluster with an agent CA certifies client agents only for localhost; remove \
+                 dns_san and ip_san, and give HTTPS a certificate of your own",
+            ));
+        }
         let ca = self.wait_for_ca().await?;
         let index = signing_index::next(&self.replica, rt::unix_millis()).await;
         let _permit = self.signing_limiter.acquire(ca.settings().signing_limit()).await?;

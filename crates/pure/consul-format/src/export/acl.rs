@@ -7,6 +7,7 @@ use model::{
     acl::{
         Authorizer, BindingRule, DefaultPolicy, Grants, Link, Policy, Role, Rules, TemplatedPolicy,
     },
+    join::ProposedToken,
     tenancy::DEFAULT,
 };
 use state::{Key, consul_snapshot::kinds};
@@ -90,7 +91,8 @@ fn write_policy(writer: &mut Writer<'_>, policy: &Policy) -> Effect {
     let mut exported = policy.clone();
     if let Some(rewritten) = rewritten {
         exported.rules = rewritten.text.into();
-        if rewritten.had_blocks {
+        // A gateway's block only repeats a rule for other namespaces, which are reported themselves.
+        if rewritten.had_blocks && !ProposedToken::is_gateway_policy(policy) {
             writer.omit(format!(
                 "the namespace and partition blocks of {name} (its rules for \"default\" remain)"
             ));

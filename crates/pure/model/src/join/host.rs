@@ -77,6 +77,13 @@ pub struct ProposedToken {
     pub policy: Option<Policy>,
 }
 
+impl ProposedToken {
+    /// Returns `true` for the unchanged rules of a gateway in the default partition.
+    pub fn is_gateway_policy(policy: &Policy) -> bool {
+        policy.rules.strip_prefix(GATEWAY_RULES) == Some(ALL_NAMESPACES_RULES)
+    }
+}
+
 impl HostToken {
     /// Builds the ACL objects that grant what the token's purpose needs.
     pub fn propose(self, node: &NodeIdentity, partition: &Str, now: Timestamp) -> ProposedToken {
@@ -130,6 +137,9 @@ pub struct HostRemoval {
     pub deleted_tokens: Vec<Str>,
     /// The remaining holder of the name, if any.
     pub name_held_by: Option<NameOwner>,
+    /// `true` for a server, which can return until the agent CA is rotated.
+    #[serde(rename = "HasCAKey")]
+    pub has_ca_key: bool,
 }
 
 /// A row of the table of joined hosts. It reserves the name until the host is removed.

@@ -82,7 +82,11 @@ pub(super) fn delete_policy(tx: &mut Transaction<'_>, key: &Key) -> Result<(), A
     Ok(())
 }
 
-fn put_role(tx: &mut Transaction<'_>, role: &Role, create: bool) -> Result<Reply, ApplyError> {
+pub(super) fn put_role(
+    tx: &mut Transaction<'_>,
+    role: &Role,
+    create: bool,
+) -> Result<Reply, ApplyError> {
     let tenancy = role.tenancy();
     tenancy::require_tenancy(tx.store, &tenancy)?;
     let key = acl_key(&tenancy, &role.id);

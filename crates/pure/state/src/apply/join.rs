@@ -6,7 +6,7 @@
 use model::{
     NodeName, Scope, Str, Tenancy, Timestamp,
     acl::{Grants, Token},
-    agent_ca::AgentCaChange,
+    agent_ca::{AgentCaChange, server_key},
     join::{
         HostRemoval, HostToken, JoinClaim, JoinError, JoinRole, JoinTokenInfo, JoinTokenStatus,
         JoinedHost, MAX_JOIN_TOKENS, NameOwner, ProposedToken, StoredJoinToken, TokenPurpose,
@@ -158,11 +158,19 @@ fn remaining_owner(
     if hosts.any(|it| it.partition != *partition && it.claim.is_some() && node.matches(&it.node)) {
         return Some(NameOwner::JoinedHost);
     }
+    // The first server has no claim.
+    if &**partition != DEFAULT && is_server(store, node) {
+        return Some(NameOwner::JoinedHost);
+    }
     let prefix = acl_prefix(&Tenancy::of_partition(partition));
     let tokens = store.acl_tokens.range(&prefix).map(|(_, row)| &row.value);
     let tokens = tokens.filter(|it| !deleted.contains(&it.accessor_id)).map(|it| &it.grants);
     let roles = store.acl_roles.range(&prefix).map(|(_, row)| &row.value.grants);
     tokens.chain(roles).any(|grants| identifies(grants, node)).then_some(NameOwner::NodeIdentity)
+}
+
+fn is_server(store: &Store, node: &NodeName) -> bool {
+    agent_ca::stored(store).is_some_and(|ca| ca.servers.contains(&server_key(node)))
 }
 
 fn identifies(grants: &Grants, node: &NodeName) -> bool {
@@ -320,6 +328,7 @@ pub fn plan_removal(store: &Store, partition: &Str, node: &NodeName) -> HostRemo
         found: is_registered || !tokens.is_empty() || host(store, partition, node).is_some(),
         name_held_by: remaining_owner(store, partition, node, &deleted_tokens),
         deleted_tokens,
+        has_ca_key: &**partition == DEFAULT && is_server(store, node),
     }
 }
 

@@ -118,6 +118,11 @@ pub fn has_staged_restore(store: &Store) -> bool {
     !store.restores.rows.is_empty()
 }
 
+/// Removes the agent CA from a store that is restored on servers that would not present it.
+pub fn discard_agent_ca(store: &mut Store) {
+    store.agent_ca = Table::new(TableId::AgentCa);
+}
+
 /// Removes the CA from a store that is about to be restored, so that the leader creates a new CA
 /// after the restore.
 pub fn discard_ca(store: &mut Store) {

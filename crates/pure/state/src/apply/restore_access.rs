@@ -3,12 +3,18 @@
 //! Such a cluster generates its ACL tokens, so no configuration could bring them back. The leader
 //! merges them into the archive's store before it proposes the restore, which thus stays atomic.
 
-use model::{Scope, Secret, acl::Token, join::JoinedHost};
+use model::{
+    Scope, Secret, Tenancy,
+    acl::{Grants, Policy, Role, Token},
+    join::JoinedHost,
+};
 
 use super::{acl, awaited_nodes, catalog, join, transaction::Transaction};
 use crate::{ApplyError, Key, Store, keys::acl_key};
 
 const MAX_LISTED_HOSTS: usize = 20;
+/// Precedes the ID in the name of a copied policy or role whose own name the archive uses.
+const RENAMED_PREFIX: &str = "kept-";
 
 /// Replaces the joined hosts of `archive` with those of `running`, and adds the `caller`'s token.
 /// Returns warnings for the operator. Changes nothing unless `running` has an agent CA.
@@ -82,9 +88,10 @@ fn keep_host(
     host: &JoinedHost,
 ) -> Result<(), ApplyError> {
     tx.store.require_partition(&host.partition)?;
-    // The archive may have an earlier host of this name, with other tokens and another node ID.
+    // The archive may have tokens that were deleted or narrowed since, or an earlier host of this
+    // name with another node ID.
     let earlier = tx.store.joined_hosts.get(key).cloned();
-    for token in earlier.iter().flat_map(|it| &it.tokens).filter(|it| !host.tokens.contains(it)) {
+    for token in earlier.iter().flat_map(|it| &it.tokens) {
         let key = acl_key(&token.purpose.tenancy(&host.partition), &token.accessor_id);
         acl::tokens::remove(tx, &key);
         // Only a gateway's token has a policy, which shares its ID.
@@ -105,8 +112,8 @@ fn keep_host(
     result
 }
 
-/// Copies a token, and those of its policies that the archive lacks. Returns `false` if the archive
-/// has the token.
+/// Copies a token, and those of its policies and roles that the archive lacks. Returns `false` if
+/// the archive has the token.
 fn copy_token(
     tx: &mut Transaction<'_>,
     running: &Store,
@@ -117,24 +124,51 @@ fn copy_token(
     }
     let tenancy = token.tenancy();
     let mut token = token.clone();
-    // A stored token keeps its links to deleted policies and roles.
-    token
-        .grants
-        .policies
-        .retain(|it| running.acl_policies.get(&acl_key(&tenancy, &it.id)).is_some());
-    token.roles.retain(|it| running.acl_roles.get(&acl_key(&tenancy, &it.id)).is_some());
     // Write to a copy, so that a rejected token leaves no rows behind.
     let mut store = tx.store.clone();
     let attempt = &mut Transaction::new(&mut store);
-    for link in &token.grants.policies {
+    copy_policies(attempt, running, &tenancy, &mut token.grants)?;
+    // A stored token keeps its links to deleted roles.
+    token.roles.retain(|it| running.acl_roles.get(&acl_key(&tenancy, &it.id)).is_some());
+    for link in &token.roles {
         let key = acl_key(&tenancy, &link.id);
-        if let Some(policy) = running.acl_policies.get(&key)
-            && attempt.store.acl_policies.get(&key).is_none()
+        if let Some(role) = running.acl_roles.get(&key)
+            && attempt.store.acl_roles.get(&key).is_none()
         {
-            acl::put_policy(attempt, policy, true)?;
+            let mut role = Role::clone(role);
+            copy_policies(attempt, running, &tenancy, &mut role.grants)?;
+            let name = acl_key(&tenancy, &role.name.to_lowercase());
+            if attempt.store.acl_role_names.get(&name).is_some() {
+                role.name = format!("{RENAMED_PREFIX}{}", role.id).into();
+            }
+            acl::put_role(attempt, &role, true)?;
         }
     }
     acl::tokens::put(attempt, &token, true)?;
     *tx.store = store;
     Ok(true)
+}
+
+/// Copies the linked policies that the archive lacks, and drops the links to deleted ones.
+fn copy_policies(
+    tx: &mut Transaction<'_>,
+    running: &Store,
+    tenancy: &Tenancy,
+    grants: &mut Grants,
+) -> Result<(), ApplyError> {
+    grants.policies.retain(|it| running.acl_policies.get(&acl_key(tenancy, &it.id)).is_some());
+    for link in &grants.policies {
+        let key = acl_key(tenancy, &link.id);
+        if let Some(policy) = running.acl_policies.get(&key)
+            && tx.store.acl_policies.get(&key).is_none()
+        {
+            let mut policy = Policy::clone(policy);
+            let name = acl_key(tenancy, &policy.name.to_lowercase());
+            if tx.store.acl_policy_names.get(&name).is_some() {
+                policy.name = format!("{RENAMED_PREFIX}{}", policy.id).into();
+            }
+            acl::put_policy(tx, &policy, true)?;
+        }
+    }
+    Ok(())
 }

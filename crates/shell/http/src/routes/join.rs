@@ -81,6 +81,12 @@ async fn remove(call: &Call, request: RemoveHost) -> Result<Reply, HttpError> {
     let force = call.flag_param("force")?;
     // The leader checks the permissions before gossip is changed.
     let plan = call.operate(RemoveHost { dry_run: true, ..request.clone() }).await?;
+    // A compromised host can prolong the wait for gossip, so it loses its tokens first.
+    let mut deleted_first = Vec::new();
+    if force && !request.dry_run {
+        let request = RemoveHost { is_running: true, ..request.clone() };
+        deleted_first = call.operate(request).await?.deleted_tokens;
+    }
     let serf = call.api.agent().pool().serf();
     let members = serf.members().borrow().clone();
     let mut is_running = false;
@@ -112,6 +118,8 @@ async fn remove(call: &Call, request: RemoveHost) -> Result<Reply, HttpError> {
     }
     let mut removal = call.operate(RemoveHost { is_running, ..request }).await?;
     removal.found |= plan.found;
+    removal.has_ca_key |= plan.has_ca_key;
+    removal.deleted_tokens.extend(deleted_first);
     if is_running {
         removal.name_held_by = Some(NameOwner::Gossip);
     }

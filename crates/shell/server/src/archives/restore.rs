@@ -190,6 +190,9 @@ impl SnapshotRestorer {
         let prepared = rt::run_blocking(move || {
             let archive = Archive::open_for_restore(Box::new(spool))?;
             let state::Restored { mut store, mut warnings, .. } = params.read(&archive)?;
+            if replica.options().links.agent_ca.is_none() {
+                state::restore::discard_agent_ca(&mut store);
+            }
             let token = caller_token.as_ref();
             warnings.extend(state::restore_access::keep(&mut store, &replica.store(), token));
             let is_current =

@@ -1,6 +1,13 @@
 //! `auto_config`: exchanges a JWT for a client agent's settings, token and certificate.
 
-use model::{Secret, Str, connect::CaRoots, member::MemberStatus, tenancy::DEFAULT};
+use std::sync::Arc;
+
+use model::{
+    Secret, Str,
+    connect::CaRoots,
+    member::{Member, MemberStatus},
+    tenancy::DEFAULT,
+};
 use pki::LeafCsr;
 use serde::{Deserialize, Serialize};
 use state::{RequestId, query::CaRootsGet};
@@ -83,12 +90,21 @@ pub(super) async fn auto_configure(
     }))
 }
 
+/// Returns the members in the Raft configuration. Any member can claim a server's tags.
+pub(super) fn admitted_servers(replica: &Replica) -> Vec<Arc<Member>> {
+    let members = replica.options().links.gossip.members().borrow().clone();
+    let configuration = replica.consensus().configuration();
+    let is_admitted = |member: &&Arc<Member>| {
+        let mut servers = configuration.iter().map(|(server, _)| server);
+        servers.any(|it| it.name == member.name && member.node_id() == Some(&it.node_id))
+    };
+    members.values().filter(is_admitted).cloned().collect()
+}
+
 /// Returns the gossip addresses of the servers.
 pub(super) fn retry_join(replica: &Replica) -> Vec<String> {
-    let members = replica.options().links.gossip.members().borrow().clone();
-    let servers = members
-        .values()
-        .filter(|member| member.status != MemberStatus::Left && member.server_address().is_some());
+    let members = admitted_servers(replica);
+    let servers = members.iter().filter(|member| member.status != MemberStatus::Left);
     servers.map(|member| member.address.to_string()).collect()
 }
 

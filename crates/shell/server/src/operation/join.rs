@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use state::{ApplyError, Command, RequestId, Store, join::Attempt};
 use uuid::Uuid;
 
-use super::auto_config::{gossip_key, retry_join};
+use super::auto_config::{admitted_servers, gossip_key, retry_join};
 use crate::{
     RpcError,
     error::invalid_request,
@@ -113,8 +113,8 @@ fn agent_ca<'s>(replica: &Replica, store: &'s Store) -> Result<&'s AgentCa, RpcE
 fn rpc_addresses(replica: &Replica) -> Vec<SocketAddr> {
     let options = replica.options();
     let own = SocketAddr::new(options.advertise, options.server_port);
-    let members = options.links.gossip.members().borrow().clone();
-    let alive = members.values().filter(|member| member.status == MemberStatus::Alive);
+    let members = admitted_servers(replica);
+    let alive = members.iter().filter(|member| member.status == MemberStatus::Alive);
     let others = alive.filter_map(|member| member.server_address()).filter(|it| *it != own);
     std::iter::once(own).chain(others).take(JoinToken::MAX_SERVERS).collect()
 }
@@ -306,7 +306,9 @@ impl RemoveHost {
         // Autopilot would keep a pruned member as a voter, because it no longer sees it as left.
         let mut peers = replica.consensus().replication();
         peers.retain(|it| !is_running && &*partition == DEFAULT && node.matches(&it.server.name));
-        removal.found |= !peers.is_empty();
+        removal.has_ca_key |=
+            !peers.is_empty() && state::query::agent_ca(&replica.store()).is_some();
+        removal.found |= !peers.is_empty() || removal.has_ca_key;
         if !dry_run {
             if peers.iter().any(|it| it.server.node_id == replica.options().node_id) {
                 return Err(invalid_request("the host is the leader; run `consul leave` there"));

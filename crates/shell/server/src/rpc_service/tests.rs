@@ -7,7 +7,7 @@ use crate::{
     acl::TokenRules,
     leader::request::{Forwarded, LeaderRequest, Served, TxnResponse},
     read::{barrier::ReadIndex, rpc_query::QueryResponse},
-    test_recordings::{check_message, check_method},
+    test_recordings::{check_message, check_method, check_unreleased},
 };
 
 #[test]
@@ -31,4 +31,6 @@ fn other_methods_keep_their_released_format() {
     check_method::<u64, ()>(archives::SETTLE);
     check_method::<server_probe::Inquiry, server_probe::Description>(server_probe::DESCRIBE);
     check_method::<proxy_status::Cursor, proxy_status::Changes>(proxy_status::CHANGES_METHOD);
+    check_unreleased::<()>(agent_ca::REVISION, "request");
+    check_unreleased::<Result<(model::Str, Option<u64>), RpcError>>(agent_ca::REVISION, "response");
 }

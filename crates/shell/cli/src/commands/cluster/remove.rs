@@ -49,7 +49,7 @@ impl Subcommand for Remove {
             .delete(&format!("/v1/cluster/host/{node}"))
             .query("dry-run", outcome.is_dry_run().to_string())
             .query("force", self.force.to_string());
-        let HostRemoval { found, deleted_tokens, name_held_by } =
+        let HostRemoval { found, deleted_tokens, name_held_by, has_ca_key } =
             request.fetch().await.context(context)?;
         let count = deleted_tokens.len();
         outcome.step(count > 0, format!("Delete the ACL tokens of {node} ({count})"));
@@ -59,6 +59,16 @@ impl Subcommand for Remove {
         outcome.field("Found", found);
         outcome.field("DeletedTokens", json!(deleted_tokens));
         outcome.field("NameHeldBy", json!(name_held_by));
+        outcome.field("HasCAKey", has_ca_key);
+        if has_ca_key && !is_running {
+            outcome.next(
+                format!(
+                    "{node} has the agent CA's key, and rejoins as a server if it starts. To \
+                     prevent that, run"
+                ),
+                "consul cluster rotate-ca",
+            );
+        }
         match name_held_by {
             Some(NameOwner::Gossip) => outcome.next(
                 "The agent is still a member. Stop it, and run",

@@ -98,7 +98,7 @@ impl Subcommand for Create {
         let request = request.query("dry-run", outcome.is_dry_run().to_string());
         let created: CreatedJoinToken =
             request.fetch().await.context("Error creating the join token")?;
-        let JoinTokenInfo { id, uses, expiration_time, .. } = &created.info;
+        let JoinTokenInfo { id, uses, expiration_time, services, gateway, .. } = &created.info;
         let name = if outcome.is_dry_run() {
             "a join token".to_owned()
         } else {
@@ -106,9 +106,15 @@ impl Subcommand for Create {
         };
         let plural = if *uses == 1 { "" } else { "s" };
         let expiry = whole_seconds(*expiration_time);
-        if outcome
-            .step(true, format!("Create {name} for {uses} {role}{plural}, valid until {expiry}"))
-        {
+        let mut workloads: Vec<&str> = services.iter().map(|service| &**service).collect();
+        workloads.extend(gateway.then_some("a mesh gateway"));
+        let scope = match (workloads.is_empty(), role) {
+            (true, JoinRole::Server) => String::new(),
+            (true, JoinRole::Client) => " that may run no service (see -service)".to_owned(),
+            (false, _) => format!(" that may run {}", workloads.join(", ")),
+        };
+        let step = format!("Create {name} for {uses} {role}{plural}{scope}, valid until {expiry}");
+        if outcome.step(true, step) {
             for (field, value) in json!(created).as_object().into_iter().flatten() {
                 outcome.field(field, value.clone());
             }

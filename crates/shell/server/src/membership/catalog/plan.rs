@@ -3,6 +3,10 @@
 //! Gossip tags are unauthenticated, so they decide only a node's address and `serfHealth`. The
 //! `consul` service, which peering tokens list, comes from the responses of servers in the Raft
 //! configuration, and no other member can take the name or ID of such a server.
+//!
+//! In a cluster with an agent CA, every join token yields the gossip key. There, only anti-entropy,
+//! which needs `node:write`, creates a client agent's node or changes its ID or address, and gossip
+//! has no effect on external nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,11 +101,21 @@ pub(super) fn plan(view: View<'_>) -> Plan {
         if let Some(row) = view.store.agent_node(member.partition(), &member.name)
             && row.serf_health.is_none()
             && member.node_id() == Some(&row.node.id)
+            && follows_gossip(view.store, &row)
         {
             plan.changes.push(deregistration(&row, "deregistering member that left", ""));
         }
     }
     plan
+}
+
+/// Returns `true` if gossip may set the node's health, or remove the node.
+fn follows_gossip(store: &Store, row: &AgentNode) -> bool {
+    let node = &row.node;
+    let has_agent_meta = || node.meta.contains_key("consul-network-segment");
+    state::query::agent_ca(store).is_none()
+        || row.serf_health.as_deref().map_or_else(has_agent_meta, is_gossip_check)
+        || state::join::host(store, &node.partition, &node.node).is_some()
 }
 
 /// Handles a node that has a `serfHealth` check and whose agent needs no registration.
@@ -110,6 +124,7 @@ fn plan_row(view: View<'_>, row: AgentNode, member: Option<&Member>, plan: &mut 
     let is_server = view.servers.iter().any(|it| it.node_id == node.id && node.node == it.name);
     let is_own_row = |member: &&Member| {
         member.node_id() == Some(&node.id)
+            && follows_gossip(view.store, &row)
             && (member.server_address().is_some() || *member.partition() == *node.partition)
     };
     let is_maintained = row.serf_health.as_deref().is_some_and(is_gossip_check)
@@ -218,8 +233,15 @@ fn plan_client(view: View<'_>, member: &Member) -> Result<Option<Change>, String
         node.locality = stored.locality.clone();
     }
     let mut commands: Vec<Command> = takeover(row.as_ref(), &node).into_iter().collect();
-    let skip_node_update =
-        row.is_some_and(|row| row.node.id == node.id && row.node.address == node.address);
+    let skip_node_update = row.is_some_and(|row| {
+        row.node.id == node.id
+            && row.node.address == node.address
+            && follows_gossip(view.store, &row)
+    });
+    if !skip_node_update && state::query::agent_ca(view.store).is_some() {
+        let event = "member has another node ID, marking health critical";
+        return Ok((!commands.is_empty()).then(|| Change { node: name.clone(), event, commands }));
+    }
     let checks = vec![serf_health_check(name, true)];
     let registration = Registration { scope, node, skip_node_update, service: None, checks };
     commands.push(Command::Register(registration));

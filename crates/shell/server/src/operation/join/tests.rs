@@ -5,7 +5,7 @@ use model::{
     acl::{Authorizer, DefaultPolicy, Rules, Token},
     agent_ca::AgentCaChange,
     join::MAX_JOIN_TOKENS,
-    member::Member,
+    member::{IMPLEMENTATION, Member, SERVER_ROLE, tag},
 };
 use raft::rt;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ use state::query::{JoinTokenList, PolicyList};
 
 use super::*;
 use crate::{
-    RestoreOptions, SaveArchive, Server, SetToken,
+    ConsulFormat, RestoreOptions, SaveArchive, Server, SetToken, SignLeaf,
     test_cluster::{FakeGossip, TestCluster},
 };
 
@@ -44,6 +44,13 @@ fn request(token: &JoinToken, node: &str) -> JoinRequest {
         listeners: Vec::new(),
         time: Timestamp::from_millis(rt::unix_millis()),
     }
+}
+
+async fn restore(server: &Server, archive: &[u8]) {
+    let client = server.cluster();
+    let upload = client.begin_restore(&Caller::Server).await.unwrap();
+    let upload = upload.append(archive).await.unwrap();
+    client.finish_restore(&Caller::Server, upload, RestoreOptions::default()).await.unwrap();
 }
 
 impl Fixture {
@@ -105,6 +112,13 @@ impl Fixture {
             .operate(&Caller::Server, SetToken::Create { token, ttl: 0 })
             .await
             .unwrap();
+    }
+
+    async fn save(&self, consul: Option<ConsulFormat>) -> Vec<u8> {
+        let options = SaveArchive { is_stale: false, consul };
+        let saved = self.server.cluster().save_archive(&Caller::Server, options).await.unwrap();
+        let chunks: Vec<_> = futures_util::TryStreamExt::try_collect(saved.chunks).await.unwrap();
+        chunks.concat()
     }
 
     fn uses_taken(&self) -> Vec<u32> {
@@ -402,16 +416,88 @@ async fn only_active_tokens_count_against_the_limit() {
 async fn restore_revives_no_token() {
     let it = Fixture::start().await;
     let token = it.token(json!({})).await;
-    let client = it.server.cluster();
-    let saved =
-        client.save_archive(&Caller::Server, SaveArchive { is_stale: false, consul: None }).await;
-    let chunks: Vec<_> =
-        futures_util::TryStreamExt::try_collect(saved.unwrap().chunks).await.unwrap();
+    let host = it.grant(&request(&it.token(json!({})).await, "host")).await.tokens;
+    let archive = it.save(None).await;
     it.grant(&request(&token, "a")).await;
-    let upload = client.begin_restore(&Caller::Server).await.unwrap();
-    let upload = upload.append(&chunks.concat()).await.unwrap();
-    client.finish_restore(&Caller::Server, upload, RestoreOptions::default()).await.unwrap();
+    let deletion = json!({"tenancy": Tenancy::default(), "accessor": host[1].accessor_id});
+    it.apply(json!({"Acl": {"TokenDelete": deletion}})).await;
+    restore(&it.server, &archive).await;
     assert_eq!(it.error(&request(&token, "b")).await, JoinError::UnknownToken);
+    let store = it.replica.store();
+    let kept = host.iter().map(|one| store.acl_token(one.secret_id.expose(), it.replica.now()));
+    assert_eq!(kept.map(|token| token.is_some()).collect::<Vec<_>>(), [true, false]);
+    it.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn cluster_without_agent_ca_does_not_adopt_that_of_a_snapshot() {
+    let it = Fixture::start().await;
+    let plain = Server::open(crate::tests::options(None)).await.unwrap();
+    plain.initialized().await;
+    restore(&plain, &it.save(None).await).await;
+    assert!(state::query::agent_ca(&plain.store()).is_none());
+    plain.shutdown().await;
+    it.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn snapshot_for_consul_holds_the_policy_of_a_gateway() {
+    let it = Fixture::start().await;
+    let token = it.token(json!({"Gateway": true})).await;
+    it.grant(&JoinRequest { gateway: true, ..request(&token, "a") }).await;
+    let format = ConsulFormat { version: Default::default(), omit_unsupported: false };
+    assert!(!it.save(Some(format)).await.is_empty());
+    it.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn agent_certificate_names_only_localhost() {
+    let it = Fixture::start().await;
+    let tokens = it.grant(&request(&it.token(json!({})).await, "a")).await.tokens;
+    let caller = Caller::Client(Some(tokens[0].secret_id.clone()));
+    let id = pki::AgentId { partition: DEFAULT.into(), datacenter: "dc1".into(), node: "a".into() };
+    for (name, address, is_signed) in [
+        ("localhost", "127.0.0.1", true),
+        ("web.ingress.consul", "::1", false),
+        ("localhost", "192.0.2.1", false),
+    ] {
+        let csr_pem = id.generate_csr(&[name.into()], &[address.parse().unwrap()]).unwrap().csr_pem;
+        let error = it.server.cluster().operate(&caller, SignLeaf { csr_pem }).await.err();
+        assert_eq!(error.is_none(), is_signed, "{name} {address}: {error:?}");
+    }
+    it.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn new_hosts_learn_only_of_admitted_servers() {
+    let it = Fixture::start().await;
+    let tags =
+        [(tag::ROLE, SERVER_ROLE), (tag::IMPLEMENTATION, IMPLEMENTATION), (tag::RPC_PORT, "1")];
+    let member = Member {
+        name: "false".into(),
+        address: ([127, 0, 0, 1], 1).into(),
+        tags: tags.into_iter().map(|(key, value)| (key.into(), value.into())).collect(),
+        status: MemberStatus::Alive,
+        versions: [0; 6],
+    };
+    let address = member.server_address().unwrap();
+    it.gossip.insert(member);
+    let token = it.token(json!({})).await;
+    assert!(!token.servers.contains(&address));
+    let accepted = it.join(&request(&token, "a")).await.unwrap();
+    assert!(!accepted.retry_join.contains(&address.to_string()));
+    it.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn absent_first_server_holds_its_name_in_every_partition() {
+    let it = Fixture::start().await;
+    it.add_partition().await;
+    it.apply(json!({"AgentCa": {"AddServer": "first"}})).await;
+    let host = request(&it.create("team", json!({})).await.unwrap(), "First");
+    assert!(matches!(it.error(&host).await, JoinError::NameInUse { .. }));
+    assert!(it.remove("first").await.has_ca_key);
+    it.grant(&host).await;
     it.server.shutdown().await;
 }
 

@@ -190,3 +190,40 @@ fn client_is_registered_in_its_partition_and_keeps_its_metadata() {
     assert_eq!(leader.row("b"), "10.0.0.8 passing");
     assert_eq!(&*leader.store.agent_node(DEFAULT, "b").unwrap().node.meta["rack"], "1");
 }
+
+#[test]
+fn gossip_takes_over_no_node_in_a_cluster_with_an_agent_ca() {
+    use model::agent_ca::{AgentCa, AgentCaChange};
+
+    let mut leader = Leader::default();
+    leader.apply(Command::RaiseApplyVersion { version: state::APPLY_VERSION });
+    let ca = AgentCa { generation: 1, ..AgentCa::default() };
+    leader.apply(Command::AgentCa(AgentCaChange::Replace(Box::new(ca))));
+    let sync = |leader: &mut Leader, id, address: &str| {
+        let meta = json!({"consul-network-segment": ""});
+        let node = json!({"Node": "c", "Address": address, "ID": node_id(id), "Meta": meta});
+        leader.register(node, json!([]));
+    };
+    leader.gossip("c", 7, Alive, &[]);
+    assert_eq!(leader.row("c"), "none");
+    sync(&mut leader, 7, "10.0.0.7");
+    assert_eq!(leader.row("c"), "10.0.0.7 passing");
+    for id in [8, 7] {
+        leader.gossip("c", 8, Alive, &[(tag::NODE_ID, &node_id(id))]);
+        assert_eq!(leader.row("c"), "10.0.0.7 critical");
+    }
+    leader.gossip("c", 8, Alive, &[]);
+    sync(&mut leader, 8, "10.0.0.8");
+    assert_eq!(leader.row("c"), "10.0.0.8 passing", "a rebuilt host has the node's token");
+    leader.gossip("c", 8, Left, &[]);
+    assert_eq!(leader.row("c"), "none");
+
+    let check = json!([{"Node": "db", "CheckID": "serfHealth", "Status": "passing"}]);
+    for (checks, row) in [(json!([]), "10.0.0.9 external"), (check, "10.0.0.9 passing")] {
+        leader.register(json!({"Node": "db", "Address": "10.0.0.9", "ID": node_id(9)}), checks);
+        for (id, status) in [(5, Alive), (5, Left), (9, Alive), (9, Failed), (9, Left)] {
+            leader.gossip("db", id, status, &[]);
+            assert_eq!(leader.row("db"), row, "{id} {status:?}");
+        }
+    }
+}
