@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::{
-    ClusterStatus,
+    ClusterStatus, RpcError,
     acl::TokenRules,
     leader::request::{Forwarded, LeaderRequest, Served, TxnResponse},
     read::{barrier::ReadIndex, rpc_query::QueryResponse},
