@@ -23,6 +23,7 @@ fn runs_sidecars_with_service_tokens() {
         creates_a_token_and_never_holds_the_operators(&server);
         replaces_a_registration_only_on_request(&server);
         follows_the_remedy_for_a_missing_token(&server, &client);
+        reports_an_instance_without_a_port(&server);
         runs_in_a_partition(&server, &tenant);
     });
 }
@@ -104,13 +105,19 @@ fn follows_the_remedy_for_a_missing_token(server: &Host, client: &Host) {
     wait_for_call(client, 9100);
 }
 
+fn reports_an_instance_without_a_port(server: &Host) {
+    assert_contains(&server.fails("consul connect run api -upstream db:9200"), &["add -port"]);
+    server.serve(9002);
+    server.eventually("consul connect run web -port 9002 -replace", "no port on node client");
+}
+
 fn runs_in_a_partition(server: &Host, tenant: &Host) {
     server.ok("consul partition create -name team");
     server.ok("consul namespace create -partition team -name shop");
     let created =
         server.run("consul cluster token create -partition team -service shop/api -gateway");
     let joined = tenant.join(&format!("{} -gateway 10.0.0.3", created.join_tokens()[0]));
-    assert_contains(&joined.stdout, &["only its partition's calls"]);
+    assert_contains(&joined.stdout, &["only its partition's calls", "done       Set MeshGateway"]);
     server.ok("consul config read -partition team -kind proxy-defaults -name global");
     tenant.serve(9001);
     tenant.start("consul connect run shop/api -port 9001").wait_ready();

@@ -97,6 +97,7 @@ fn run_and_verify(setup: &mut QuickStart, commands: &[Step]) {
 fn verify_advice_on_wrong_hosts(setup: &QuickStart) {
     for (host, command, advice) in [
         ("west-2", "doctor", "that ran `consul cluster init`"),
+        ("west-2", "doctor -http-addr 127.0.0.1:9", "`join` to start it"),
         ("east-2", "peering generate-token -name west", "that ran `consul cluster init`"),
         ("west-2", "troubleshoot call web peer:east/api", "tokens/service-web.token"),
         ("east-1", "troubleshoot call web peer:east/api", "this cluster is east itself"),
@@ -168,7 +169,7 @@ fn verify_repetition(setup: &mut QuickStart, commands: &[Step]) {
 fn verify_other_caller_is_refused(setup: &QuickStart) {
     let caller = setup.host("west-1");
     let job = caller.start("consul connect run billing -upstream peer:east/api:9100");
-    assert!(job.wait_ready().text().contains("BROKEN"), "{}", job.output().text());
+    assert!(job.wait_ready().text().contains("peer:PEER/SOURCE"), "{}", job.output().text());
     poll::until(TIMEOUT, || caller.connect([127, 0, 0, 1].into(), 9100)).unwrap();
     assert!(caller.get(9100, "/").is_err());
     // The missing intention was the only obstacle.

@@ -5,18 +5,18 @@
 //! agent and the mesh gateway. [`SavedTokens`] holds the tokens that later commands use.
 
 mod account;
+mod advice;
 mod child;
 mod directory;
 mod layout;
 mod processes;
 mod saved_tokens;
 mod systemd;
-mod token_advice;
 
+pub(crate) use advice::{token_advice, with_advice};
 pub use child::{CHILD_ARGV0, exec_child};
 pub(crate) use directory::Directory;
 pub(crate) use layout::Host;
 pub(crate) use processes::Processes;
 pub(crate) use saved_tokens::SavedTokens;
 pub(crate) use systemd::has_packaged_units;
-pub(crate) use token_advice::token_advice;

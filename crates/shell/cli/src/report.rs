@@ -109,6 +109,11 @@ impl Failure {
         self
     }
 
+    /// Replaces a part of the message.
+    pub(crate) fn replace(self, from: &str, to: &str) -> Self {
+        Self { message: self.message.replace(from, to), ..self }
+    }
+
     /// Appends text to the message.
     pub(crate) fn append(mut self, text: &str) -> Self {
         self.message.push_str(text);

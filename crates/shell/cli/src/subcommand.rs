@@ -13,7 +13,7 @@ use crate::client::{Client, ClientError, ClientOptions};
 use crate::environment::Environment;
 use crate::goflag::{FlagDoc, FlagSet};
 use crate::help::{self, HelpPage};
-use crate::host::token_advice;
+use crate::host::with_advice;
 use crate::report::{Failure, Report};
 use syntax::flags::FlagError;
 
@@ -151,15 +151,6 @@ fn flag_docs<V: Subcommand>() -> Vec<FlagDoc> {
     set.docs()
 }
 
-fn with_token_advice(failure: Failure, environment: &Environment) -> Failure {
-    if failure.to_string().contains("anonymous token lacks permission")
-        && let Some(advice) = token_advice(environment, None)
-    {
-        return failure.append(&format!("\n{advice}"));
-    }
-    failure
-}
-
 fn parse_and_run<V: Subcommand>(
     argv: Vec<String>,
     environment: &mut Environment,
@@ -196,7 +187,7 @@ fn parse_and_run<V: Subcommand>(
             }
         };
         let outcome = command.run(&mut call).await;
-        let outcome = outcome.map_err(|failure| with_token_advice(failure, call.environment));
+        let outcome = outcome.map_err(|failure| with_advice(failure, call.environment));
         let Some(name) = ignored else { return outcome };
         // The stray argument was probably meant for `-name`, which most commands require.
         match outcome {

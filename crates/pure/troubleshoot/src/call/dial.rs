@@ -294,12 +294,17 @@ impl Dials<'_> {
 
     fn closed(&self, address: &HostPort) -> Finding {
         let summary = format!("{} closes the connection after the handshake", self.target);
+        let (source, legend) = if self.target.is_local() {
+            ("SOURCE", "")
+        } else {
+            ("peer:PEER/SOURCE", ", where PEER is its name for this cluster")
+        };
         Finding::broken(CLOSED, summary)
             .detail(format!("Node {} dialed {address}.", self.vantage.node))
             .detail("An intention denies the call, or the application is down or closes at once.")
             .detail(format!(
-                "In its cluster, run `consul intention check SOURCE {}`, and check that the \
-                 application listens on the sidecar's local_service_port.",
+                "In its cluster, run `consul intention check {source} {}`{legend}, and check \
+                 that the application listens on the sidecar's local_service_port.",
                 quoted(&self.target.service.name)
             ))
             .actor(&*self.target.peer)

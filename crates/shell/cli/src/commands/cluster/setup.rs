@@ -313,18 +313,26 @@ impl Setup {
     ) -> Result<(), Failure> {
         let interfaces = (call.environment.list_interfaces)();
         let Some(gateway) = HostGateway::parse(&self.record.gateway, &interfaces)? else {
+            if let Some(token) = self.record.acl_token(&TokenPurpose::Gateway)
+                && !self.outcome.is_dry_run()
+                && let Some(finding) =
+                    HostGateway::left_behind(&call.client(&agent.flags(&token))?).await
+            {
+                self.outcome.finding(finding);
+            }
             return Ok(());
         };
-        if self.outcome.step(true, format!("Run a mesh gateway at {gateway}")) {
+        let started = if self.outcome.is_dry_run() {
+            HostGateway::plan(&self.host)?
+        } else {
             let token = self.record.acl_token(&TokenPurpose::Gateway).ok_or_else(|| {
                 Failure::new("This host has no ACL token for a mesh gateway; omit -gateway")
             })?;
             let http = agent.flags(&token);
             let start = gateway.start(call, &self.host, processes, &http, &token, agent.address);
-            for warning in Box::pin(start).await? {
-                self.outcome.finding(Finding::warning("setup.gateway", warning));
-            }
-        }
+            Box::pin(start).await?
+        };
+        gateway.report(started, &mut self.outcome);
         Ok(())
     }
 

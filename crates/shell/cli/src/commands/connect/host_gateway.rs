@@ -9,12 +9,14 @@ use model::Secret;
 use model::join::GATEWAY_SERVICE;
 use model::tenancy::DEFAULT;
 use serde_json::{Value, json};
+use troubleshoot::report::Finding;
 
 use super::gateway::GatewayAddress;
 use super::readiness;
 use crate::client::Client;
 use crate::client::flags::ClientFlags;
 use crate::host::{Host, Processes};
+use crate::outcome::Outcome;
 use crate::report::{Failure, ResultExt};
 use crate::subcommand::Invocation;
 
@@ -24,6 +26,17 @@ const MAX_CAS_ATTEMPTS: usize = 8;
 /// File that exists once the config entries were written. A restart then leaves them alone, even if
 /// an operator has deleted them.
 const CONFIGURED: &str = "configured";
+const SET_MODE: &str = "Set MeshGateway.Mode to local in proxy-defaults, for every sidecar";
+const SET_PEERING: &str = "Set Peering.PeerThroughMeshGateways in the mesh entry, for every peer";
+
+/// The effects of starting a gateway.
+#[derive(Default)]
+pub(crate) struct Started {
+    was_running: bool,
+    writes: Vec<&'static str>,
+    /// The parts of the route that the operator has to complete.
+    warnings: Vec<String>,
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct HostGateway {
@@ -63,8 +76,37 @@ impl HostGateway {
         Ok(Some(Self { is_local: wan.is_local(interfaces), wan }))
     }
 
+    /// Returns the effects that [`Self::start`] can have.
+    pub(crate) fn plan(host: &Host) -> Result<Started, Failure> {
+        let is_new = host.data.subdirectory("gateway").read(CONFIGURED)?.is_none();
+        let writes = if is_new { vec![SET_MODE, SET_PEERING] } else { Vec::new() };
+        Ok(Started { writes, ..Started::default() })
+    }
+
+    pub(crate) fn report(&self, started: Started, outcome: &mut Outcome) {
+        let summary =
+            format!("Run a mesh gateway at {self}, which every peer must be able to reach");
+        outcome.step(!started.was_running, summary);
+        for write in started.writes {
+            outcome.step(true, write);
+        }
+        for warning in started.warnings {
+            outcome.finding(Finding::warning("setup.gateway", warning));
+        }
+    }
+
+    /// Warns if a gateway that the command no longer starts is still registered.
+    pub(crate) async fn left_behind(client: &Client) -> Option<Finding> {
+        let services: Value = client.get("/v1/agent/services").fetch().await.ok()?;
+        services.get(GATEWAY_SERVICE)?;
+        let summary = "a mesh gateway is still registered here, but this command does not start it";
+        Some(Finding::warning("setup.gateway", summary).detail(
+            "Peers may depend on it. Add -gateway ADDRESS, or remove it as docs/guides/gateways.md \
+             describes.",
+        ))
+    }
+
     /// Registers and starts the gateway of the node at `lan`, and routes peerings through it.
-    /// Returns a warning for each part of that route that the operator has to complete.
     pub(crate) async fn start(
         &self,
         call: &Invocation<'_>,
@@ -73,7 +115,7 @@ impl HostGateway {
         http: &ClientFlags,
         token: &Secret<String>,
         lan: IpAddr,
-    ) -> Result<Vec<String>, Failure> {
+    ) -> Result<Started, Failure> {
         // consul-gateway.service reads these files.
         let files = host.data.subdirectory("gateway");
         let agent = http.address.as_deref().unwrap_or("127.0.0.1:8500");
@@ -83,6 +125,8 @@ impl HostGateway {
         let token = Some(token.expose().clone());
         let client = call.client(&ClientFlags { token, token_file: None, ..http.clone() })?;
         let is_new = files.read(CONFIGURED)?.is_none();
+        let was_running = readiness::is_running(&client, GATEWAY_SERVICE).await;
+        let mut started = Started { was_running, ..Started::default() };
 
         self.register(&client, lan, &token_file).await?;
         let arguments = [
@@ -92,7 +136,7 @@ impl HostGateway {
         processes.start_gateway(&arguments.concat()).await?;
         match processes.watch(wait_until_healthy(&client)).await {
             Ok(()) if is_new => {}
-            Ok(()) => return Ok(Vec::new()),
+            Ok(()) => return Ok(started),
             Err(failure) if is_new => {
                 // Peers would send their calls to a registered gateway, although it never worked.
                 let path = format!("/v1/agent/service/deregister/{GATEWAY_SERVICE}");
@@ -100,11 +144,19 @@ impl HostGateway {
                 return Err(failure);
             }
             // A failure would also stop an agent in the foreground.
-            Err(failure) => return Ok(vec![failure.to_string()]),
+            Err(failure) => return Ok(Started { warnings: vec![failure.to_string()], ..started }),
         }
-        let warnings = processes.watch(route_through_gateways(&client)).await?;
+        started.warnings =
+            processes.watch(route_through_gateways(&client, &mut started.writes)).await?;
+        let peerings = client.get("/v1/peerings").fetch::<Vec<Value>>().await;
+        if !peerings.is_ok_and(|all| all.is_empty()) {
+            started.warnings.push(format!(
+                "Calls from an existing peer now fail unless it can reach {self}; run `consul \
+                 peering doctor` in each peer"
+            ));
+        }
         files.replace(CONFIGURED, "")?;
-        Ok(warnings)
+        Ok(started)
     }
 
     async fn register(
@@ -160,10 +212,17 @@ async fn wait_until_healthy(client: &Client) -> Result<(), Failure> {
     }
 }
 
-async fn route_through_gateways(client: &Client) -> Result<Vec<String>, Failure> {
+async fn route_through_gateways(
+    client: &Client,
+    writes: &mut Vec<&'static str>,
+) -> Result<Vec<String>, Failure> {
     let mut warnings = Vec::new();
     let local = json!({"Mode": "local"});
-    if !set_if_unset(client, ("proxy-defaults", "global"), "MeshGateway", &local).await? {
+    if !set_if_unset(client, ("proxy-defaults", "global"), "MeshGateway", &local, || {
+        writes.push(SET_MODE)
+    })
+    .await?
+    {
         warnings.push(
             "Sidecars call peers without this gateway, because proxy-defaults sets another mode; \
              to use it, set MeshGateway.Mode to \"local\" there",
@@ -176,7 +235,11 @@ async fn route_through_gateways(client: &Client) -> Result<Vec<String>, Failure>
             "This gateway carries only its partition's calls; for the servers to peer through \
              gateways, a host of the default partition needs -gateway too",
         );
-    } else if !set_if_unset(client, ("mesh", "mesh"), "Peering", &peering).await? {
+    } else if !set_if_unset(client, ("mesh", "mesh"), "Peering", &peering, || {
+        writes.push(SET_PEERING)
+    })
+    .await?
+    {
         warnings.push(
             "The servers peer without this gateway, as the mesh config entry specifies; to use \
              it, set Peering.PeerThroughMeshGateways to true there",
@@ -192,6 +255,7 @@ async fn set_if_unset(
     (kind, name): (&str, &str),
     block: &str,
     value: &Value,
+    on_write: impl FnOnce(),
 ) -> Result<bool, Failure> {
     let context = &format!("Error updating the {kind} config entry");
     for _ in 0..MAX_CAS_ATTEMPTS {
@@ -211,6 +275,7 @@ async fn set_if_unset(
         let index = entry["ModifyIndex"].as_u64().unwrap_or(0);
         let request = client.put("/v1/config").query("cas", index.to_string()).json(&entry);
         if request.fetch::<bool>().await.context(context)? {
+            on_write();
             return Ok(true);
         }
     }

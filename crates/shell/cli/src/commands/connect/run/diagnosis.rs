@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use troubleshoot::call::CallReport;
 use troubleshoot::report::{Finding, Status};
 
-use super::registration::{Ports, Upstream, sidecar_id};
+use super::registration::{Ports, Upstream, node_without_port, sidecar_id};
 use crate::client::Client;
 use crate::commands::connect::readiness;
 use crate::outcome::Outcome;
@@ -29,6 +29,10 @@ pub(super) async fn diagnose(
     let port = ports.application;
     let critical = readiness::critical_check(client, &[name, &id], CONVERGENCE_TIMEOUT).await?;
     outcome.finding(match critical {
+        None if port == 0 => {
+            let summary = format!("the sidecar of {name} is healthy; without -port, it only calls");
+            Finding::ok("application", summary)
+        }
         None => Finding::ok("application", format!("{name} and its sidecar are healthy")),
         Some(check) => {
             let summary = format!("{name} gets no calls until the check {:?} passes", check.name);
@@ -40,6 +44,11 @@ pub(super) async fn diagnose(
             finding
         }
     });
+    if let Some(node) = node_without_port(client, name).await {
+        let summary = format!("{name} has no port on node {node}, so the calls sent there fail");
+        let advice = "Repeat `consul connect run` there with -port and -replace.";
+        outcome.finding(Finding::warning("application.port", summary).detail(advice));
+    }
     let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
     let mut reported = Vec::new();
     for upstream in ports.upstreams.iter().filter(|upstream| upstream.local_bind_port != 0) {

@@ -10,7 +10,7 @@ use model::catalog::SIDECAR_SUFFIX;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::client::Client;
+use crate::client::{Client, ClientError};
 use crate::commands::connect::proxy::from_flags::parse_upstream;
 use crate::outcome::Outcome;
 use crate::report::{Failure, ResultExt};
@@ -182,6 +182,17 @@ impl Request<'_> {
                  -replace to replace that registration and its checks"
             )));
         }
+        if !is_same && ports.application == 0 {
+            let instances = instances(client, name).await.context(context)?;
+            let serving = instances.iter().filter(|it| it["ServicePort"] != 0).count();
+            // One of them may be the registration that is being replaced.
+            if serving > usize::from(current.application != 0) {
+                return Err(Failure::new(format!(
+                    "Other instances of {name} accept calls, and one without a port would fail its \
+                     share of them; add -port PORT, or run the caller under another name"
+                )));
+            }
+        }
         let held: Vec<_> = current.upstreams.iter().map(Upstream::address).collect();
         for upstream in &ports.upstreams {
             let address = upstream.address();
@@ -197,7 +208,7 @@ impl Request<'_> {
         }
         // The agent syncs a service with the token that registered it, which may have been replaced
         // since. This command's own registration can be renewed without losing a setting.
-        let renews = service["Meta"][ORIGIN_KEY] == ORIGIN && !outcome.is_dry_run();
+        let renews = is_unedited(service) && is_unedited(sidecar) && !outcome.is_dry_run();
         if outcome.step(!is_same, format!("Register {name} ({ports})")) || renews {
             let body = ports.definition(name, sidecar["Port"].as_u64().unwrap_or(0));
             let request = client.put("/v1/agent/service/register").json(&body);
@@ -206,5 +217,65 @@ impl Request<'_> {
             request.send_ok().await.context(context)?;
         }
         Ok(ports)
+    }
+}
+
+async fn instances(client: &Client, name: &str) -> Result<Vec<Value>, ClientError> {
+    client.get(&format!("/v1/catalog/service/{name}")).fetch().await
+}
+
+/// Returns a node on which `name` runs without `-port`, if other instances accept calls.
+pub(super) async fn node_without_port(client: &Client, name: &str) -> Option<String> {
+    let all = instances(client, name).await.ok()?;
+    all.iter().find(|it| it["ServicePort"] != 0)?;
+    let lacks_port =
+        |it: &&Value| it["ServicePort"] == 0 && it["ServiceMeta"][ORIGIN_KEY] == ORIGIN;
+    Some(all.iter().find(lacks_port)?["Node"].as_str()?.to_owned())
+}
+
+/// Returns `true` for an instance of this command to which no operator has added a setting.
+fn is_unedited(instance: &Value) -> bool {
+    instance["Meta"] == json!({ORIGIN_KEY: ORIGIN})
+        && instance["Weights"] == json!({"Passing": 1, "Warning": 1})
+        && !has_other_settings(instance)
+}
+
+fn has_other_settings(value: &Value) -> bool {
+    /// Fields that this command, the agent or the usual config entries set.
+    const EXPECTED: &str = "Kind ID Service Meta Port Weights Datacenter Namespace Partition \
+        Locality LocalServiceAddress LocalServicePort LocalBindAddress LocalBindPort \
+        DestinationServiceName DestinationServiceID DestinationType DestinationPeer \
+        DestinationName MeshGateway protocol consul-virtual";
+    match value {
+        Value::Object(fields) => fields.iter().any(|(key, value)| {
+            !EXPECTED.split(' ').any(|it| it == key) && has_other_settings(value)
+        }),
+        Value::Array(items) => items.iter().any(has_other_settings),
+        Value::String(text) => !text.is_empty(),
+        Value::Null | Value::Bool(false) => false,
+        Value::Bool(true) | Value::Number(_) => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_operators_setting_prevents_renewal() {
+        let own = json!({
+            "ID": "a", "Tags": [], "Address": "", "Meta": {ORIGIN_KEY: ORIGIN}, "Port": 1,
+            "Weights": {"Passing": 1, "Warning": 1}, "Proxy": {"Config": {"protocol": "http"}},
+        });
+        assert!(is_unedited(&own));
+        for (field, value) in [
+            ("Tags", json!(["v2"])),
+            ("Meta", json!({ORIGIN_KEY: ORIGIN, "team": "a"})),
+            ("Proxy", json!({"Upstreams": [{"Config": {"connect_timeout_ms": 5}}]})),
+        ] {
+            let mut edited = own.clone();
+            edited[field] = value;
+            assert!(!is_unedited(&edited), "{field}");
+        }
     }
 }
