@@ -40,6 +40,7 @@ impl JoinService {
         let listeners = if request.check_only { request.listeners.clone() } else { Vec::new() };
         let response = self.cluster.operate(&Caller::ANONYMOUS, request).await;
         let response = *response.map_err(|error| JoinError::Unavailable(error.to_string()))?;
+        let targets = probe_targets(&response, from, &listeners);
         let mut accepted = response.inspect_err(|error| {
             // A caller without a token must not be able to fill the log.
             if *error == JoinError::UnknownToken {
@@ -48,7 +49,7 @@ impl JoinService {
                 tracing::info!(%from, join_token = %id, "rejected a new host: {error}");
             }
         })?;
-        check_listeners(&self.serf, from, &listeners).await?;
+        check_listeners(&self.serf, targets).await?;
         if accepted.grant.is_some() {
             tracing::info!(%from, join_token = %id, "accepted a join token");
         }
@@ -60,22 +61,70 @@ impl JoinService {
     }
 }
 
-/// Connects back to a host whose token is valid, and tests UDP. Only the caller's own address
-/// is tried, so that it cannot use this server to probe other hosts or the server's loopback.
-async fn check_listeners(
-    serf: &Serf,
+/// Selects the listeners of an accepted host that this server tests, each with `true` for gossip.
+/// Only the caller's own address qualifies, so that it cannot use this server to probe other hosts
+/// or the server's loopback.
+fn probe_targets<T>(
+    response: &Result<T, JoinError>,
     from: SocketAddr,
     listeners: &[SocketAddr],
-) -> Result<(), JoinError> {
+) -> Vec<(SocketAddr, bool)> {
     let caller = from.ip().to_canonical();
-    let own = listeners.iter().filter(|it| it.ip() == caller && !caller.is_loopback());
-    for address in own.take(MAX_LISTENERS).copied().collect::<Vec<_>>() {
+    if response.is_err() || caller.is_loopback() {
+        return Vec::new();
+    }
+    let own = listeners.iter().enumerate().filter(|(_, it)| it.ip() == caller);
+    let target = |(position, listener): (usize, &SocketAddr)| {
+        // The connection supplies the IPv6 scope, which could otherwise select another link.
+        let mut address = from;
+        address.set_ip(caller);
+        address.set_port(listener.port());
+        (address, position == 0)
+    };
+    own.take(MAX_LISTENERS).map(target).collect()
+}
+
+/// Connects to each target without sending data, and tests UDP on the gossip port.
+async fn check_listeners(serf: &Serf, targets: Vec<(SocketAddr, bool)>) -> Result<(), JoinError> {
+    for (address, is_gossip) in targets {
         if !matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_))) {
             return Err(JoinError::PortBlocked(address));
         }
-        if listeners.first() == Some(&address) && !serf.test_udp(address).await {
+        if is_gossip && !serf.test_udp(address).await {
             return Err(JoinError::UdpBlocked(address));
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn targets(response: &Result<(), JoinError>, from: &str, listeners: &str) -> String {
+        let listeners: Vec<_> = listeners.split(' ').map(|it| it.parse().unwrap()).collect();
+        let targets = probe_targets(response, from.parse().unwrap(), &listeners);
+        let describe = |(address, udp)| format!("{address}{}", if udp { "+udp" } else { "" });
+        targets.into_iter().map(describe).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn probes_only_two_ports_of_the_callers_address() {
+        for (from, listeners, expected) in [
+            ("192.0.2.1:9", "192.0.2.1:1 192.0.2.1:2 192.0.2.1:3", "192.0.2.1:1+udp 192.0.2.1:2"),
+            ("192.0.2.1:9", "192.0.2.2:1 127.0.0.1:2 0.0.0.0:3 192.0.2.1:4", "192.0.2.1:4"),
+            ("[::ffff:192.0.2.1]:9", "192.0.2.1:1", "192.0.2.1:1+udp"),
+            ("[fe80::1%2]:9", "[fe80::1%3]:1", "[fe80::1%2]:1+udp"),
+            ("127.0.0.1:9", "127.0.0.1:1", ""),
+            ("[::1]:9", "[::1]:1", ""),
+            ("[::ffff:127.0.0.1]:9", "127.0.0.1:1 [::ffff:127.0.0.1]:1", ""),
+        ] {
+            assert_eq!(targets(&Ok(()), from, listeners), expected, "{from}");
+        }
+    }
+
+    #[test]
+    fn rejected_request_causes_no_probe() {
+        assert_eq!(targets(&Err(JoinError::UnknownToken), "192.0.2.1:9", "192.0.2.1:1"), "");
+    }
 }
