@@ -91,7 +91,7 @@ fn write_policy(writer: &mut Writer<'_>, policy: &Policy) -> Effect {
     let mut exported = policy.clone();
     if let Some(rewritten) = rewritten {
         exported.rules = rewritten.text.into();
-        // A gateway's block only repeats a rule for other namespaces, which are reported themselves.
+        // A gateway's block only repeats a rule for other namespaces, which are reported anyway.
         if rewritten.had_blocks && !ProposedToken::is_gateway_policy(policy) {
             writer.omit(format!(
                 "the namespace and partition blocks of {name} (its rules for \"default\" remain)"

@@ -6,7 +6,8 @@ use model::{
     NodeName, Secret, Str, Tenancy,
     acl::{
         Access::{Read, Write},
-        NodeIdentity, Permission, Required, Resource, fingerprint,
+        Authorizer, DefaultPolicy, Names, NodeIdentity, Permission, Required, Resource, Rules,
+        fingerprint,
     },
     agent_ca::AgentCa,
     join::{
@@ -18,7 +19,7 @@ use model::{
     tenancy::DEFAULT,
 };
 use serde::{Deserialize, Serialize};
-use state::{ApplyError, Command, RequestId, Store, join::Attempt};
+use state::{ApplyError, Command, RequestId, Store, join::Attempt, query::PolicyList};
 use uuid::Uuid;
 
 use super::auto_config::{admitted_servers, gossip_key, retry_join};
@@ -165,6 +166,12 @@ async fn admit(
     if attempt == Attempt::First && is_member(replica, &node) {
         return Err(rejected(JoinError::NameInUse { node: params.node, owner: NameOwner::Gossip }));
     }
+    if attempt == Attempt::First && has_write_rule(&store, &token.partition, &node) {
+        return Err(invalid_request(format!(
+            "the node name \"{node}\" is in use by a write rule of an ACL policy; choose another \
+             with -node, or, if that host is gone, delete the rule"
+        )));
+    }
     if now.0.abs_diff(params.time.0) > MAX_CLOCK_SKEW.0.unsigned_abs() {
         return Err(rejected(JoinError::ClockSkew { host_time: params.time, server_time: now }));
     }
@@ -194,6 +201,25 @@ async fn admit(
 fn is_member(replica: &Replica, node: &NodeName) -> bool {
     let members = replica.options().links.gossip.members().borrow().clone();
     members.values().any(|it| it.status != MemberStatus::Left && node.matches(&it.name))
+}
+
+/// Returns `true` if a policy of the partition grants `node:write` under this name. The catalog
+/// does not protect such an agent's name, because any member can report that the agent has left.
+fn has_write_rule(store: &Store, partition: &str, node: &NodeName) -> bool {
+    let tenancy = Tenancy::of_partition(partition);
+    let policies = store.query(&PolicyList { tenancy: tenancy.clone() });
+    let name = node.folded();
+    // Fast path: parse only the policies that mention the name.
+    let policies = policies.iter().filter(|it| it.rules.to_lowercase().contains(name.as_str()));
+    policies.filter_map(|it| Rules::load(&it.rules, &tenancy).ok()).any(|rules| {
+        let permissions = rules.distinct_permissions();
+        let authorizer = Authorizer::new(rules, DefaultPolicy::Deny);
+        permissions.into_iter().any(|it| {
+            (it.resource, it.access) == (Resource::Node, Write)
+                && matches!(&it.names, Names::One(label) if node.matches(label))
+                && authorizer.allows(&Permission { tenancy: tenancy.clone(), ..it })
+        })
+    })
 }
 
 /// Commits a host, and returns its ACL tokens for `purposes`.

@@ -2,14 +2,14 @@
 
 use model::{
     Caller, Timestamp,
-    acl::{Authorizer, DefaultPolicy, Rules, Token},
+    acl::{Policy, Token},
     agent_ca::AgentCaChange,
     join::MAX_JOIN_TOKENS,
     member::{IMPLEMENTATION, Member, SERVER_ROLE, tag},
 };
 use raft::rt;
 use serde_json::{Value, json};
-use state::query::{JoinTokenList, PolicyList};
+use state::query::JoinTokenList;
 
 use super::*;
 use crate::{
@@ -520,4 +520,26 @@ async fn removing_a_server_removes_its_raft_peer() {
         assert_eq!(cluster.replica(leader).consensus().configuration().len(), peers);
     }
     cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn write_rule_of_a_policy_holds_a_name() {
+    let it = Fixture::start().await;
+    it.add_partition().await;
+    let rules = r#"node "Held" { policy = "write" } node_prefix "" { policy = "write" }
+        node "default" { policy = "read" } service "team" { policy = "write" }"#;
+    for partition in ["default", "team"] {
+        let policy = Policy {
+            id: Uuid::new_v4().to_string().into(),
+            name: "agent".into(),
+            rules: rules.into(),
+            ..Policy::new(&Tenancy::of_partition(partition))
+        };
+        let put = state::AclCommand::PolicyPut { policy, create: true };
+        it.replica.command(Command::Acl(put)).await.unwrap();
+        let token = it.create(partition, json!({})).await.unwrap();
+        assert!(it.error(&request(&token, "held")).await.to_string().contains("write rule"));
+        it.grant(&request(&token, partition)).await;
+    }
+    it.server.shutdown().await;
 }
