@@ -50,7 +50,7 @@ fn gateway_extends_config_entries_and_ends_with_its_command() {
         assert_eq!(job.interrupt().code, Some(0));
         assert_eq!(edge.ok("ss -Hltn"), "");
 
-        edge.join("-gateway none");
+        assert!(edge.join("-gateway none").stdout.contains("still registered here"));
         assert!(!edge.ok("ss -Hltn").contains(":8443"));
         let moved = "consul cluster join -gateway 10.0.0.2:9443";
         let refused = edge.run(moved).text();
