@@ -205,7 +205,7 @@ impl Serf {
 
     /// Returns `true` if a host that is about to join returns a datagram to the gossip port. The
     /// datagram is not encrypted, because the host has no key yet.
-    pub async fn test_udp(&self, host: std::net::SocketAddr) -> bool {
+    pub async fn test_udp(&self, host: SocketAddr) -> bool {
         let nonce: [u8; 16] = rand::random();
         let mut echoes = self.0.udp_echoes.subscribe();
         for _ in 0..UDP_TEST_ATTEMPTS {
