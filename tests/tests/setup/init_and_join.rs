@@ -243,8 +243,8 @@ fn hosts_restart_in_any_order_and_without_the_first_server() {
         let is_refused = other.stderr.contains("is setting up this host");
         assert!(is_refused || other.join_tokens() == tokens, "{}", other.text());
         assert_contains(&first.stdout, &["1 of 3 servers", "run no service"]);
-        let refusal = s1.fails("consul cluster init -service web");
-        assert_contains(&refusal, &["token create -role client -service web"]);
+        let error = s1.fails("consul cluster init -service web");
+        assert_contains(&error, &["token create -role client -service web"]);
 
         client.join(&tokens[1]);
         assert_contains(&s2.join(&tokens[0]).stdout, &["2 of 3 servers"]);
