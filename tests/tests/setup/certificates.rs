@@ -135,8 +135,9 @@ fn calls_continue_through_renewals_a_rotation_and_the_loss_of_the_first_server()
         let stuck = s2.fails(&format!("{consul} cluster rotate-ca -timeout 0s"));
         assert!(stuck.contains("consul cluster remove s1"), "{stuck}");
         s2.eventually(&format!("{consul} members | grep ^s1 | grep -v alive"), "s1");
-        assert!(s2.ok(&format!("{consul} cluster remove s1")).contains("cluster rotate-ca"));
-        [&s2, &s3, &s4, &c1].iter().for_each(|host| await_generation(host, 3));
+        // The leader cannot know that s1 lacks the key of generation 3, so it rotates once more.
+        assert!(s2.ok(&format!("{consul} cluster remove s1")).contains("Begin a rotation"));
+        [&s2, &s3, &s4, &c1].iter().for_each(|host| await_generation(host, 4));
         restart(&s1);
         s1.jobs().last().unwrap().wait_for("UnknownCA");
         await_generation(&s1, 2);

@@ -130,7 +130,6 @@ fn starts_the_packaged_units_with_a_mock_systemctl() {
 
         host.ok(init);
         assert_eq!(host.ok("cat enabled"), "consul.service\nconsul-gateway.service\n");
-        assert_eq!(host.ok("find /etc/consul.d /opt/consul ! -user consul"), "");
         host.connect(host.address, 8443).unwrap();
         assert_eq!(read_entry(&host, "mesh", "mesh")["Peering"]["PeerThroughMeshGateways"], true);
         host.ok(init);

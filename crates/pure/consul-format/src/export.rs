@@ -177,6 +177,7 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         TableId::Imports
         | TableId::JoinTokens
         | TableId::JoinedHosts
+        | TableId::ReservedNames
         | TableId::ImportBytes
         | TableId::StagedImports
         | TableId::PeeringOutages

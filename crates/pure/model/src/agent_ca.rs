@@ -47,6 +47,9 @@ pub struct AgentCa {
     /// Lowercase names of the servers that a rotation waits for. Unlike the Raft configuration, the
     /// set keeps a server that is down, which the end of a rotation would lock out.
     pub servers: BTreeSet<Str>,
+    /// `true` if a removed server has this CA's key, with which it could rejoin.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_rotation: bool,
 }
 
 impl AgentCa {
@@ -89,7 +92,10 @@ impl AgentCaChange {
                     && ca.previous.take().is_some()
             }
             Self::AddServer(name) => ca.servers.insert(server_key(name)),
-            Self::ForgetServer(name) => ca.servers.remove(&server_key(name)),
+            Self::ForgetServer(name) => {
+                ca.needs_rotation = true;
+                ca.servers.remove(&server_key(name))
+            }
         };
         (is_changed && stored.is_some()).then_some(ca)
     }
@@ -137,7 +143,7 @@ pub struct AgentCaStatus {
     pub certificate: String,
     pub created_at: Timestamp,
     pub not_after: Timestamp,
-    /// `true` while the previous CA is still trusted.
+    /// `true` while the previous CA, or one whose key a removed server has, is still trusted.
     pub rotating: bool,
     pub servers: Vec<ServerProgress>,
 }
@@ -181,6 +187,9 @@ mod tests {
             let next = change.apply_to(stored.as_ref());
             assert_eq!(next.is_some(), is_applied, "{change:?}");
             stored = next.or(stored);
+            if change == finish(2) && is_applied {
+                assert!(stored.as_ref().unwrap().needs_rotation, "b has the key of generation 2");
+            }
         }
     }
 

@@ -51,6 +51,11 @@ pub struct ArchiveMeta {
 }
 
 impl ArchiveMeta {
+    /// Returns the Unix time at which the snapshot was taken, if its ID has the usual form.
+    pub fn saved_millis(&self) -> Option<u64> {
+        self.id.rsplit('-').next()?.parse().ok()
+    }
+
     /// Parses `meta.json`. Fails if the format version is unsupported, or if the recorded size
     /// differs from `size`, the actual size of `state.bin` in bytes.
     fn read(json: &[u8], size: u64) -> Result<Self, ArchiveError> {

@@ -147,6 +147,8 @@ macro_rules! tables {
             join_tokens: JoinTokens of model::join::StoredJoinToken,
             /// Hosts with the ACL tokens of their join. Key: (partition, empty peer, node).
             joined_hosts: JoinedHosts of model::join::JoinedHost,
+            /// Names of deregistered nodes, which no host may join under. Key: as in `nodes`.
+            reserved_names: ReservedNames of (),
         }
     };
 }

@@ -90,7 +90,11 @@ pub(crate) async fn rotate(replica: &Replica, request: RequestId) -> Result<u64,
     Ok(stored(replica)?.0.generation)
 }
 
-async fn record_server(replica: &Replica, ca: &AgentCa, name: &Str) -> Result<(), RpcError> {
+pub(crate) async fn record_server(
+    replica: &Replica,
+    ca: &AgentCa,
+    name: &Str,
+) -> Result<(), RpcError> {
     if !ca.servers.contains(&server_key(name)) {
         replica.command(Command::AgentCa(AgentCaChange::AddServer(name.clone()))).await?;
     }
@@ -105,7 +109,7 @@ pub(crate) async fn inspect(replica: &Replica) -> Result<AgentCaStatus, RpcError
         generation: ca.generation,
         created_at: ca.created_at,
         not_after: ca.not_after,
-        rotating: ca.previous.is_some(),
+        rotating: ca.previous.is_some() || ca.needs_rotation,
         certificate: ca.certificate,
     })
 }
@@ -149,7 +153,8 @@ async fn poll_servers(replica: &Replica, ca: &AgentCa) -> Vec<ServerProgress> {
     servers
 }
 
-/// The leader task that ends rotations, and begins one before the CA expires.
+/// The leader task that ends rotations, and begins one before the CA expires or after the removal
+/// of a server.
 pub(crate) async fn maintain(replica: &Replica) {
     loop {
         let (_, _, watch) = replica.read_and_watch(|reader| reader.query(&TrustedCasGet));
@@ -171,7 +176,9 @@ async fn advance(replica: &Replica) -> Result<Duration, RpcError> {
         link.progress.lock().clear();
         let remaining = ca.not_after.0.saturating_sub(replica.now().0);
         let reserve = ca.not_after.0.saturating_sub(ca.created_at.0) / 3;
-        if let Ok(nanos @ 1..) = u64::try_from(remaining.saturating_sub(reserve)) {
+        if !ca.needs_rotation
+            && let Ok(nanos @ 1..) = u64::try_from(remaining.saturating_sub(reserve))
+        {
             return Ok(CHECK_INTERVAL.min(Duration::from_nanos(nanos)));
         }
         return rotate(replica, rt::request_id()).await.map(|_| ROTATION_POLL_INTERVAL);

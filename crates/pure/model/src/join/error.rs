@@ -17,6 +17,8 @@ pub enum NameOwner {
     Gossip,
     #[error("the node identity of an ACL token or role")]
     NodeIdentity,
+    #[error("a node that was deregistered and may return")]
+    FormerNode,
 }
 
 /// A rejection, with its cause and its remedy. Only `Unavailable` is worth a retry.

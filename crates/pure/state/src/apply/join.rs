@@ -141,9 +141,23 @@ fn name_owner(store: &Store, partition: &Str, node: &NodeName) -> Option<NameOwn
         Some(NameOwner::JoinedHost)
     } else if store.nodes.get(&host_key(partition, node)).is_some() {
         Some(NameOwner::Catalog)
+    } else if is_reserved(store, partition, node) {
+        Some(NameOwner::FormerNode)
     } else {
         remaining_owner(store, partition, node, &[])
     }
+}
+
+/// Keeps the name of a deregistered node until `cluster remove`. Otherwise a host with the gossip
+/// key could report that an agent has left, and then obtain its identity with a join token.
+pub(super) fn reserve_name(tx: &mut Transaction<'_>, key: Key) {
+    if agent_ca::stored(tx.store).is_some() {
+        tx.put(|store| &mut store.reserved_names, key, ());
+    }
+}
+
+fn is_reserved(store: &Store, partition: &str, node: &str) -> bool {
+    store.reserved_names.get(&host_key(partition, node)).is_some()
 }
 
 /// Finds a holder of the name besides the host, its node, and the tokens in `deleted`.
@@ -323,9 +337,10 @@ pub fn removed_tokens<'s>(store: &'s Store, partition: &str, node: &NodeName) ->
 pub fn plan_removal(store: &Store, partition: &Str, node: &NodeName) -> HostRemoval {
     let tokens = removed_tokens(store, partition, node);
     let deleted_tokens: Vec<Str> = tokens.iter().map(|it| it.accessor_id.clone()).collect();
-    let is_registered = store.nodes.get(&host_key(partition, node)).is_some();
+    let has_node = store.nodes.get(&host_key(partition, node)).is_some()
+        || is_reserved(store, partition, node);
     HostRemoval {
-        found: is_registered || !tokens.is_empty() || host(store, partition, node).is_some(),
+        found: has_node || !tokens.is_empty() || host(store, partition, node).is_some(),
         name_held_by: remaining_owner(store, partition, node, &deleted_tokens),
         deleted_tokens,
         has_ca_key: &**partition == DEFAULT && is_server(store, node),
@@ -349,6 +364,7 @@ pub(super) fn remove_host(
     }
     if !is_running {
         catalog::remove_node(tx, &Scope::local(partition), node);
+        tx.remove(|store| &mut store.reserved_names, &host_key(partition, node));
         if &**partition == DEFAULT {
             agent_ca::apply(tx, &AgentCaChange::ForgetServer(node.as_shared().clone()));
         }
@@ -360,8 +376,11 @@ pub(super) fn remove_host(
 pub(super) fn remove_partition(tx: &mut Transaction<'_>, partition: &str) {
     remove_tokens(tx, |token| &*token.partition == partition);
     let prefix = Key::of(&[partition]);
-    let keys: Vec<Key> = tx.store.joined_hosts.range(&prefix).map(|(key, _)| key.clone()).collect();
+    let hosts = tx.store.joined_hosts.range(&prefix).map(|(key, _)| key);
+    let reserved = tx.store.reserved_names.range(&prefix).map(|(key, _)| key);
+    let keys: Vec<Key> = hosts.chain(reserved).cloned().collect();
     for key in &keys {
+        tx.remove(|store| &mut store.reserved_names, key);
         tx.remove(|store| &mut store.joined_hosts, key);
     }
 }

@@ -33,6 +33,9 @@ pub fn keep(archive: &mut Store, running: &Store, caller: Option<&Secret<String>
             ));
         }
     }
+    for key in running.reserved_names.rows.keys() {
+        tx.put(|store| &mut store.reserved_names, key.clone(), ());
+    }
     if let Some(token) = caller.and_then(|secret| running.acl_token(secret.expose(), tx.now())) {
         let id = &token.accessor_id;
         match copy_token(tx, running, &token) {

@@ -41,9 +41,13 @@ impl Series {
     pub(super) fn newest(&self, now: Timestamp) -> io::Result<Option<(u64, Duration)>> {
         Ok(self.list()?.iter().find_map(|(_, path)| {
             let meta = verify(path).ok()?;
-            let saved_ms: i64 = meta.id.rsplit('-').next()?.parse().ok()?;
             // A backup from the future must not postpone the next one until the clock gets there.
-            Some((meta.index, Duration::from_millis(saved_ms.abs_diff(now.0 / 1_000_000))))
+            Some((
+                meta.index,
+                Duration::from_millis(
+                    meta.saved_millis()?.abs_diff(now.0.unsigned_abs() / 1_000_000),
+                ),
+            ))
         }))
     }
 

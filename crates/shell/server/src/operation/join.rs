@@ -203,8 +203,8 @@ fn is_member(replica: &Replica, node: &NodeName) -> bool {
     members.values().any(|it| it.status != MemberStatus::Left && node.matches(&it.name))
 }
 
-/// Returns `true` if a policy of the partition grants `node:write` under this name. The catalog
-/// does not protect such an agent's name, because any member can report that the agent has left.
+/// Returns `true` if a policy of the partition grants `node:write` under this name. Its agent
+/// may not have registered yet.
 fn has_write_rule(store: &Store, partition: &str, node: &NodeName) -> bool {
     let tenancy = Tenancy::of_partition(partition);
     let policies = store.query(&PolicyList { tenancy: tenancy.clone() });
@@ -340,6 +340,10 @@ impl RemoveHost {
                 return Err(invalid_request("the host is the leader; run `consul leave` there"));
             }
             for peer in &peers {
+                // A server that was added by hand has the CA's key too.
+                if let Some(ca) = state::query::agent_ca(&replica.store()) {
+                    crate::agent_ca::record_server(replica, ca, &peer.server.name).await?;
+                }
                 autopilot.remove_server(&peer.server).await?;
             }
             let command = Command::HostRemove { partition, node: node.clone(), is_running };

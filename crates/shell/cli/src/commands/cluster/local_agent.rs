@@ -103,11 +103,13 @@ impl LocalAgent {
             Ok(leader) if leader.is_empty() => Err("this agent knows none".to_owned()),
             result => result.map(drop).map_err(|error| error.to_string()),
         };
-        // A client agent without a valid token gets no certificate, and only its log shows why.
-        let removed = ". If the agent logs \"ACL not found\" instead, this host was removed; \
-                       stop the agent, move its files away and join with a new token";
-        let result = self.wait(call, "a leader", attempt).await;
-        result.map_err(|failure| failure.append(if self.is_server { "" } else { removed }))
+        // A removed host cannot connect to the servers, and only its log shows why.
+        let symptom = if self.is_server { "UnknownCA" } else { "ACL not found" };
+        let removed = format!(
+            ". If the agent logs \"{symptom}\" instead, this host was removed; stop the agent, \
+             move its files away and join with a new token"
+        );
+        self.wait(call, "a leader", attempt).await.map_err(|failure| failure.append(&removed))
     }
 
     /// Waits until the leader has marked the node alive, which takes gossip, TLS and, for a server,

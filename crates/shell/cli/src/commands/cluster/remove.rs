@@ -2,11 +2,14 @@
 
 use model::join::{HostRemoval, NameOwner, validate_node_name};
 use serde_json::json;
+use troubleshoot::{cluster::agent_ca::waiting, report::Finding};
 
+use super::rotate_ca;
+use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
-use crate::outcome::OutcomeFlags;
+use crate::outcome::{Outcome, OutcomeFlags};
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
@@ -25,7 +28,8 @@ impl Subcommand for Remove {
         about: &[
             "Remove a stopped host from the members and the catalog, and delete its ACL tokens, \
              so that another host can join under its name. The host still knows the gossip key. \
-             Requires acl:write, operator:write and node:write.",
+             Removing a server rotates the agent CA. Requires acl:write, operator:write and \
+             node:write.",
             "$ consul cluster remove web-1",
         ],
     };
@@ -61,13 +65,7 @@ impl Subcommand for Remove {
         outcome.field("NameHeldBy", json!(name_held_by));
         outcome.field("HasCAKey", has_ca_key);
         if has_ca_key && !is_running {
-            outcome.next(
-                format!(
-                    "{node} has the agent CA's key, and rejoins as a server if it starts. To \
-                     prevent that, run"
-                ),
-                "consul cluster rotate-ca",
-            );
+            report_rotation(&client, node, &mut outcome).await?;
         }
         match name_held_by {
             Some(NameOwner::Gossip) => outcome.next(
@@ -78,10 +76,11 @@ impl Subcommand for Remove {
                 "A token or a role with further permissions still has the node's identity. See",
                 "consul acl token list; consul acl role list",
             ),
-            Some(NameOwner::JoinedHost | NameOwner::Catalog) => outcome.next(
-                "A host in another partition has the name. To remove it, run",
-                format!("consul cluster remove -partition PARTITION {node}"),
-            ),
+            Some(NameOwner::JoinedHost | NameOwner::Catalog | NameOwner::FormerNode) => outcome
+                .next(
+                    "A host in another partition has the name. To remove it, run",
+                    format!("consul cluster remove -partition PARTITION {node}"),
+                ),
             None if found => {
                 outcome.next("To add a host in its place, run", "consul cluster token create")
             }
@@ -92,4 +91,26 @@ impl Subcommand for Remove {
         }
         Ok(outcome.report())
     }
+}
+
+/// Waits for the rotation that the leader begins when a server is removed.
+async fn report_rotation(client: &Client, node: &str, out: &mut Outcome) -> Result<(), Failure> {
+    if !out.step(true, format!("Begin a rotation of the agent CA, whose key {node} has")) {
+        return Ok(());
+    }
+    let status = rotate_ca::wait(client, rotate_ca::DEFAULT_TIMEOUT).await?;
+    if status.servers.iter().any(|it| it.name.eq_ignore_ascii_case(node)) {
+        return Err(Failure::new(format!(
+            "{node} rejoined before the agent CA was rotated; stop it, and remove it again"
+        )));
+    }
+    if rotate_ca::is_complete(&status) {
+        let summary = format!("No server trusts the key that {node} has");
+        out.finding(Finding::ok("agent-ca.rotation", summary));
+    } else {
+        let summary = format!("{node} can rejoin until the rotation ends; keep it stopped");
+        out.finding(Finding::warning("agent-ca.rotation", summary));
+        status.servers.iter().filter_map(waiting).for_each(|finding| out.finding(finding));
+    }
+    Ok(())
 }

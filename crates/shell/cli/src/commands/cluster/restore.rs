@@ -7,7 +7,7 @@
 use std::{fs::File, io::Seek};
 
 use model::{Scope, Timestamp, tenancy::default_name};
-use state::{Store, query::NodeServices, restore::ALREADY_RESTORED_NOTICE};
+use state::{ArchiveMeta, Store, query::NodeServices, restore::ALREADY_RESTORED_NOTICE};
 use syntax::shell::quoted;
 use troubleshoot::report::Finding;
 
@@ -22,7 +22,7 @@ pub(super) struct Backup {
     path: String,
     file: File,
     size: u64,
-    id: String,
+    meta: ArchiveMeta,
     datacenter: Option<String>,
     /// The number of objects of each kind, by which the operator recognizes the backup.
     counts: [(&'static str, usize); 4],
@@ -53,14 +53,14 @@ impl Backup {
             path: path.to_owned(),
             file,
             size,
-            id: archive.meta().id.clone(),
+            meta: archive.meta().clone(),
             datacenter: stored_datacenter(&store),
             peering_commands: peering_commands(&store),
         })
     }
 
     pub(super) fn id(&self) -> &str {
-        &self.id
+        &self.meta.id
     }
 
     /// Returns the datacenter of the new cluster. `flag` is empty if `-datacenter` was not given.
@@ -90,7 +90,7 @@ impl Backup {
                  it; `consul snapshot restore FILE` replaces the data of a running cluster.",
             ));
         }
-        let millis = self.id.rsplit('-').next().and_then(|text| text.parse::<u64>().ok());
+        let millis = self.meta.saved_millis();
         let time = millis.map(|it| format!(" of {}", Timestamp::from_millis(it - it % 1_000)));
         let counts = self.counts.map(|(kind, count)| format!("{kind}: {count}")).join(", ");
         out.step(is_needed, format!("Restore {}{} ({counts})", self.path, time.unwrap_or_default()))

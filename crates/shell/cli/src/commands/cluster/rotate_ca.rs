@@ -16,7 +16,7 @@ use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 const STATUS_PATH: &str = "/v1/operator/agent-ca";
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
@@ -83,18 +83,18 @@ impl Subcommand for RotateCa {
         if !out.is_dry_run() {
             out.next("Check the cluster", "consul doctor");
         }
-        out.field("Generation", generation);
+        out.field("Generation", generation.max(status.generation));
         out.field("Complete", is_done);
         Ok(out.report())
     }
 }
 
-fn is_complete(status: &AgentCaStatus) -> bool {
+pub(super) fn is_complete(status: &AgentCaStatus) -> bool {
     !status.rotating && status.servers.iter().all(|it| !it.member || it.pending.is_none())
 }
 
 /// Polls, also through an election, until the rotation is complete or `timeout` has passed.
-async fn wait(client: &Client, timeout: Duration) -> Result<AgentCaStatus, Failure> {
+pub(super) async fn wait(client: &Client, timeout: Duration) -> Result<AgentCaStatus, Failure> {
     let start = Instant::now();
     loop {
         let status = client.get(STATUS_PATH).fetch::<AgentCaStatus>().await;

@@ -4,6 +4,7 @@ use model::{
     Caller, Timestamp,
     acl::{Policy, Token},
     agent_ca::AgentCaChange,
+    catalog::{Deregistration, Registration},
     join::MAX_JOIN_TOKENS,
     member::{IMPLEMENTATION, Member, SERVER_ROLE, tag},
 };
@@ -541,5 +542,32 @@ async fn write_rule_of_a_policy_holds_a_name() {
         assert!(it.error(&request(&token, "held")).await.to_string().contains("write rule"));
         it.grant(&request(&token, partition)).await;
     }
+    it.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn deregistered_node_keeps_its_name_until_it_is_removed() {
+    let it = Fixture::start().await;
+    let archive = it.save(None).await;
+    let scope = model::Scope::default();
+    let mut node = model::Node::clone(&it.replica.store().agent_node("default", "n").unwrap().node);
+    (node.node, node.id) = ("Manual".into(), Uuid::new_v4().to_string().into());
+    let removal = Deregistration {
+        scope: scope.clone(),
+        node: node.node.clone(),
+        namespace: "default".into(),
+        service_id: "".into(),
+        check_id: "".into(),
+    };
+    let rows = Registration { scope, node, skip_node_update: false, service: None, checks: vec![] };
+    it.replica.command(Command::Register(rows)).await.unwrap();
+    it.replica.command(Command::Deregister(removal)).await.unwrap();
+    restore(&it.server, &archive).await;
+
+    let host = request(&it.token(json!({})).await, "manual");
+    let in_use = JoinError::NameInUse { node: "manual".into(), owner: NameOwner::FormerNode };
+    assert_eq!(it.error(&host).await, in_use);
+    assert!(it.remove("manual").await.found);
+    it.grant(&host).await;
     it.server.shutdown().await;
 }
