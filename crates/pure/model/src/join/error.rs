@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Str, Timestamp};
 
-const CREATE: &str = "create another on a server with `consul cluster token create`";
+const CREATE: &str = "create another on the first server with `consul cluster token create`";
 
 /// The holder of a node name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -35,7 +35,7 @@ pub enum JoinError {
     Used { uses: u32 },
     #[error(
         "the node name {node:?} is in use by {owner}; choose another with -node, or, if that host \
-         is gone, run `consul cluster remove {node}` on a server"
+         is gone, run `consul cluster remove {node}` on the first server"
     )]
     NameInUse { node: Str, owner: NameOwner },
     #[error(
@@ -69,4 +69,14 @@ pub enum JoinError {
         port = .0.port()
     )]
     UdpBlocked(std::net::SocketAddr),
+}
+
+impl JoinError {
+    /// Returns `true` if the remedy is another token like the one that was given.
+    pub const fn needs_new_token(&self) -> bool {
+        matches!(
+            self,
+            Self::UnknownToken | Self::Expired { .. } | Self::Revoked | Self::Used { .. }
+        )
+    }
 }

@@ -295,9 +295,12 @@ impl Dials<'_> {
     fn closed(&self, address: &HostPort) -> Finding {
         let summary = format!("{} closes the connection after the handshake", self.target);
         let (source, legend) = if self.target.is_local() {
-            ("SOURCE", "")
+            ("SOURCE", ", where SOURCE is the calling service")
         } else {
-            ("peer:PEER/SOURCE", ", where PEER is its name for this cluster")
+            (
+                "peer:PEER/SOURCE",
+                ", where PEER is its name for this cluster and SOURCE the calling service",
+            )
         };
         Finding::broken(CLOSED, summary)
             .detail(format!("Node {} dialed {address}.", self.vantage.node))

@@ -26,7 +26,10 @@ use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 const USAGE: &str = "Give one join token: as the argument, with -token-file, or on standard input \
-                     with -. `consul cluster token create` on a server prints one";
+                     with -. `consul cluster token create` on the first server prints one";
+const ADD_SERVICE: &str = "create its token on the first server, and give the SecretID to \
+                           `consul connect run -token-file` here";
+const CREATE_SERVICE_TOKEN: &str = "consul acl token create -service-identity SERVICE";
 
 #[derive(Default)]
 pub(crate) struct Join {
@@ -145,20 +148,19 @@ impl Join {
             let summary = "this host had already joined, so the new token was not used and its \
                            partition and services do not apply";
             setup.outcome.finding(Finding::warning("setup.token-unused", summary).detail(format!(
-                "To apply them, run `consul cluster remove {}` on a server and {}.",
+                "To apply them, run `consul cluster remove {}` on the first server and {}.",
                 identity.node,
                 setup.start_over()
             )));
-            setup.outcome.next(
-                "To only add a service, create its token on the host with the management token, \
-                 and give the SecretID to `consul connect run -token-file` here",
-                "consul acl token create -service-identity SERVICE",
-            );
+            setup
+                .outcome
+                .next(format!("To only add a service, {ADD_SERVICE}"), CREATE_SERVICE_TOKEN);
         }
         differences.require_none(&format!(
-            "start the agent with `consul cluster join` alone, or run `consul cluster remove {}` \
-             on a server and {}",
+            "start the agent with `consul cluster join` alone.\nTo change the set-up, run \
+             `consul cluster remove {}` on the first server of {}.\nThen {}",
             identity.node,
+            identity.datacenter,
             setup.start_over()
         ))
     }
@@ -309,15 +311,20 @@ async fn verify(
     if let Some(finding) = missing_servers(&as_dns, setup.record.servers).await? {
         setup.outcome.finding(finding);
     }
-    let summary = "Only this host was checked. To check the cluster, run with the management token";
+    let summary = "Only this host was checked. To check the cluster, run on the first server";
     setup.outcome.next(summary, "consul doctor");
     if let Some(service) = setup.record.services.first().filter(|_| !agent.is_server) {
         let arguments = match split_service(service) {
             (DEFAULT, name) => quoted(name),
             (namespace, name) => format!("{} -namespace {}", quoted(name), quoted(namespace)),
         };
-        let command = format!("consul connect run {arguments} -port PORT");
-        setup.outcome.next("To add a service on this host to the mesh, run", command);
+        let run = format!("consul connect run {arguments}");
+        setup.outcome.next("To let the service accept calls, run", format!("{run} -port PORT"));
+        let command = format!("{run} -upstream [peer:PEER/]SERVICE:LOCAL_PORT");
+        setup.outcome.next("To let it call another service, use -upstream", command);
+    } else if !agent.is_server && setup.record.gateway.is_empty() {
+        let summary = format!("The join token allowed no service. To add one, {ADD_SERVICE}");
+        setup.outcome.next(summary, CREATE_SERVICE_TOKEN);
     }
     Ok(())
 }

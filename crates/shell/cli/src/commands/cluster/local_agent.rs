@@ -141,7 +141,10 @@ impl LocalAgent {
         Ok(if self.is_server && !voters.contains(&self.rpc.to_string()) {
             finding.detail("It is a non-voter until it has been healthy for 10 s, by default.")
         } else if !self.is_server && voters.len() < 3 {
-            finding.detail("With fewer than three voters, the cluster tolerates no server failure.")
+            finding.detail(
+                "With fewer than three voters, the cluster tolerates no server failure. A server \
+                 that has just joined becomes a voter after 10 s, by default.",
+            )
         } else {
             finding
         })

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::Timestamp;
-use model::join::{JoinAccepted, JoinError, JoinRequest, JoinResponse, JoinToken};
+use model::join::{JoinAccepted, JoinError, JoinRequest, JoinResponse, JoinRole, JoinToken};
 use parking_lot::Mutex;
 use state::msgpack;
 use tokio::net::TcpStream;
@@ -126,6 +126,13 @@ impl PinnedClient {
         // The decoder's message could quote a secret.
         match msgpack::read::<JoinResponse>(&response) {
             Ok(Ok(accepted)) => Ok((accepted, source)),
+            Ok(Err(error)) if error.needs_new_token() => {
+                let flag = match self.token.role {
+                    JoinRole::Server => "-role server",
+                    JoinRole::Client => "-service for each service of this host",
+                };
+                Err(RequestError::Final(Failure::new(format!("Cannot join: {error} and {flag}"))))
+            }
             Ok(Err(error @ JoinError::Unavailable(_))) => {
                 Err(RequestError::Transient(error.to_string()))
             }

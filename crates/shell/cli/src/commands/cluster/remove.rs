@@ -82,7 +82,9 @@ impl Subcommand for Remove {
                     format!("consul cluster remove -partition PARTITION {node}"),
                 ),
             None if found => {
-                outcome.next("To add a host in its place, run", "consul cluster token create")
+                let flag = if has_ca_key { "-role server" } else { "-service SERVICE" };
+                let command = format!("consul cluster token create {flag}");
+                outcome.next("To add a host in its place, run", command);
             }
             None => outcome.next(
                 "The partition has no such host. To list its nodes, run",

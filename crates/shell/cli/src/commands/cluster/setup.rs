@@ -198,7 +198,8 @@ impl Setup {
             return Err(Failure::new(format!(
                 "This host has the configuration of a cluster, but no data in {}; move {settings} \
                  and {secrets} away. If that cluster still runs, use `consul cluster remove NODE` \
-                 on a server and join with a new token, because init would create a second cluster",
+                 on the first server and join with a new token, because init would create a \
+                 second cluster",
                 data.display()
             )));
         }
