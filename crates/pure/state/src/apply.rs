@@ -35,6 +35,7 @@ pub mod peering;
 pub mod peering_outages;
 pub mod peering_tombstones;
 mod prepared_query;
+mod reserved_names;
 pub mod restore;
 pub mod restore_access;
 mod restored_delays;

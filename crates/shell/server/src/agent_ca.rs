@@ -76,7 +76,7 @@ pub(crate) async fn rotate(replica: &Replica, request: RequestId) -> Result<u64,
     let (old, link) = stored(replica)?;
     if old.previous.is_none() {
         for (server, _) in replica.consensus().configuration() {
-            record_server(replica, &old, &server.name).await?;
+            record_server(replica, &server.name).await?;
         }
         let new = pki::agent_ca::rotate(&old, link.ca_ttl, rt::unix_millis() / 1_000)
             .map_err(|error| RpcError::internal(&error))?;
@@ -90,12 +90,10 @@ pub(crate) async fn rotate(replica: &Replica, request: RequestId) -> Result<u64,
     Ok(stored(replica)?.0.generation)
 }
 
-pub(crate) async fn record_server(
-    replica: &Replica,
-    ca: &AgentCa,
-    name: &Str,
-) -> Result<(), RpcError> {
-    if !ca.servers.contains(&server_key(name)) {
+/// Records that a server has the CA's key. Has no effect in a cluster without an agent CA.
+pub(crate) async fn record_server(replica: &Replica, name: &Str) -> Result<(), RpcError> {
+    let is_unknown = |ca: &AgentCa| !ca.servers.contains(&server_key(name));
+    if state::query::agent_ca(&replica.store()).is_some_and(is_unknown) {
         replica.command(Command::AgentCa(AgentCaChange::AddServer(name.clone()))).await?;
     }
     Ok(())
@@ -170,8 +168,8 @@ pub(crate) async fn maintain(replica: &Replica) {
 async fn advance(replica: &Replica) -> Result<Duration, RpcError> {
     import(replica).await?;
     let Ok((ca, link)) = stored(replica) else { return Ok(CHECK_INTERVAL) };
-    // The first server has not joined with a token, which records the others.
-    record_server(replica, &ca, &replica.options().node_name).await?;
+    // Autopilot records the servers that it adds, which the first server is not among.
+    record_server(replica, &replica.options().node_name).await?;
     if ca.previous.is_none() {
         link.progress.lock().clear();
         let remaining = ca.not_after.0.saturating_sub(replica.now().0);
@@ -194,4 +192,23 @@ async fn advance(replica: &Replica) -> Result<Duration, RpcError> {
         }
     }
     Ok(ROTATION_POLL_INTERVAL)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_cluster::{TestCluster, wait_for};
+
+    #[tokio::test(start_paused = true)]
+    async fn server_without_a_join_token_is_recorded_before_it_gets_the_key() {
+        let mut cluster = TestCluster::start(1).await;
+        let leader = cluster.replica(0);
+        let ca = Box::new(AgentCa { generation: 1, ..AgentCa::default() });
+        leader.command(Command::AgentCa(AgentCaChange::Replace(ca))).await.unwrap();
+        cluster.add_server(1, |_| {}).await;
+        wait_for("the learner", || leader.consensus().configuration().get(1).map(|_| ())).await;
+        let store = leader.store();
+        assert!(state::query::agent_ca(&store).unwrap().servers.contains(&TestCluster::name(1)));
+        cluster.shutdown().await;
+    }
 }

@@ -9,7 +9,7 @@ use model::{
 
 use super::{
     checks::{self, is_critical, unknown_service_error},
-    coordinates, derived_indexes, join, node_ids, session, tenancy,
+    coordinates, derived_indexes, node_ids, reserved_names, session, tenancy,
     transaction::{RowChange, Transaction},
     virtual_addresses,
 };
@@ -315,8 +315,8 @@ pub(super) fn remove_node(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
     coordinates::remove_coordinates(tx, scope, node);
     let removed = tx.remove_catalog_row(|store| &mut store.nodes, &node_key(scope, node));
     node_ids::index_node_id(tx, scope, removed.as_deref(), None);
-    if removed.is_some_and(|node| node.peer_name.is_local() && !node.id.is_empty()) {
-        join::reserve_name(tx, node_key(scope, node));
+    if let Some(removed) = removed {
+        reserved_names::reserve(tx, node_key(scope, node), &removed);
     }
 }
 

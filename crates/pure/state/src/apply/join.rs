@@ -148,14 +148,6 @@ fn name_owner(store: &Store, partition: &Str, node: &NodeName) -> Option<NameOwn
     }
 }
 
-/// Keeps the name of a deregistered node until `cluster remove`. Otherwise a host with the gossip
-/// key could report that an agent has left, and then obtain its identity with a join token.
-pub(super) fn reserve_name(tx: &mut Transaction<'_>, key: Key) {
-    if agent_ca::stored(tx.store).is_some() {
-        tx.put(|store| &mut store.reserved_names, key, ());
-    }
-}
-
 fn is_reserved(store: &Store, partition: &str, node: &str) -> bool {
     store.reserved_names.get(&host_key(partition, node)).is_some()
 }

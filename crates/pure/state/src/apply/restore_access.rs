@@ -9,7 +9,7 @@ use model::{
     join::JoinedHost,
 };
 
-use super::{acl, awaited_nodes, catalog, join, transaction::Transaction};
+use super::{acl, awaited_nodes, catalog, join, reserved_names, transaction::Transaction};
 use crate::{ApplyError, Key, Store, keys::acl_key};
 
 const MAX_LISTED_HOSTS: usize = 20;
@@ -33,9 +33,7 @@ pub fn keep(archive: &mut Store, running: &Store, caller: Option<&Secret<String>
             ));
         }
     }
-    for key in running.reserved_names.rows.keys() {
-        tx.put(|store| &mut store.reserved_names, key.clone(), ());
-    }
+    reserved_names::keep(tx, running);
     if let Some(token) = caller.and_then(|secret| running.acl_token(secret.expose(), tx.now())) {
         let id = &token.accessor_id;
         match copy_token(tx, running, &token) {

@@ -186,6 +186,11 @@ impl Autopilot {
                 Admission::Keep => Ok(()),
                 Admission::AddLearner if self.was_just_removed(server.raft_id) => Ok(()),
                 Admission::AddLearner => {
+                    // The log gives the server the agent CA's key.
+                    if let Err(error) = crate::agent_ca::record_server(&self.replica, name).await {
+                        tracing::warn!(%name, %error, "failed to record a new server; retrying");
+                        continue;
+                    }
                     consensus.add_learner(server.clone()).await.inspect(|()| {
                         tracing::info!(%id, %name, %address, "Added server as a non-voter");
                     })

@@ -340,10 +340,8 @@ impl RemoveHost {
                 return Err(invalid_request("the host is the leader; run `consul leave` there"));
             }
             for peer in &peers {
-                // A server that was added by hand has the CA's key too.
-                if let Some(ca) = state::query::agent_ca(&replica.store()) {
-                    crate::agent_ca::record_server(replica, ca, &peer.server.name).await?;
-                }
+                // The server may predate a CA that came from a snapshot.
+                crate::agent_ca::record_server(replica, &peer.server.name).await?;
                 autopilot.remove_server(&peer.server).await?;
             }
             let command = Command::HostRemove { partition, node: node.clone(), is_running };

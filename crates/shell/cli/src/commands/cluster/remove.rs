@@ -1,5 +1,6 @@
 //! `consul cluster remove`: deletes a host's ACL tokens and frees its name.
 
+use model::agent_ca::AgentCaStatus;
 use model::join::{HostRemoval, NameOwner, validate_node_name};
 use serde_json::json;
 use troubleshoot::{cluster::agent_ca::waiting, report::Finding};
@@ -64,7 +65,14 @@ impl Subcommand for Remove {
         outcome.field("DeletedTokens", json!(deleted_tokens));
         outcome.field("NameHeldBy", json!(name_held_by));
         outcome.field("HasCAKey", has_ca_key);
-        if has_ca_key && !is_running {
+        let awaits_rotation = if has_ca_key && !is_running {
+            outcome.step(true, format!("Begin a rotation of the agent CA, whose key {node} has"))
+        } else {
+            // An earlier run may have removed a server. Without an agent CA the request fails.
+            let status = || client.get(rotate_ca::STATUS_PATH).fetch::<AgentCaStatus>();
+            !found && !outcome.is_dry_run() && status().await.is_ok_and(|it| it.rotating)
+        };
+        if awaits_rotation {
             report_rotation(&client, node, &mut outcome).await?;
         }
         match name_held_by {
@@ -97,9 +105,6 @@ impl Subcommand for Remove {
 
 /// Waits for the rotation that the leader begins when a server is removed.
 async fn report_rotation(client: &Client, node: &str, out: &mut Outcome) -> Result<(), Failure> {
-    if !out.step(true, format!("Begin a rotation of the agent CA, whose key {node} has")) {
-        return Ok(());
-    }
     let status = rotate_ca::wait(client, rotate_ca::DEFAULT_TIMEOUT).await?;
     if status.servers.iter().any(|it| it.name.eq_ignore_ascii_case(node)) {
         return Err(Failure::new(format!(
@@ -107,11 +112,11 @@ async fn report_rotation(client: &Client, node: &str, out: &mut Outcome) -> Resu
         )));
     }
     if rotate_ca::is_complete(&status) {
-        let summary = format!("No server trusts the key that {node} has");
+        let summary = "No server trusts the previous agent CA";
         out.finding(Finding::ok("agent-ca.rotation", summary));
     } else {
-        let summary = format!("{node} can rejoin until the rotation ends; keep it stopped");
-        out.finding(Finding::warning("agent-ca.rotation", summary));
+        let summary = "A removed server can rejoin until the rotation ends; keep it stopped";
+        out.finding(Finding::broken("agent-ca.rotation", summary));
         status.servers.iter().filter_map(waiting).for_each(|finding| out.finding(finding));
     }
     Ok(())

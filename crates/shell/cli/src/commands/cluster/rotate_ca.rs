@@ -15,7 +15,7 @@ use crate::outcome::OutcomeFlags;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
-const STATUS_PATH: &str = "/v1/operator/agent-ca";
+pub(super) const STATUS_PATH: &str = "/v1/operator/agent-ca";
 pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -560,14 +560,19 @@ async fn deregistered_node_keeps_its_name_until_it_is_removed() {
         check_id: "".into(),
     };
     let rows = Registration { scope, node, skip_node_update: false, service: None, checks: vec![] };
-    it.replica.command(Command::Register(rows)).await.unwrap();
-    it.replica.command(Command::Deregister(removal)).await.unwrap();
-    restore(&it.server, &archive).await;
-
-    let host = request(&it.token(json!({})).await, "manual");
-    let in_use = JoinError::NameInUse { node: "manual".into(), owner: NameOwner::FormerNode };
-    assert_eq!(it.error(&host).await, in_use);
-    assert!(it.remove("manual").await.found);
-    it.grant(&host).await;
+    for (is_deregistered, is_restored) in [(true, false), (true, true), (false, true)] {
+        it.replica.command(Command::Register(rows.clone())).await.unwrap();
+        if is_deregistered {
+            it.replica.command(Command::Deregister(removal.clone())).await.unwrap();
+        }
+        if is_restored {
+            restore(&it.server, &archive).await;
+        }
+        let host = request(&it.token(json!({})).await, "manual");
+        let in_use = JoinError::NameInUse { node: "manual".into(), owner: NameOwner::FormerNode };
+        assert_eq!(it.error(&host).await, in_use);
+        assert!(it.remove("manual").await.found);
+        it.join(&JoinRequest { check_only: true, ..host }).await.unwrap();
+    }
     it.server.shutdown().await;
 }
