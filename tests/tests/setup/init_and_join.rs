@@ -152,7 +152,7 @@ fn refused_join_takes_no_use_and_a_second_run_succeeds() {
 
         let revoked: JoinToken = tokens[0].parse().unwrap();
         server.ok(&format!("consul cluster token revoke {}", revoked.id));
-        assert_refused(&client, &with(&tokens[0]), &["revoked", "token create` and -role server"]);
+        assert_refused(&client, &with(&tokens[0]), &["revoked", "token create -role server`"]);
         assert_eq!(server.run("consul cluster init").join_tokens(), [token.as_str()]);
 
         client.add_interface("eth1", "192.168.0.2/24");

@@ -129,9 +129,11 @@ impl PinnedClient {
             Ok(Err(error)) if error.needs_new_token() => {
                 let flag = match self.token.role {
                     JoinRole::Server => "-role server",
-                    JoinRole::Client => "-service for each service of this host",
+                    JoinRole::Client => "-service SERVICE",
                 };
-                Err(RequestError::Final(Failure::new(format!("Cannot join: {error} and {flag}"))))
+                // The servers do not know the role of an unknown token.
+                let text = error.to_string().replace("create`", &format!("create {flag}`"));
+                Err(RequestError::Final(Failure::new(format!("Cannot join: {text}"))))
             }
             Ok(Err(error @ JoinError::Unavailable(_))) => {
                 Err(RequestError::Transient(error.to_string()))

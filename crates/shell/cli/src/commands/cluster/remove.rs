@@ -6,8 +6,8 @@ use serde_json::json;
 use troubleshoot::{cluster::agent_ca::waiting, report::Finding};
 
 use super::rotate_ca;
-use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::client::{Client, ClientError};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::outcome::{Outcome, OutcomeFlags};
@@ -68,12 +68,15 @@ impl Subcommand for Remove {
         let awaits_rotation = if has_ca_key && !is_running {
             outcome.step(true, format!("Begin a rotation of the agent CA, whose key {node} has"))
         } else {
-            // An earlier run may have removed a server. Without an agent CA the request fails.
-            let status = || client.get(rotate_ca::STATUS_PATH).fetch::<AgentCaStatus>();
-            !found && !outcome.is_dry_run() && status().await.is_ok_and(|it| it.rotating)
+            // An earlier run may have removed a server.
+            !found && is_rotating(&client).await?
         };
         if awaits_rotation {
             report_rotation(&client, node, &mut outcome).await?;
+        }
+        if has_ca_key && is_running {
+            let summary = format!("{node} is still a server, and has every secret of the cluster");
+            outcome.finding(Finding::warning("agent-ca.rotation", summary));
         }
         match name_held_by {
             Some(NameOwner::Gossip) => outcome.next(
@@ -100,6 +103,14 @@ impl Subcommand for Remove {
             ),
         }
         Ok(outcome.report())
+    }
+}
+
+async fn is_rotating(client: &Client) -> Result<bool, Failure> {
+    match client.get(rotate_ca::STATUS_PATH).fetch::<AgentCaStatus>().await {
+        // The cluster has no agent CA.
+        Err(ClientError::Status { code: 400, .. }) => Ok(false),
+        result => result.map(|status| status.rotating).context("Error reading the agent CA"),
     }
 }
 
