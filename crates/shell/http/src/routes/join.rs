@@ -147,7 +147,7 @@ fn body<T: DeserializeOwned>(call: &Call) -> Result<T, HttpError> {
 }
 
 /// Reports invalid input as 400. Consul's routes use 500 for what a server rejects.
-fn to_http_error(error: RpcError) -> HttpError {
+pub(super) fn to_http_error(error: RpcError) -> HttpError {
     match error {
         RpcError::InvalidRequest(_)
         | RpcError::Rejected(
