@@ -25,6 +25,7 @@ fn runs_sidecars_with_service_tokens() {
         follows_the_remedy_for_a_missing_token(&server, &client);
         reports_an_instance_without_a_port(&server);
         runs_in_a_partition(&server, &tenant);
+        removal_deletes_a_token_created_without_operator_read(&server, &client);
     });
 }
 
@@ -129,6 +130,19 @@ fn runs_in_a_partition(server: &Host, tenant: &Host) {
     wait_for_call(tenant, 9100);
 }
 
+fn removal_deletes_a_token_created_without_operator_read(server: &Host, client: &Host) {
+    server.write("rules.hcl", "acl = \"write\"\nagent_prefix \"\" { policy = \"read\" }");
+    server.ok("consul acl policy create -name issuer -rules @rules.hcl");
+    let issuer = server.run("consul acl token create -policy-name issuer -format=json").json();
+    client.write("issuer", issuer["SecretID"].as_str().unwrap());
+    client.start("consul connect run cache -port 9003 -token-file issuer").wait_ready();
+    server.write("cache", &client.ok(&format!("cat {TOKENS}/service-cache.token")));
+    let read = "consul acl token read -self -token-file cache";
+    server.ok(read);
+    server.ok("consul cluster remove -force client");
+    assert_contains(&server.fails(read), &["ACL not found"]);
+}
+
 #[test]
 fn works_on_an_agent_that_was_configured_by_hand() {
     hosts::test(|network| {
@@ -141,6 +155,8 @@ fn works_on_an_agent_that_was_configured_by_hand() {
             host.start("consul connect run api -token m -port 9001 -upstream api:9100");
             wait_for_call(host, 9100);
             assert_eq!(host.home.join(TOKENS).exists(), !flags.is_empty());
+            let status = host.api(Some("m"), "GET", "/v1/operator/agent-ca", "").unwrap().status;
+            assert_eq!(status, 400);
         }
     });
 }

@@ -260,12 +260,15 @@ fn hosts_restart_in_any_order_and_without_the_first_server() {
             host.kill();
         }
         // Without a leader, the command reports the cause and keeps the agent running.
-        let report = client.join("-timeout 1s");
+        let waiting = client.start("consul cluster join -timeout 1s");
+        let report = waiting.wait_ready();
         assert_contains(&report.stdout, &["BROKEN", "majority of the servers"]);
         assert_contains(&report.stderr, &["start them now"]);
+        assert!(!waiting.output().stderr.contains("now has a leader"));
         for job in [&s2, &s3].map(|host| host.start("consul cluster join")) {
             assert_contains(&job.wait_ready().stdout, &["reaches its leader"]);
         }
+        waiting.wait_for("now has a leader");
         client.eventually("consul cluster join", "reaches its leader");
         // Without its log, the first server must rejoin instead of creating a second cluster.
         s1.ok("rm -r .local/share/consul/{raft,serf}");

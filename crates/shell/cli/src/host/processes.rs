@@ -4,6 +4,7 @@ use std::future::pending;
 use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::pin::Pin;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -50,11 +51,18 @@ pub(crate) struct Processes {
     host: Host,
     agent: Process,
     gateway: Process,
+    notice: Pin<Box<dyn Future<Output = &'static str>>>,
 }
 
 impl Processes {
     pub(crate) fn new(host: &Host) -> Self {
-        Self { host: host.clone(), agent: Process::Absent, gateway: Process::Absent }
+        let notice = Box::pin(pending());
+        Self { host: host.clone(), agent: Process::Absent, gateway: Process::Absent, notice }
+    }
+
+    /// Prints the output of `notice`, if it completes while the command stays in the foreground.
+    pub(crate) fn print_later(&mut self, notice: impl Future<Output = &'static str> + 'static) {
+        self.notice = Box::pin(notice);
     }
 
     /// Starts the agent and waits until it serves, unless systemd or another command runs it.
@@ -174,6 +182,10 @@ impl Processes {
                     // The agent may be a voter, so it outlives the gateway.
                     console.print_stderr(&failure.to_string());
                     self.gateway = Process::Absent;
+                }
+                notice = &mut self.notice => {
+                    console.print_stderr(notice);
+                    self.notice = Box::pin(pending());
                 }
                 _ = hangup.recv() => {
                     if let Some(agent) = self.agent.child() {

@@ -169,6 +169,7 @@ fn derived_settings(agent: &Agent) -> Vec<(&'static str, Value)> {
     let (definitions, metrics) = (&config.definitions, &config.ui.metrics_proxy);
     let header = |(name, _): &(String, String)| json!({"Name": name, "Value": REDACTED});
     vec![
+        ("AgentCAEnabled", json!(config.agent_ca.is_some())),
         ("Bootstrap", json!(config.bootstrap)),
         ("BootstrapExpect", json!(config.bootstrap_expect)),
         (

@@ -263,7 +263,7 @@ impl FirstServer {
             }
             return first_tokens::offer(setup, client, JoinRole::Client).await;
         }
-        processes.watch(agent.wait_for_leader(call)).await?;
+        agent.wait_for_leader(call, processes).await?;
         let is_manager = self.check_token(setup).await?;
         if let Some(backup) = backup {
             backup.restore(call.environment, client, &mut setup.outcome).await?;

@@ -305,7 +305,7 @@ async fn verify(
     let as_agent = client(TokenPurpose::Agent)?;
     // Only the DNS token may read the other nodes.
     let as_dns = client(TokenPurpose::Dns)?;
-    processes.watch(agent.wait_for_leader(call)).await?;
+    agent.wait_for_leader(call, processes).await?;
     setup.outcome.finding(processes.watch(agent.diagnose(call, &as_agent)).await?);
     setup.start_gateway(call, processes, agent).await?;
     if let Some(finding) = missing_servers(&as_dns, setup.record.servers).await? {

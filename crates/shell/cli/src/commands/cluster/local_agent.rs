@@ -14,12 +14,15 @@ use troubleshoot::report::Finding;
 use super::network;
 use crate::client::flags::ClientFlags;
 use crate::client::{Client, ClientError};
+use crate::host::Processes;
 use crate::report::{Failure, ResultExt};
 use crate::subcommand::Invocation;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time that the other agents get to reconnect to a restarted server.
 const RECONNECT_WAIT: Duration = Duration::from_secs(8);
+/// Longer than [`POLL_INTERVAL`], because the wait for a recovery has no timeout.
+const RECOVERY_INTERVAL: Duration = Duration::from_secs(2);
 const NOTICE_DELAY: Duration = Duration::from_secs(5);
 
 pub(super) struct LocalAgent {
@@ -97,19 +100,23 @@ impl LocalAgent {
         })
     }
 
-    pub(super) async fn wait_for_leader(&self, call: &mut Invocation<'_>) -> Result<(), Failure> {
+    pub(super) async fn wait_for_leader(
+        &self,
+        call: &mut Invocation<'_>,
+        processes: &mut Processes,
+    ) -> Result<(), Failure> {
         let client = call.client(&self.flags(&Secret::default()))?;
-        let attempt = async || match client.get("/v1/status/leader").fetch::<String>().await {
-            Ok(leader) if leader.is_empty() => Err("this agent knows none".to_owned()),
-            result => result.map(drop).map_err(|error| error.to_string()),
-        };
         // A removed host cannot connect to the servers, and only its log shows why.
         let symptom = if self.is_server { "UnknownCA" } else { "ACL not found" };
         let removed = format!(
             ". If the agent logs \"{symptom}\" instead, this host was removed; stop the agent, \
              move its files away and join with a new token"
         );
-        self.wait(call, "a leader", attempt).await.map_err(|failure| failure.append(&removed))
+        let wait = async {
+            let result = self.wait(call, "a leader", async || check_leader(&client).await).await;
+            result.map_err(|failure| failure.append(&removed))
+        };
+        processes.watch(wait).await.inspect_err(|_| processes.print_later(recovery_notice(client)))
     }
 
     /// Waits until the leader has marked the node alive, which takes gossip, TLS and, for a server,
@@ -149,6 +156,21 @@ impl LocalAgent {
             finding
         })
     }
+}
+
+async fn check_leader(client: &Client) -> Result<(), String> {
+    match client.get("/v1/status/leader").fetch::<String>().await {
+        Ok(leader) if leader.is_empty() => Err("this agent knows none".to_owned()),
+        result => result.map(drop).map_err(|error| error.to_string()),
+    }
+}
+
+async fn recovery_notice(client: Client) -> &'static str {
+    while check_leader(&client).await.is_err() {
+        sleep(RECOVERY_INTERVAL).await;
+    }
+    "The cluster now has a leader. Repeat this command in another terminal to check this host and \
+     start its gateway, if any."
 }
 
 /// Returns a warning if fewer than `expected` servers have joined.

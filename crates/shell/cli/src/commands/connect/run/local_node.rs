@@ -4,7 +4,7 @@ use model::Secret;
 use model::join::{HostToken, TokenPurpose, Workloads, split_service};
 use serde_json::{Value, json};
 
-use crate::client::{Client, ClientError};
+use crate::client::Client;
 use crate::report::{Failure, ResultExt};
 
 pub(super) struct LocalNode {
@@ -20,11 +20,7 @@ impl LocalNode {
         let agent = operator.get("/v1/agent/self").fetch::<Value>().await;
         let agent = agent.context("Error reading the agent's node name")?;
         let field = |name| agent["Config"][name].as_str().unwrap_or_default().to_owned();
-        let is_joined = match operator.get("/v1/operator/agent-ca").send_ok().await {
-            // There is no agent CA, no permission to read it, or no such route.
-            Err(ClientError::Status { code: 400 | 403 | 404, .. }) => false,
-            result => result.map(|_| true).context("Error reading the agent CA")?,
-        };
+        let is_joined = agent["DebugConfig"]["AgentCAEnabled"] == true;
         Ok(Self { name: field("NodeName"), partition: field("Partition"), is_joined })
     }
 
