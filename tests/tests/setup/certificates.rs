@@ -142,6 +142,15 @@ fn calls_continue_through_renewals_a_rotation_and_the_loss_of_the_first_server()
         s1.jobs().last().unwrap().wait_for("UnknownCA");
         await_generation(&s1, 2);
         assert!(!s2.ok(&format!("{consul} operator raft list-peers")).contains("s1 "));
+
+        // A repeated removal succeeds only if every server confirms the rotation.
+        s1.kill();
+        let repeat = format!("{consul} cluster remove s1");
+        s2.eventually(&repeat, "no such host");
+        s4.kill();
+        s2.eventually(&format!("{consul} kv put elected 1"), "Success");
+        let unconfirmed = s2.fails(&repeat);
+        assert!(unconfirmed.contains("s4 does not respond"), "{unconfirmed}");
     });
 }
 

@@ -129,7 +129,7 @@ impl PinnedClient {
             Ok(Err(error)) if error.needs_new_token() => {
                 let flag = match self.token.role {
                     JoinRole::Server => "-role server",
-                    JoinRole::Client => "-service SERVICE",
+                    JoinRole::Client => "[-service SERVICE]...",
                 };
                 // The servers do not know the role of an unknown token.
                 let text = error.to_string().replace("create`", &format!("create {flag}`"));

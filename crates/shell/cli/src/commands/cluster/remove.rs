@@ -69,7 +69,7 @@ impl Subcommand for Remove {
             outcome.step(true, format!("Begin a rotation of the agent CA, whose key {node} has"))
         } else {
             // An earlier run may have removed a server.
-            !found && is_rotating(&client).await?
+            !found && has_unconfirmed_rotation(&client).await?
         };
         if awaits_rotation {
             report_rotation(&client, node, &mut outcome).await?;
@@ -106,12 +106,14 @@ impl Subcommand for Remove {
     }
 }
 
-async fn is_rotating(client: &Client) -> Result<bool, Failure> {
-    match client.get(rotate_ca::STATUS_PATH).fetch::<AgentCaStatus>().await {
+/// A server that missed the end of a rotation still trusts the previous CA.
+async fn has_unconfirmed_rotation(client: &Client) -> Result<bool, Failure> {
+    let status = match client.get(rotate_ca::STATUS_PATH).fetch::<AgentCaStatus>().await {
         // The cluster has no agent CA.
-        Err(ClientError::Status { code: 400, .. }) => Ok(false),
-        result => result.map(|status| status.rotating).context("Error reading the agent CA"),
-    }
+        Err(ClientError::Status { code: 400, .. }) => return Ok(false),
+        result => result.context("Error reading the agent CA")?,
+    };
+    Ok(status.rotating || (status.generation > 1 && !rotate_ca::is_complete(&status)))
 }
 
 /// Waits for the rotation that the leader begins when a server is removed.
@@ -126,7 +128,8 @@ async fn report_rotation(client: &Client, node: &str, out: &mut Outcome) -> Resu
         let summary = "No server trusts the previous agent CA";
         out.finding(Finding::ok("agent-ca.rotation", summary));
     } else {
-        let summary = "A removed server can rejoin until the rotation ends; keep it stopped";
+        let summary = "Not every server has confirmed the last rotation of the agent CA. If a \
+                       server was removed, keep it stopped, because it may be able to rejoin";
         out.finding(Finding::broken("agent-ca.rotation", summary));
         status.servers.iter().filter_map(waiting).for_each(|finding| out.finding(finding));
     }

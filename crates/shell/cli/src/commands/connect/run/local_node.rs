@@ -11,7 +11,7 @@ pub(super) struct LocalNode {
     name: String,
     /// Empty for the default partition.
     pub(super) partition: String,
-    /// `true` if the cluster was set up with `cluster init`, and so tracks its hosts' tokens.
+    /// `true` if `cluster init` or `join` set up this agent, so the servers track its tokens.
     is_joined: bool,
 }
 
