@@ -150,7 +150,7 @@ fn calls_continue_through_renewals_a_rotation_and_the_loss_of_the_first_server()
         s4.kill();
         s2.eventually(&format!("{consul} kv put elected 1"), "Success");
         let unconfirmed = s2.fails(&repeat);
-        assert!(unconfirmed.contains("s4 does not respond"), "{unconfirmed}");
+        assert!(unconfirmed.contains("s4, which does not respond"), "{unconfirmed}");
     });
 }
 
