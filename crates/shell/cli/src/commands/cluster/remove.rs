@@ -125,7 +125,7 @@ async fn report_rotation(client: &Client, node: &str, out: &mut Outcome) -> Resu
         )));
     }
     if rotate_ca::is_complete(&status) {
-        let summary = "No server trusts the previous agent CA";
+        let summary = "No server in the Raft configuration trusts the previous agent CA";
         out.finding(Finding::ok("agent-ca.rotation", summary));
     } else {
         let summary = "Not every server has confirmed the last rotation of the agent CA. If a \
