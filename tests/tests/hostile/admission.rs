@@ -129,20 +129,23 @@ async fn blocking_peering_read_ignores_stream_status_changes() {
     let read = |query: &str| {
         let path = format!("/v1/peering/mallory{query}");
         let response = guarded.alpha.agent.request("GET", &path, "").unwrap();
-        (response.status, response.header("X-Consul-Index").unwrap().parse::<u64>().unwrap())
+        (response.status, response.header("X-Consul-Index").map(|it| it.parse::<u64>().unwrap()))
     };
     let mallory = guarded.dial_as_mallory().await;
     mallory.send(Payload::Open(Open::default())).await;
     guarded.wait_for_state("mallory", "ACTIVE");
-    let (_, index) = read("");
+    let index = read("").1.unwrap();
     drop(mallory);
     guarded.wait_for_state("mallory", "FAILING");
-    assert_eq!(read("").1, index);
+    assert_eq!(read(""), (200, Some(index)));
 
     std::thread::scope(|scope| {
-        let blocked = scope.spawn(|| read(&format!("?index={index}&wait=25s")));
+        // The wait exceeds the client's timeout, so a query that is not woken fails.
+        let blocked = scope.spawn(|| read(&format!("?index={index}&wait=10m")));
         guarded.alpha.request_json("DELETE", "/v1/peering/mallory", "");
-        assert!(blocked.join().unwrap().1 > index);
+        let (status, next) = blocked.join().unwrap();
+        // The deletion may be complete already. As in Consul, the 404 has no index.
+        assert!(status == 404 || (status == 200 && next > Some(index)), "{status} {next:?}");
     });
     guarded.assert_unaffected(64);
 }
