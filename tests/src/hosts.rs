@@ -6,6 +6,7 @@
 
 mod host;
 mod job;
+mod tmpfs;
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -15,6 +16,7 @@ use std::time::Duration;
 use crate::binary::{self, Build};
 use crate::scratch::Scratch;
 use crate::{log, namespace};
+use tmpfs::Tmpfs;
 
 pub use host::Host;
 pub use job::{Job, Output};
@@ -25,7 +27,12 @@ pub const TIMEOUT: Duration = job::TIMEOUT;
 /// Runs the calling test in namespaces of its own. Fails if the machine cannot create them.
 pub fn test(body: impl FnOnce(&Network)) {
     let consul = binary::path(Build::Plain).unwrap_or_else(|error| panic!("{error}"));
-    namespace::isolate_unprivileged(|| body(&Network::new(&consul)));
+    namespace::isolate_unprivileged(|| {
+        let scratch = Scratch::new("hosts").unwrap();
+        // On a machine with little free space, `doctor` would warn and backups would be refused.
+        let _disk = Tmpfs::mount(scratch.dir());
+        body(&Network::new(scratch.clone(), &consul));
+    });
 }
 
 /// The network 10.0.0.0/24, which has no route to any other. If the test panics, prints the end
@@ -37,10 +44,9 @@ pub struct Network {
 }
 
 impl Network {
-    /// Creates the network in a process that `namespace` has isolated.
-    pub fn new(consul: &Path) -> Self {
+    /// Creates the network in a process that `namespace` has isolated. `scratch` must be empty.
+    pub fn new(scratch: Scratch, consul: &Path) -> Self {
         assert!(namespace::is_isolated(), "hosts need a network namespace of their own");
-        let scratch = Scratch::new("hosts").unwrap();
         std::fs::create_dir(scratch.path("bin")).unwrap();
         std::os::unix::fs::symlink(consul, scratch.path("bin/consul")).unwrap();
         namespace::shell("ip link add name lan type bridge; ip link set dev lan up");

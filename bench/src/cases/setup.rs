@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use product_tests::hosts::Network;
 use product_tests::namespace;
 use product_tests::quick_start::{self, QuickStart};
+use product_tests::scratch::Scratch;
 
 use super::Measurements;
 use crate::harness::{Harness, Target};
@@ -32,7 +33,8 @@ pub(super) fn run(harness: &Harness, target: &Target) -> Result<Measurements, St
 
 /// Runs the quick start in the child process. Panics if a command fails.
 pub fn time_quick_start(consul: &Path) -> Duration {
-    let network = Network::new(consul);
+    let scratch = Scratch::new("hosts").unwrap_or_else(|error| panic!("{error}"));
+    let network = Network::new(scratch, consul);
     let mut hosts = QuickStart::new(&network);
     let start = Instant::now();
     hosts.run(&quick_start::main_steps());
