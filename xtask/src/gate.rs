@@ -109,6 +109,9 @@ fn report_outcomes(outcomes: &[Outcome]) -> Result<(), String> {
         log.lines().filter(|line| !line.ends_with(" ... ok")).for_each(|line| println!("{line}"));
         failed.push(name.as_str());
     }
+    for Outcome { name, log, .. } in outcomes.iter().filter(|outcome| !outcome.passed) {
+        summary::panic_messages(log).for_each(|message| println!("{name}: {message}"));
+    }
     let mut summary = Summary::default();
     outcomes.iter().for_each(|outcome| summary.add(&outcome.log));
     println!("\n{summary}");
