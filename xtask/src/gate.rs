@@ -2,6 +2,7 @@
 //! the sources, and `fix` applies automatic fixes to the sources.
 
 mod build;
+mod disk;
 mod ecosystem;
 mod inventory;
 mod jobs;
@@ -70,7 +71,11 @@ pub(crate) fn test(args: &[String]) -> Result<(), String> {
         skipped_jobs.extend(["clippy".to_owned(), "linters".to_owned()]);
         skipped_jobs.push(format!("{unchanged} binaries that passed before and have not changed"));
     }
-    step::run_timed("tests", || report_outcomes(&pool::run(jobs, jobs::concurrency(), &logs)))?;
+    let low_space = disk::low_space_warning(&std::env::temp_dir(), disk::REQUIRED_MIB);
+    let warn_of_low_space = || low_space.iter().for_each(|warning| println!("{warning}"));
+    warn_of_low_space();
+    step::run_timed("tests", || report_outcomes(&pool::run(jobs, jobs::concurrency(), &logs)))
+        .inspect_err(|_| warn_of_low_space())?;
     println!("\nAll steps passed in {}.", step::format_duration(start.elapsed()));
     if !skipped_jobs.is_empty() {
         println!("Not run: {}.", skipped_jobs.join(", "));
