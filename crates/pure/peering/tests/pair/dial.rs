@@ -255,7 +255,7 @@ impl Simulation {
         if let Some(dial_loop) =
             self.process(side).and_then(|process| process.dials.get_mut(&number))
         {
-            let until = now + dial_loop.backoff.on_failure(Some(code));
+            let until = now + dial_loop.backoff.on_failure(code);
             dial_loop.stage = DialStage::Waiting { until };
         }
         self.log_trace(|_| format!("side {side}: dial {number} failed with {code}"));

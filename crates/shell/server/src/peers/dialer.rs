@@ -224,7 +224,13 @@ pub(super) async fn dial_loop(
             NEXT_ADDRESS_DELAY
         } else {
             unreachable = 0;
-            with_jitter(backoff.on_failure(Some(failed.status.code() as i32)))
+            with_jitter(match failed.status.code() {
+                // A tombstone has no imports to refresh, and its peer may be gone for good.
+                Code::Unavailable | Code::DeadlineExceeded if !is_open && !dial.is_deleted => {
+                    backoff.on_unreachable()
+                }
+                code => backoff.on_failure(code as i32),
+            })
         };
         immediate_attempts = immediate_attempts.saturating_sub(1);
         wait = if immediate_attempts > 0 { Duration::ZERO } else { pause };
