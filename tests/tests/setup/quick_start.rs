@@ -23,6 +23,7 @@ fn quick_start_connects_two_secure_clusters() {
         setup.hosts.iter().for_each(allow_only_documented_ports);
         run_and_verify(&mut setup, &main_steps());
         verify_advice_on_wrong_hosts(&setup);
+        verify_stopped_client_is_reported(&setup);
     });
 }
 
@@ -109,6 +110,22 @@ fn verify_advice_on_wrong_hosts(setup: &QuickStart) {
         let text = setup.host(host).run(&setup.expand(&format!("consul {command}"))).text();
         assert!(text.contains(advice), "{command} on {host}: {text}");
     }
+}
+
+fn verify_stopped_client_is_reported(setup: &QuickStart) {
+    let (server, client) = (setup.host("east-1"), setup.host("east-4"));
+    let jobs = client.jobs();
+    let agent = jobs.iter().find(|job| job.line().contains("cluster join")).unwrap();
+    agent.interrupt();
+    server.eventually("consul doctor", "Agents that have left the cluster: east-4\n");
+
+    server.ok(r#"consul acl policy create -name operator -rules 'operator = "read"'"#);
+    let token = server.run("consul acl token create -policy-name operator -format json").json();
+    let report = server.api(token["SecretID"].as_str(), "GET", "/v1/operator/doctor", "").unwrap();
+    assert_eq!(report.json()["Left"], serde_json::json!([]), "the token lacks node:read");
+
+    client.start(agent.line()).wait_ready();
+    server.eventually("consul doctor -format=json", r#""Left":[]"#);
 }
 
 fn verify_trace(setup: &QuickStart) {

@@ -66,6 +66,8 @@ pub struct ClusterReport {
     /// Number of voters that can fail without loss of quorum; `None` without a leader.
     pub failure_tolerance: Option<usize>,
     pub servers: Vec<ServerSummary>,
+    /// Agents that have left the cluster. They are not findings, because leaving is deliberate.
+    pub left: Vec<String>,
     /// The problems, most severe first.
     pub findings: Vec<Finding>,
 }
@@ -119,7 +121,7 @@ pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
     findings.sort_by_key(|finding| Reverse(finding.status.severity()));
     let status = Status::of(&findings);
     let agent = facts.agent.clone();
-    ClusterReport { status, agent, leader, failure_tolerance, servers, findings }
+    ClusterReport { status, agent, leader, failure_tolerance, servers, left: pool.left, findings }
 }
 
 /// Returns an agent's findings about itself. Their commands change the agent that the CLI talks to,
@@ -168,7 +170,7 @@ pub fn one_line(text: &str) -> String {
 }
 
 /// Joins the first [`MAX_LISTED`] names, and counts the others.
-fn list_names<T: AsRef<str>>(names: &[T]) -> String {
+pub fn list_names<T: AsRef<str>>(names: &[T]) -> String {
     let listed: Vec<&str> = names.iter().take(MAX_LISTED).map(AsRef::as_ref).collect();
     match names.len().saturating_sub(MAX_LISTED) {
         0 => listed.join(", "),

@@ -12,6 +12,8 @@ use crate::report::{Finding, Status};
 pub struct PoolFacts {
     /// Failed members that the caller may read.
     pub failed: Vec<FailedMember>,
+    /// Members that the caller may read and that have left.
+    pub left: Vec<String>,
     /// Living members that the caller may read and that say that they cannot sync.
     pub stale: Vec<String>,
     /// The members that the caller may read and that have not left.

@@ -1,6 +1,6 @@
 //! `consul doctor`.
 
-use troubleshoot::cluster::{ClusterReport, ServerSummary};
+use troubleshoot::cluster::{ClusterReport, ServerSummary, list_names};
 use troubleshoot::report::{EXIT_COULD_NOT_RUN, Status};
 
 use crate::client::ClientError;
@@ -81,6 +81,13 @@ fn format_report(report: &ClusterReport) -> String {
     if !report.servers.is_empty() {
         let header = ["Server", "Address", "Role", "Status", "Index", "Release"].map(String::from);
         blocks.push(columns::table([header].into_iter().chain(report.servers.iter().map(row))));
+    }
+    if !report.left.is_empty() {
+        blocks.push(format!(
+            "Agents that have left the cluster: {}\n\
+             Their services are deregistered. If that was not intended, start those agents again.",
+            terminal::escape_line(&list_names(&report.left))
+        ));
     }
     if !report.findings.is_empty() {
         blocks.push(format_local_findings(&report.findings));

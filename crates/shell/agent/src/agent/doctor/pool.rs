@@ -68,6 +68,7 @@ pub(super) async fn facts(
                 let partition = member.partition().to_owned();
                 facts.failed.push(FailedMember { name: name(), partition });
             }
+            MemberStatus::Left => facts.left.push(name()),
             MemberStatus::Alive if member.is_consul_server() => facts.consul_servers.push(name()),
             MemberStatus::Alive if !member.is_proconsul() => {
                 let build = member.tag(tag::BUILD);
