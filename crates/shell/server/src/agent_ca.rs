@@ -35,13 +35,18 @@ pub struct InspectAgentCa;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RotateAgentCa;
 
-fn stored(replica: &Replica) -> Result<(AgentCa, &AgentCaLink), RpcError> {
-    let link = replica.options().links.agent_ca.as_deref();
-    state::query::agent_ca(&replica.store()).cloned().zip(link).ok_or_else(|| {
+fn stored(replica: &Replica) -> Result<AgentCa, RpcError> {
+    state::query::agent_ca(&replica.store()).cloned().ok_or_else(|| {
         invalid_request(
             "the servers do not manage the agent CA, which only `consul cluster init` sets up; to \
              replace your own CA, see \"Agent certificates\" in the manual",
         )
+    })
+}
+
+fn link(replica: &Replica) -> Result<&AgentCaLink, RpcError> {
+    replica.options().links.agent_ca.as_deref().ok_or_else(|| {
+        invalid_request("the leader runs without agent_ca.enabled; set it on every server")
     })
 }
 
@@ -73,7 +78,7 @@ pub(crate) fn awaiting_import(replica: &Replica) -> Option<AgentCa> {
 /// Begins a rotation, and returns the generation that it leads to.
 pub(crate) async fn rotate(replica: &Replica, request: RequestId) -> Result<u64, RpcError> {
     replica.wait_ready().await?;
-    let (old, link) = stored(replica)?;
+    let (old, link) = (stored(replica)?, link(replica)?);
     if old.previous.is_none() {
         for (server, _) in replica.consensus().configuration() {
             record_server(replica, &server.name).await?;
@@ -87,7 +92,7 @@ pub(crate) async fn rotate(replica: &Replica, request: RequestId) -> Result<u64,
             tracing::info!(generation, "agent_ca: began a rotation");
         }
     }
-    Ok(stored(replica)?.0.generation)
+    Ok(stored(replica)?.generation)
 }
 
 /// Records that a server has the CA's key. Has no effect in a cluster without an agent CA.
@@ -101,7 +106,7 @@ pub(crate) async fn record_server(replica: &Replica, name: &Str) -> Result<(), R
 
 pub(crate) async fn inspect(replica: &Replica) -> Result<AgentCaStatus, RpcError> {
     replica.wait_ready().await?;
-    let (ca, _) = stored(replica)?;
+    let ca = stored(replica)?;
     Ok(AgentCaStatus {
         servers: poll_servers(replica, &ca).await,
         generation: ca.generation,
@@ -167,7 +172,7 @@ pub(crate) async fn maintain(replica: &Replica) {
 /// Takes the step that is due, and returns the time until the next check.
 async fn advance(replica: &Replica) -> Result<Duration, RpcError> {
     import(replica).await?;
-    let Ok((ca, link)) = stored(replica) else { return Ok(CHECK_INTERVAL) };
+    let (Ok(ca), Ok(link)) = (stored(replica), link(replica)) else { return Ok(CHECK_INTERVAL) };
     // Autopilot records the servers that it adds, which the first server is not among.
     record_server(replica, &replica.options().node_name).await?;
     if ca.previous.is_none() {
@@ -198,6 +203,21 @@ async fn advance(replica: &Replica) -> Result<Duration, RpcError> {
 mod tests {
     use super::*;
     use crate::test_cluster::{TestCluster, wait_for};
+
+    #[tokio::test(start_paused = true)]
+    async fn leader_without_the_setting_reports_an_unfinished_rotation() {
+        let cluster = TestCluster::start(1).await;
+        let leader = cluster.replica(0);
+        assert!(inspect(&leader).await.is_err());
+        let ca = Box::new(AgentCa { generation: 1, needs_rotation: true, ..AgentCa::default() });
+        leader.command(Command::AgentCa(AgentCaChange::Replace(ca))).await.unwrap();
+        let status = inspect(&leader).await.unwrap();
+        assert!(status.rotating);
+        assert_eq!(status.servers[0].pending.as_deref(), Some("runs without agent_ca.enabled"));
+        let error = rotate(&leader, rt::request_id()).await.unwrap_err().to_string();
+        assert!(error.contains("set it on every server"), "{error}");
+        cluster.shutdown().await;
+    }
 
     #[tokio::test(start_paused = true)]
     async fn server_without_a_join_token_is_recorded_before_it_gets_the_key() {
