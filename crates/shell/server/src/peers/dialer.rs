@@ -224,13 +224,7 @@ pub(super) async fn dial_loop(
             NEXT_ADDRESS_DELAY
         } else {
             unreachable = 0;
-            with_jitter(match failed.status.code() {
-                // A tombstone has no imports to refresh, and its peer may be gone for good.
-                Code::Unavailable | Code::DeadlineExceeded if !is_open && !dial.is_deleted => {
-                    backoff.on_unreachable()
-                }
-                code => backoff.on_failure(code as i32),
-            })
+            with_jitter(next_delay(&mut backoff, &dial, failed.status.code(), is_open))
         };
         immediate_attempts = immediate_attempts.saturating_sub(1);
         wait = if immediate_attempts > 0 { Duration::ZERO } else { pause };
@@ -307,6 +301,17 @@ async fn open_with_timeout(
             finding: Finding::ConnectTimeout { address: address.into() },
         })
     }))
+}
+
+/// Records a failed attempt, and returns the delay before the next one in milliseconds.
+fn next_delay(backoff: &mut Backoff, dial: &DialConfig, code: Code, was_open: bool) -> u64 {
+    let is_unreachable = !was_open && matches!(code, Code::Unavailable | Code::DeadlineExceeded);
+    // A deleted peering has no imports to refresh, and its peer may never return.
+    if is_unreachable && !dial.is_deleted {
+        backoff.on_unreachable()
+    } else {
+        backoff.on_failure(code as i32)
+    }
 }
 
 /// Removes the peering's tombstone, if any, once the peer has been notified of the deletion. If the
