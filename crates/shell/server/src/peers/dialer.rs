@@ -212,19 +212,15 @@ pub(super) async fn dial_loop(
         if stop.is_cancelled() {
             return;
         }
-        // The peer's other servers are probably up, so back off only after trying all of them.
-        let is_transport_error = matches!(
-            failed.status.code(),
-            Code::Unavailable | Code::DeadlineExceeded | Code::Unknown
-        );
         let was_stable = is_open && rt::now().duration_since(started) >= MIN_STABLE_DURATION;
         unreachable = if was_stable { 1 } else { unreachable + 1 };
         cursor.advance(&order, failed.status.code(), was_stable);
-        let pause = if is_transport_error && unreachable < order.len() {
+        // The peer's other servers are probably up, so back off only after trying all of them.
+        let pause = if is_transport_error(failed.status.code()) && unreachable < order.len() {
             NEXT_ADDRESS_DELAY
         } else {
             unreachable = 0;
-            with_jitter(next_delay(&mut backoff, &dial, failed.status.code(), is_open))
+            with_jitter(next_delay(&mut backoff, failed.status.code(), is_open, dial.is_deleted))
         };
         immediate_attempts = immediate_attempts.saturating_sub(1);
         wait = if immediate_attempts > 0 { Duration::ZERO } else { pause };
@@ -303,11 +299,14 @@ async fn open_with_timeout(
     }))
 }
 
+fn is_transport_error(code: Code) -> bool {
+    matches!(code, Code::Unavailable | Code::DeadlineExceeded | Code::Unknown)
+}
+
 /// Records a failed attempt, and returns the delay before the next one in milliseconds.
-fn next_delay(backoff: &mut Backoff, dial: &DialConfig, code: Code, was_open: bool) -> u64 {
-    let is_unreachable = !was_open && matches!(code, Code::Unavailable | Code::DeadlineExceeded);
+fn next_delay(backoff: &mut Backoff, code: Code, was_open: bool, is_deleted: bool) -> u64 {
     // A deleted peering has no imports to refresh, and its peer may never return.
-    if is_unreachable && !dial.is_deleted {
+    if is_transport_error(code) && !was_open && !is_deleted {
         backoff.on_unreachable()
     } else {
         backoff.on_failure(code as i32)
@@ -487,4 +486,25 @@ struct OpenStream {
     link: Link,
     inbound: Inbound,
     outbound: Outbound,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unreachable_peer_gets_the_short_backoff() {
+        for (code, was_open, is_deleted, maximum) in [
+            (Code::Unavailable, false, false, 8_000),
+            (Code::DeadlineExceeded, false, false, 8_000),
+            (Code::Unknown, false, false, 8_000),
+            (Code::Unavailable, true, false, 64_000),
+            (Code::Unavailable, false, true, 64_000),
+            (Code::PermissionDenied, false, false, 64_000),
+        ] {
+            let mut backoff = Backoff::default();
+            let delays = (0..10).map(|_| next_delay(&mut backoff, code, was_open, is_deleted));
+            assert_eq!(delays.max(), Some(maximum), "{code:?} {was_open} {is_deleted}");
+        }
+    }
 }
