@@ -66,7 +66,7 @@ pub struct ClusterReport {
     /// Number of voters that can fail without loss of quorum; `None` without a leader.
     pub failure_tolerance: Option<usize>,
     pub servers: Vec<ServerSummary>,
-    /// Agents that have left the cluster. They are not findings, because leaving is deliberate.
+    /// Agents that have left. They are not findings, or a cluster that scales down would warn.
     pub left: Vec<String>,
     /// The problems, most severe first.
     pub findings: Vec<Finding>,

@@ -85,7 +85,7 @@ fn format_report(report: &ClusterReport) -> String {
     if !report.left.is_empty() {
         blocks.push(format!(
             "Agents that have left the cluster: {}\n\
-             Their services are deregistered. If that was not intended, start those agents again.",
+             Their services are unavailable. If that was not intended, start those agents again.",
             terminal::escape_line(&list_names(&report.left))
         ));
     }
