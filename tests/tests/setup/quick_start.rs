@@ -116,7 +116,8 @@ fn verify_stopped_client_is_reported(setup: &QuickStart) {
     let (server, client) = (setup.host("east-1"), setup.host("east-4"));
     let jobs = client.jobs();
     let agent = jobs.iter().find(|job| job.line().contains("cluster join")).unwrap();
-    agent.interrupt();
+    client.ok(&format!("consul leave -token {}", management_token(server)));
+    agent.wait();
     server.eventually("consul doctor", "Agents that have left the cluster: east-4\n");
 
     server.ok(r#"consul acl policy create -name operator -rules 'operator = "read"'"#);
@@ -124,8 +125,11 @@ fn verify_stopped_client_is_reported(setup: &QuickStart) {
     let report = server.api(token["SecretID"].as_str(), "GET", "/v1/operator/doctor", "").unwrap();
     assert_eq!(report.json()["Left"], serde_json::json!([]), "the token lacks node:read");
 
-    client.start(agent.line()).wait_ready();
+    let agent = client.start(agent.line());
+    agent.wait_ready();
     server.eventually("consul doctor -format=json", r#""Left":[]"#);
+    agent.interrupt();
+    server.eventually("consul doctor", "agent east-4 does not respond to gossip");
 }
 
 fn verify_trace(setup: &QuickStart) {
