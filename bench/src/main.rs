@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use bench::arguments::{BenchPlan, Invocation};
 use bench::harness::Harness;
 use bench::{baseline, cases, profile, rounds};
-use product_tests::project::root;
+use product_tests::project;
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -51,7 +51,7 @@ fn run_profile(plan: &BenchPlan) -> Result<(), String> {
 /// Returns the directory for benchmark data and output. It lies under `target`, so it is on a real
 /// disk and ignored by git.
 fn output_dir() -> std::path::PathBuf {
-    root().join("target/bench")
+    project::path("target/bench")
 }
 
 fn create_harness(plan: &BenchPlan) -> Result<Harness, String> {

@@ -12,6 +12,7 @@ use bench::rounds;
 use product_tests::binary::{self, Build};
 
 #[test]
+#[ignore = "release: harness"]
 fn every_single_server_case_succeeds_and_reports_all_metrics() {
     let bench_binary = Path::new(env!("CARGO_BIN_EXE_bench"));
     let binary = binary::path(Build::Plain).unwrap_or_else(|error| panic!("{error}"));

@@ -1,9 +1,6 @@
 //! Loads the committed seed inputs in `corpus/TARGET/*`.
 
-use std::{
-    fs, io,
-    path::{Path, PathBuf},
-};
+use std::{fs, io, path::PathBuf};
 
 /// A corpus file.
 #[derive(Clone, Debug)]
@@ -14,7 +11,7 @@ pub struct Input {
 
 /// Returns the root directory of all corpora.
 pub fn root_dir() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus")
+    product_tests::project::path("fuzz/corpus")
 }
 
 /// Loads a target's inputs, sorted by file name.

@@ -101,6 +101,7 @@ fn repeated_fragment_costs_linear_time() {
 }
 
 #[test]
+#[ignore = "release: harness"]
 fn detects_quadratic_parser() {
     let quadratic = |data: &[u8]| {
         let found = data.iter().filter(|byte| !data.contains(&byte.wrapping_add(1))).count();

@@ -92,7 +92,17 @@ fn save_failing_input(name: &str, bytes: &[u8]) -> PathBuf {
 }
 
 #[test]
-fn corpus_and_mutations_uphold_invariants() {
+fn corpus_and_first_mutations_uphold_invariants() {
+    replay_all(|target| target.mutations / 10);
+}
+
+#[test]
+#[ignore = "release: seeds"]
+fn corpus_and_all_mutations_uphold_invariants() {
+    replay_all(|target| target.mutations);
+}
+
+fn replay_all(mutations: fn(&Target) -> u32) {
     install_panic_hook();
     // To run a single target: FUZZ_TARGET=hcl cargo test -p fuzz --test replay
     let selected_target = std::env::var("FUZZ_TARGET").ok();
@@ -105,7 +115,7 @@ fn corpus_and_mutations_uphold_invariants() {
             {
                 continue;
             }
-            if let Err(problem) = replay(target) {
+            if let Err(problem) = replay(&Target { mutations: mutations(target), ..*target }) {
                 problems.lock().expect("the lock is not poisoned").push(problem);
             }
         }
@@ -158,7 +168,7 @@ fn every_target_has_corpus_and_libfuzzer_entry() {
         entries.map(|entry| stem(entry).into_string().unwrap()).collect()
     };
     assert_eq!(file_stems(corpus::root_dir()), names);
-    let libfuzzer = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("libfuzzer");
+    let libfuzzer = product_tests::project::path("fuzz/libfuzzer");
     assert_eq!(file_stems(libfuzzer.join("fuzz_targets")), names);
     let manifest = fs::read_to_string(libfuzzer.join("Cargo.toml")).unwrap();
     for name in &names {

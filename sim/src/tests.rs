@@ -33,6 +33,7 @@ fn three_servers_survive_faults() {
 }
 
 #[test]
+#[ignore = "release: seeds"]
 fn five_servers_survive_faults() {
     assert_passes(4);
 }
@@ -42,26 +43,38 @@ fn peered_clusters_survive_faults() {
     assert_passes(5);
 }
 
+fn assert_scenario_passes(scenario: Scenario, seeds: impl IntoIterator<Item = u64>) {
+    for seed in seeds {
+        let report = crate::run(seed, &Settings { scenario, ..Settings::default() });
+        assert_eq!(report.violation, None, "replay with {} --seed={seed}", scenario.command());
+    }
+}
+
 #[test]
 fn cluster_survives_operator_actions() {
-    for seed in 1..=3 {
-        let report =
-            crate::run(seed, &Settings { scenario: Scenario::Operator, ..Settings::default() });
-        assert_eq!(report.violation, None, "replay with cargo xtask sim --operator --seed={seed}");
-    }
+    assert_scenario_passes(Scenario::Operator, [1]);
+}
+
+#[test]
+#[ignore = "release: seeds"]
+fn cluster_survives_operator_actions_of_more_seeds() {
+    assert_scenario_passes(Scenario::Operator, 2..=3);
 }
 
 #[test]
 fn patched_results_equal_full_reads() {
-    // These seeds cover every topology, and the last has a staged import.
-    for seed in 14..=21 {
-        let report =
-            crate::run(seed, &Settings { scenario: Scenario::Deltas, ..Settings::default() });
-        assert_eq!(report.violation, None, "replay with cargo xtask sim --deltas --seed={seed}");
-    }
+    // This seed has a staged import.
+    assert_scenario_passes(Scenario::Deltas, [21]);
 }
 
 #[test]
+#[ignore = "release: seeds"]
+fn patched_results_equal_full_reads_in_every_topology() {
+    assert_scenario_passes(Scenario::Deltas, 14..=20);
+}
+
+#[test]
+#[ignore = "release: harness"]
 fn planted_bugs_are_caught() {
     // The search starts at seeds whose faults are known to expose each bug.
     for ((bug, check), first_seed) in PLANTED_BUGS.into_iter().zip([3, 1, 1, 1, 2, 2, 1, 1]) {

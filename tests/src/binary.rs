@@ -8,16 +8,17 @@ use std::sync::OnceLock;
 
 use crate::project;
 
-/// Build variant of the binary.
+/// The kind of binary that a test needs. One unoptimized build serves both, unless a variable names
+/// another binary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Build {
-    /// The binary with its default features, as shipped to users.
+    /// Any build, including a packaged one.
     Plain,
-    /// The binary with the `failpoints` feature, for tests that stall an operation.
+    /// A build with failpoints, for tests that stall an operation.
     Failpoints,
 }
 
-/// Environment variable that overrides the path of the binary with default features.
+/// Environment variable that overrides the path of the binary for [`Build::Plain`].
 pub const BINARY_ENV: &str = "CONSUL_BINARY";
 
 /// Environment variable that overrides the path of the failpoints binary.
@@ -26,52 +27,67 @@ pub const FAILPOINTS_BINARY_ENV: &str = "CONSUL_FAILPOINTS_BINARY";
 /// Environment variable with the path of the last release's binary, for the upgrade test.
 pub const LAST_RELEASE_ENV: &str = "CONSUL_LAST_RELEASE";
 
+/// Environment variable with the path of a Consul binary.
+pub const ORACLE_ENV: &str = "CONSUL_ORACLE";
+
 /// Returns the path of the binary, which is built at most once per test process. If the variant's
 /// environment variable is set, returns that path without building.
 pub fn path(build: Build) -> Result<PathBuf, String> {
-    static PLAIN: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    static FAILPOINTS: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    let (cache, variable, arguments, name): (_, _, &[&str], _) = match build {
-        Build::Plain => (&PLAIN, BINARY_ENV, &["--quiet"], "plain"),
-        Build::Failpoints => (
-            &FAILPOINTS,
-            FAILPOINTS_BINARY_ENV,
-            &["--quiet", "--features", "failpoints"],
-            "failpoints",
-        ),
+    static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
+    // With `--examples`, cargo resolves the features of the dev-dependencies, so that the tests
+    // share every compiled crate with this build.
+    let compile = || cargo_build(&["--bins", "--examples"], "plain");
+    let variable = match build {
+        Build::Plain => BINARY_ENV,
+        Build::Failpoints => FAILPOINTS_BINARY_ENV,
     };
-    cache
-        .get_or_init(|| path_from_env(variable).unwrap_or_else(|| cargo_build(arguments, name)))
-        .clone()
+    path_from_env(variable).unwrap_or_else(|| BUILT.get_or_init(compile).clone())
 }
 
 /// Returns the Consul binary that `CONSUL_ORACLE` names.
 ///
 /// # Panics
-/// Panics if there is none. Mark the calling test `#[cfg_attr(not(oracle), ignore = "…")]`.
+/// Panics if there is none. Mark the calling test `#[ignore = "release: consul"]`.
 pub fn oracle() -> PathBuf {
-    let path = path_from_env("CONSUL_ORACLE").expect("set CONSUL_ORACLE to a Consul binary");
-    path.unwrap_or_else(|error| panic!("{error}"))
+    required_path(ORACLE_ENV)
 }
 
-/// Builds the release binary with jemalloc, for long-running tests.
+/// Returns the binary of the last release.
+///
+/// # Panics
+/// Panics if there is none. Mark the calling test `#[ignore = "release: upgrade"]`.
+pub fn last_release() -> PathBuf {
+    required_path(LAST_RELEASE_ENV)
+}
+
+/// Returns the path in a variable that `cargo xtask test --release` sets or requires.
+///
+/// # Panics
+/// Panics if the variable is not set, or if the file does not exist.
+pub fn required_path(variable: &str) -> PathBuf {
+    let unset = || Err(format!("{variable} is not set; run cargo xtask test --release"));
+    path_from_env(variable).unwrap_or_else(unset).unwrap_or_else(|error| panic!("{error}"))
+}
+
+/// Builds the binary for packages, benchmarks and long runs.
 pub fn build_optimized() -> Result<PathBuf, String> {
     cargo_build(&["--release", "--features", "jemalloc"], "optimized")
 }
 
-/// Builds the binary for packaging: the release build without debug information.
-pub fn build_for_distribution() -> Result<PathBuf, String> {
-    cargo_build(&["--profile", "dist", "--features", "jemalloc"], "distributed")
+/// Builds an optimized binary that is quick to build again after an edit.
+pub fn build_for_profiling() -> Result<PathBuf, String> {
+    cargo_build(&["--profile", "profiling", "--features", "jemalloc"], "optimized")
 }
 
-/// Returns the absolute form of the path in `variable`, if that is set.
+/// Returns the absolute form of the path in `variable`, if that is set. The file becomes an input
+/// of the running test.
 pub fn path_from_env(variable: &str) -> Option<Result<PathBuf, String>> {
-    let path = PathBuf::from(std::env::var_os(variable)?);
+    let path = project::path_in_variable(variable)?;
     Some(path.canonicalize().map_err(|e| format!("{variable}={}: {e}", path.display())))
 }
 
 /// Runs `cargo build` with extra `arguments` and copies the binary to `products/<name>` in the
-/// build directory. Cargo shows its progress unless `arguments` has `--quiet`.
+/// build directory. Cargo shows its progress.
 fn cargo_build(arguments: &[&str], name: &str) -> Result<PathBuf, String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)

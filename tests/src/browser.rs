@@ -39,19 +39,21 @@ pub fn prepare() -> Result<Browser, String> {
                 .to_owned(),
         );
     }
-    let dir = project::root().join("tests/browser");
+    let dir = project::path("tests/browser");
     install_node_modules(&dir)?;
     Ok(Browser { chromium, dir })
 }
 
-impl Browser {
-    /// Type-checks the browser test scripts and the JavaScript that the web UI serves.
-    pub fn check_types(&self) -> Result<(), String> {
-        run(Command::new("npm").args(["run", "--silent", "types"]).current_dir(&self.dir))
-    }
+/// Type-checks the browser test scripts and the JavaScript that the web UI serves.
+pub fn check_types() -> Result<(), String> {
+    let dir = project::path("tests/browser");
+    install_node_modules(&dir)?;
+    run(Command::new("npm").args(["run", "--silent", "types"]).current_dir(dir))
+}
 
+impl Browser {
     /// Runs the browser test `script` against three temporary clusters. The third cluster has ACLs
-    /// enabled.
+    /// enabled. The script runs in its own directory.
     pub fn run(&self, script: &str, arguments: &[String], consul: &Path) -> Result<(), String> {
         let scratch = Scratch::new("browser")
             .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
@@ -74,7 +76,7 @@ impl Browser {
         node.arg("--test-reporter=spec")
             .arg(self.dir.join(script))
             .args(arguments)
-            .current_dir(project::root());
+            .current_dir(&self.dir);
         node.env("CLUSTER_01", first).env("CLUSTER_02", second).env("CHROMIUM", &self.chromium);
         node.env("CLUSTER_03", third).env("CLUSTER_03_TOKEN", MANAGEMENT_TOKEN);
         node.env("CONSUL_BINARY", consul);
@@ -98,6 +100,6 @@ fn missing_packages() -> Vec<&'static str> {
 }
 
 fn find_chromium() -> Option<PathBuf> {
-    let from_env = std::env::var_os(CHROMIUM_ENV).map(PathBuf::from);
+    let from_env = project::path_in_variable(CHROMIUM_ENV);
     from_env.or_else(|| BROWSERS.into_iter().find_map(find_in_path))
 }

@@ -31,8 +31,8 @@ pub fn prepare() -> Result<Clients, String> {
             return Err(format!("the third-party client tests need {package}"));
         }
     }
-    let dir = project::root().join("tests/clients");
-    let install_dir = project::root().join("target/clients");
+    let dir = project::path("tests/clients");
+    let install_dir = project::path("target/clients");
     let python = programs::prepare_virtualenv(
         &dir.join("python/requirements.txt"),
         &install_dir.join("python"),
@@ -47,10 +47,10 @@ pub fn prepare() -> Result<Clients, String> {
 pub fn build_dataplane() -> Result<PathBuf, String> {
     static PATH: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     let build = || {
-        let path = project::root().join("target/clients/dataplane");
+        let path = project::path("target/clients/dataplane");
         let mut go = Command::new("go");
         go.args(["build", "-buildvcs=false", "-o"]).arg(&path);
-        run(go.current_dir(project::root().join("tests/clients/dataplane"))).map(|()| path)
+        run(go.current_dir(project::path("tests/clients/dataplane"))).map(|()| path)
     };
     PATH.get_or_init(build).clone()
 }

@@ -17,7 +17,7 @@
 //! - `failover` kills the leaders of two peered clusters under traffic.
 //! - `browser`, `clients`, `ecosystem`, `lint` and `promtool` drive external programs.
 
-pub mod project;
+pub use project;
 
 pub mod binary;
 pub mod curl;

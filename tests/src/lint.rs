@@ -125,7 +125,7 @@ mod tests {
     #[test]
     fn every_exempt_file_exists() {
         for path in EXEMPT_FILES.lines().filter(|line| !line.starts_with('#')) {
-            assert!(project::root().join(path).is_file(), "remove {path} from exempt.txt");
+            assert!(project::path(path).is_file(), "remove {path} from exempt.txt");
         }
     }
 }

@@ -2,7 +2,8 @@
 
 use std::io::Write;
 
-/// Environment variable that `cargo xtask test` sets, because it counts the notices of [`skip`].
+/// Environment variable that `cargo xtask test` sets, because it counts the notices of [`skip`]. It
+/// is not set in CI and with `--release`, where no test may be skipped.
 pub const COUNTS_SKIPS_ENV: &str = "PRODUCT_TESTS_COUNTS_SKIPS";
 
 /// Text that precedes the reason in the notice of [`skip`].
@@ -16,9 +17,10 @@ pub fn print_notice(line: &str) {
 /// Reports that this machine cannot run the calling test, which must then return.
 ///
 /// # Panics
-/// Panics under plain `cargo test`, which would report the test as passed.
+/// Panics unless [`COUNTS_SKIPS_ENV`] is set: plain `cargo test` would report the test as passed.
 #[track_caller]
 pub fn skip(reason: &str) {
-    assert!(std::env::var_os(COUNTS_SKIPS_ENV).is_some(), "cannot run this test: {reason}");
+    let may_skip = std::env::var_os(COUNTS_SKIPS_ENV).is_some();
+    assert!(may_skip, "cannot run this test: {reason}");
     print_notice(&format!("{SKIP_PREFIX}{reason}"));
 }

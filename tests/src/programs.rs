@@ -212,8 +212,8 @@ mod tests {
 
     #[test]
     fn missing_file_is_never_newer() {
-        let manifest = crate::project::root().join("Cargo.toml");
+        let manifest = project::path("Cargo.toml");
         assert!(is_at_least_as_new(&manifest, &manifest));
-        assert!(!is_at_least_as_new(&crate::project::root().join("no-such-file"), &manifest));
+        assert!(!is_at_least_as_new(&project::path("no-such-file"), &manifest));
     }
 }

@@ -13,13 +13,13 @@ pub fn prepare() -> Result<(), String> {
 
 /// Checks the syntax of the rules, and runs their unit tests.
 pub fn check_alert_rules() -> Result<(), String> {
-    let (promtool, dir) = (find()?, project::root().join("packaging/prometheus"));
+    let (promtool, dir) = (find()?, project::path("packaging/prometheus"));
     run(promtool.command().args(["check", "rules", "alerts.yml"]).current_dir(&dir))?;
     run(promtool.command().args(["test", "rules", "alerts_test.yml"]).current_dir(&dir))
 }
 
 fn find() -> Result<Program, String> {
-    let dir = project::root().join("target/lint/debian");
+    let dir = project::path("target/lint/debian");
     programs::find_or_unpack_alone("promtool", &PACKAGES, &dir).map_err(|error| {
         format!(
             "the alert rules need promtool on PATH: install the package promtool or prometheus \

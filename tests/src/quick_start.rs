@@ -22,7 +22,7 @@ pub struct Step {
 
 /// Returns the commands under a second-level heading of a page.
 pub fn steps(page: &str, heading: &str) -> Vec<Step> {
-    let text = std::fs::read_to_string(project::root().join(page)).unwrap();
+    let text = std::fs::read_to_string(project::path(page)).unwrap();
     let section = text.split("\n## ").find(|section| section.lines().next() == Some(heading));
     let section = section.unwrap_or_else(|| panic!("{page} has no section {heading:?}"));
     let blocks = section.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());

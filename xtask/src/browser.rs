@@ -3,11 +3,11 @@
 
 use product_tests::binary::{self, Build};
 use product_tests::browser::prepare;
+use product_tests::project::root;
 
 use crate::step;
 
-/// Runs the browser tests. `cargo xtask test` runs this command as one of its jobs. With the
-/// argument `scale`, measures the UI's budgets instead.
+/// Runs the browser tests. With the argument `scale`, measures the UI's budgets instead.
 pub(crate) fn run(arguments: &[String]) -> Result<(), String> {
     let script = match arguments {
         [] => "test.js",
@@ -15,8 +15,6 @@ pub(crate) fn run(arguments: &[String]) -> Result<(), String> {
         _ => return Err("usage: cargo xtask browser [scale]".to_owned()),
     };
     let browser = prepare()?;
-    step::print_heading("type-check scripts");
-    browser.check_types()?;
     step::print_heading("the web UI in a browser");
     browser.run(script, &[], &binary::path(Build::Plain)?)
 }
@@ -27,7 +25,9 @@ pub(crate) fn screenshot(arguments: &[String]) -> Result<(), String> {
         return Err("usage: cargo xtask screenshot [FOLDER]".to_owned());
     }
     let (browser, consul) = (prepare()?, binary::path(Build::Plain)?);
-    browser.run("screenshot.js", arguments, &consul)?;
+    // The script runs in its own directory.
+    let folder = arguments.first().map(|folder| root().join(folder).display().to_string());
+    browser.run("screenshot.js", folder.as_slice(), &consul)?;
     if arguments.is_empty() {
         browser.run("screenshot_topology.js", &[], &consul)?;
     }

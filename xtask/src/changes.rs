@@ -42,7 +42,7 @@ mod tests {
     /// The harness also succeeds if no test has the name.
     #[test]
     fn names_an_existing_test() {
-        let source = product_tests::project::root().join("tests/tests/mesh/generated.rs");
+        let source = product_tests::project::path("tests/tests/mesh/generated.rs");
         let function = TEST.replace("generated::", "fn ") + "()";
         assert!(std::fs::read_to_string(source).unwrap().contains(&function));
     }

@@ -28,7 +28,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
             binary::build_optimized()?
         }
     };
-    let status = step::cargo_command(&["run", "--quiet", "--package", "chaos", "--"])
+    let status = step::cargo_command(&["run", "--package", "chaos", "--"])
         .args([options.minutes.to_string(), seed.to_string()])
         .arg(binary)
         .status()

@@ -5,7 +5,6 @@ use product_tests::clients::prepare;
 
 use crate::step;
 
-/// Runs the client tests. `cargo xtask test` runs this command as one of its jobs.
 pub(crate) fn run() -> Result<(), String> {
     let clients = prepare()?;
     step::print_heading("published clients");

@@ -33,19 +33,21 @@ const CODE_BUDGET_MB: u64 = 40;
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let binary = match parse_binary_argument(args)? {
         Some(path) => path,
-        None => {
-            println!("Building consul for distribution …");
-            binary::build_for_distribution()?
-        }
+        None => binary::build_optimized()?,
     };
-    let bytes = std::fs::read(&binary).map_err(|e| format!("{}: {e}", binary.display()))?;
+    write_archives(&binary, &root().join("target/package")).map(drop)
+}
+
+/// Writes both archives of `binary` to `folder`, and returns the path of the `.deb`.
+pub(crate) fn write_archives(binary: &Path, folder: &Path) -> Result<PathBuf, String> {
+    let bytes = std::fs::read(binary).map_err(|e| format!("{}: {e}", binary.display()))?;
     let release =
         Release::from_binary(&bytes).map_err(|e| format!("{} is {e}", binary.display()))?;
     if let Some(size) = executable::code_size(&bytes) {
         println!("{}", describe_code_size(size));
     }
-    let mut contents = Contents::read(&root())?;
-    let manual = generate_manual(&binary)?;
+    let mut contents = Contents::read()?;
+    let manual = generate_manual(binary)?;
     let packed =
         tarball::gzip(&manual).map_err(|e| format!("cannot compress the manual page: {e}"))?;
     contents.deb_files.push(Member::new("usr/share/man/man1/consul.1.gz", 0o644, packed));
@@ -57,11 +59,10 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
         0o644,
         notices.as_bytes(),
     );
-    let folder = root().join("target/package");
-    for (name, bytes) in build_archives(&release, &bytes, contents, &root())? {
-        write_archive(&folder, &name, &bytes)?;
+    for (name, bytes) in build_archives(&release, &bytes, contents)? {
+        write_archive(folder, &name, &bytes)?;
     }
-    Ok(())
+    Ok(folder.join(deb::file_name(&release)))
 }
 
 fn describe_code_size(bytes: u64) -> String {
@@ -106,11 +107,10 @@ fn build_archives(
     release: &Release,
     binary: &[u8],
     mut contents: Contents,
-    project: &Path,
 ) -> Result<[(String, Vec<u8>); 2], String> {
     contents.add("usr/bin/consul", "consul", 0o755, binary);
     let script = |name: &&str| {
-        let bytes = contents::read(project, &format!("packaging/debian/{name}"))?;
+        let bytes = contents::read(&format!("packaging/debian/{name}"))?;
         Ok(Member::new(*name, 0o755, bytes))
     };
     let scripts = deb::MAINTAINER_SCRIPTS.iter().map(script).collect::<Result<Vec<_>, String>>()?;

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use product_tests::project::root;
+use product_tests::project;
 
 /// Prints the heading of a step.
 pub(crate) fn print_heading(title: &str) {
@@ -33,7 +33,7 @@ pub(crate) fn format_duration(elapsed: Duration) -> String {
 /// Builds a `cargo` command with `args` that runs in the workspace root.
 pub(crate) fn cargo_command(args: &[&str]) -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(args).current_dir(root());
+    cargo.args(args).current_dir(project::root());
     cargo
 }
 
@@ -49,6 +49,24 @@ pub(crate) fn cargo(title: &str, args: &[&str], env: &[(&str, &str)]) -> Result<
 pub(crate) fn execute(command: &mut Command) -> Result<(), String> {
     let status = command.status().map_err(|error| format!("cannot start {command:?}: {error}"))?;
     if status.success() { Ok(()) } else { Err(format!("{command:?} failed ({status})")) }
+}
+
+/// Returns `true` in CI, where every test runs and nothing may be skipped.
+pub(crate) fn is_ci() -> bool {
+    std::env::var_os("CI").is_some_and(|value| value == "true")
+}
+
+/// Returns `true` if a tool was prepared. A missing tool is an error in CI, and a printed notice
+/// elsewhere.
+pub(crate) fn check_tool_available<T>(prepared: Result<T, String>) -> Result<bool, String> {
+    match prepared {
+        Ok(_) => Ok(true),
+        Err(missing) if is_ci() => Err(missing),
+        Err(missing) => {
+            println!("{missing}\nSkipping the checks that need it.");
+            Ok(false)
+        }
+    }
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ mod paths;
 mod purity;
 mod sleeps;
 mod spawns;
+mod test_inputs;
 mod threat_model;
 mod traps;
 mod vocabulary;
@@ -62,6 +63,7 @@ pub(crate) fn run() -> Result<(), String> {
     findings.extend(vocabulary::check(&files));
     findings.extend(sleeps::check(&files));
     findings.extend(spawns::check(&files));
+    findings.extend(test_inputs::check(&files));
     findings.extend(cycles::check(&files));
     findings.extend(paths::check(&files));
     findings.extend(links::check(&files, |path| root.join(path).exists()));

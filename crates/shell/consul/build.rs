@@ -1,16 +1,20 @@
 //! Sets `BUILD_COMMIT` to the commit's hash and date, or to an empty string outside a git checkout.
-//! Also makes the linker fold identical functions in an optimized build.
+//! Also passes the linker the flags of the build profile, if it supports them.
 
 use std::{env, fs, path::Path, process::Command};
 
 /// Identical code folding, which lld supports and GNU ld does not.
 const FOLD_CODE: &str = "-Wl,--icf=all";
 
+/// Relocating an unoptimized binary takes most of the time of a short command, and the tests run
+/// thousands of those. Optimized binaries stay position-independent, for ASLR.
+const FIXED_ADDRESS: &str = "-no-pie";
+
 fn main() {
-    if env::var("PROFILE").is_ok_and(|profile| profile == "release")
-        && links_with(FOLD_CODE) == Some(true)
-    {
-        println!("cargo::rustc-link-arg-bins={FOLD_CODE}");
+    let is_optimized = env::var("PROFILE").is_ok_and(|profile| profile == "release");
+    let flag = if is_optimized { FOLD_CODE } else { FIXED_ADDRESS };
+    if links_with(flag) == Some(true) {
+        println!("cargo::rustc-link-arg-bins={flag}");
     }
     let git_log_args = ["log", "-1", "--abbrev=8", "--format=%h %cd", "--date=format-local:%FT%TZ"];
     // Check that this file is tracked, so that sources unpacked inside an unrelated repository do

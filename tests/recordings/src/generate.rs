@@ -9,7 +9,6 @@
 
 use std::any::type_name;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use serde::de::{self, DeserializeSeed, Expected, IntoDeserializer, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -52,7 +51,7 @@ struct Generator {
 
 /// Returns values of `T` that hold every variant, and every struct both filled and empty.
 pub(crate) fn samples<T: Deserialize<'static>>() -> Vec<T> {
-    let examples = std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("examples.json"));
+    let examples = std::fs::read(project::path("tests/recordings/examples.json"));
     let examples = serde_json::from_slice(&examples.unwrap()).unwrap();
     let mut generator = Generator { examples, ..Generator::default() };
     let mut samples = Vec::new();

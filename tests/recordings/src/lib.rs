@@ -12,4 +12,4 @@ mod compare;
 mod generate;
 mod recording;
 
-pub use recording::{Format, check, check_unreleased};
+pub use recording::{Format, check, check_json, check_unreleased};

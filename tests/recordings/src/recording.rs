@@ -1,10 +1,10 @@
 //! The files that hold a release's messages, and their replay against this build.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use rmpv::Value;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{compare::first_loss, generate};
 
@@ -67,6 +67,16 @@ pub fn check<T: Deserialize<'static>>(
     check_releases(&file, format, reencode);
 }
 
+/// Calls [`check`] for a message in JSON.
+pub fn check_json<T: Serialize + DeserializeOwned>(name: &str) {
+    fn encode<T: Serialize>(value: T) -> Vec<u8> {
+        (serde_json::to_string(&value).unwrap() + "\n").into_bytes()
+    }
+    check(name, Format::JsonLine, encode::<T>, |bytes| {
+        serde_json::from_slice(bytes).map(encode::<T>).map_err(|error| error.to_string())
+    });
+}
+
 /// Checks a message that no release has had yet: the next release can record it, and this build
 /// reads what it writes. Like [`check`], it writes the recording of a release.
 ///
@@ -88,7 +98,7 @@ pub fn check_unreleased<T: Deserialize<'static>>(
 }
 
 fn data_dir() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("data").join("protocol")
+    project::path("tests/data/protocol")
 }
 
 fn recorded_paths(file: &str) -> Vec<PathBuf> {
@@ -127,8 +137,6 @@ fn replay(mut rest: &[u8], format: Format, reencode: Reencode) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde::Serialize;
-
     use super::*;
 
     #[derive(Serialize, Deserialize)]

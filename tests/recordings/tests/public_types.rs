@@ -7,18 +7,9 @@ use mesh::plan::{
     Acknowledgement, Endpoints, EndpointsQuery, Identity, Leaf, Message, Plan, StreamError, Update,
 };
 use model::Secret;
-use recordings::{Format, check};
+use recordings::{Format, check, check_json};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use state::{Annotations, Envelope, msgpack};
-
-fn check_json<T: Serialize + DeserializeOwned>(name: &str) {
-    fn encode<T: Serialize>(value: T) -> Vec<u8> {
-        (serde_json::to_string(&value).unwrap() + "\n").into_bytes()
-    }
-    check(name, Format::JsonLine, encode::<T>, |bytes| {
-        serde_json::from_slice(bytes).map(encode::<T>).map_err(|error| error.to_string())
-    });
-}
 
 fn check_msgpack<T: Serialize + DeserializeOwned>(name: &str) {
     fn encode<T: Serialize>(value: T) -> Vec<u8> {
@@ -77,6 +68,7 @@ fn proxy_stream_keeps_its_released_format() {
         Ok(Message::decode(line).map_err(|error| error.to_string())?.encode_with_keys().unwrap())
     });
     check_json::<Acknowledgement>("proxy-ack");
+    check_json::<mesh::traffic::Report>("proxy-traffic");
 }
 
 #[test]
@@ -88,4 +80,5 @@ fn ui_pages_keep_their_released_format() {
 #[test]
 fn agent_reports_keep_their_released_format() {
     check_json::<troubleshoot::cluster::agents::AgentReport>("agent.doctor.response");
+    check_json::<troubleshoot::cluster::clients::ClientSurvey>("agent.survey.response");
 }

@@ -18,7 +18,7 @@ use crate::{barrier, data};
 use comparison::{Comparison, Side};
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn walkthrough_matches_consul_servers() {
     let mut comparison = Comparison::start("Walkthrough", None);
     for step in data::load_steps(NameSet::A).unwrap() {
@@ -35,7 +35,7 @@ fn walkthrough_matches_consul_servers() {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn permissions_match_consul_servers() {
     let mut comparison = Comparison::start("Permissions", Some("deny"));
     permissions::run(&mut comparison);
@@ -43,7 +43,7 @@ fn permissions_match_consul_servers() {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn generated_requests_match_consul_servers() {
     let mut comparison = Comparison::start("Generated requests", None);
     for line in script::generate("requests.txt") {
@@ -53,7 +53,7 @@ fn generated_requests_match_consul_servers() {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn idle_agent_repeats_no_registration() {
     let side = Side::on_proconsul(Some("allow"));
     for line in script::generate("registrations.txt") {

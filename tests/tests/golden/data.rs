@@ -8,7 +8,7 @@ use crate::step::Step;
 use crate::transcript;
 
 fn data_dir(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("data/golden").join(name)
+    project::path(Path::new("tests/data/golden").join(name))
 }
 
 /// Returns the name and contents of each file in a directory, sorted by name.
@@ -60,7 +60,7 @@ fn read_steps(names: NameSet) -> Result<Vec<Step>, String> {
 
 /// Reads the list of known differences. A missing file counts as empty.
 pub(crate) fn load_known_differences() -> Result<String, String> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/golden/differences.md");
+    let path = data_dir("differences.md");
     match std::fs::read_to_string(&path) {
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
         result => result.map_err(|e| format!("tests/data/golden/differences.md: {e}")),

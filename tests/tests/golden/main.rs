@@ -44,6 +44,7 @@ fn replay_matches_recording() {
 }
 
 #[test]
+#[ignore = "release: repetitions"]
 fn replay_with_alternate_names_matches_recording() {
     assert_matches_recording(NameSet::B);
 }

@@ -144,6 +144,7 @@ async fn rejects_only_the_resource_with_oversized_instance() {
 
 /// A peering may import at most 512 MiB in total, regardless of which fields contain the data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "release: repetitions"]
 async fn rejects_imports_beyond_per_peer_quota() {
     /// Number of services. At 0.5 MiB each, they total 600 MiB.
     const SERVICE_COUNT: usize = 1_200;

@@ -159,6 +159,7 @@ fn converges_after_sigkill_of_peer() {
 
 /// The server under test is killed, and the peer redials it.
 #[test]
+#[ignore = "release: repetitions"]
 fn converges_after_sigkill_of_local_server() {
     let (local_services, remote_services) = (service_names("ours"), service_names("theirs"));
     let guarded =

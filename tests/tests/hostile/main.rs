@@ -27,6 +27,7 @@ mod canary;
 mod fake_acceptor;
 mod fake_dialer;
 mod guarded;
+mod oversized;
 mod payload;
 mod session;
 

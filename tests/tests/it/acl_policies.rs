@@ -102,7 +102,7 @@ fn read_env_number(name: &str, default: u64) -> u64 {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn generated_policies_grant_no_more_than_in_consul() {
     let oracle = product_tests::binary::oracle();
     let scratch = Scratch::new("acl-policies").unwrap();

@@ -1,5 +1,5 @@
-//! Peering interoperability scenarios. Each runs between two Proconsul clusters and, if
-//! `CONSUL_ORACLE` names a Consul binary, against Consul as both acceptor and dialer.
+//! Peering interoperability scenarios. Each runs between two Proconsul clusters and, before a
+//! release, against Consul as both acceptor and dialer.
 
 use std::path::PathBuf;
 
@@ -10,25 +10,27 @@ use crate::consul_binary;
 use crate::peers::Cluster;
 
 /// Generates three tests that run a scenario: between two Proconsul clusters, with Consul as the
-/// acceptor, and with Consul as the dialer. `proconsul_dials` omits the third.
+/// acceptor, and with Consul as the dialer. `proconsul_dials` omits the third. An attribute before
+/// the scenario applies to the first.
 macro_rules! for_each_pair {
-    ($story:path, proconsul_dials) => {
+    ($(#[$tier:meta])* $story:path, proconsul_dials) => {
         #[test]
+        $(#[$tier])*
         fn proconsul_dials_proconsul() {
             $story($crate::interop::Pairing::BOTH_PROCONSUL);
         }
 
         #[test]
-        #[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+        #[ignore = "release: consul"]
         fn proconsul_dials_consul() {
             $story($crate::interop::Pairing::PROCONSUL_DIALS);
         }
     };
-    ($story:path) => {
-        for_each_pair!($story, proconsul_dials);
+    ($(#[$tier:meta])* $story:path) => {
+        for_each_pair!($(#[$tier])* $story, proconsul_dials);
 
         #[test]
-        #[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+        #[ignore = "release: consul"]
         fn consul_dials_proconsul() {
             $story($crate::interop::Pairing::CONSUL_DIALS);
         }

@@ -2,8 +2,8 @@
 //! and bind names. Proconsul may be stricter in the cases that this module exempts, but must never
 //! be more permissive.
 //!
-//! The expected decisions come from a golden file recorded from Consul. If `CONSUL_ORACLE` is the
-//! path of a Consul binary, the test also generates a corpus and runs it against that binary.
+//! The expected decisions come from a golden file recorded from Consul. Before a release, a test
+//! also generates a corpus and runs it against the binary in `CONSUL_ORACLE`.
 //! `LOGINS_SEED=N` reproduces a corpus, and `LOGINS_RECORD=1` regenerates the golden file from a
 //! smaller corpus.
 
@@ -32,7 +32,7 @@ struct Decisions {
 }
 
 fn sample_path() -> PathBuf {
-    project::root().join("tests/data/logins/consul-1.22.jsonl")
+    project::path("tests/data/logins/consul-1.22.jsonl")
 }
 
 /// Serializes each case as a JSON array of its kind, its input and Consul's decision.
@@ -152,7 +152,7 @@ fn never_more_permissive_than_recorded_consul() {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn never_more_permissive_than_live_consul() {
     let binary = product_tests::binary::oracle();
     let seed =

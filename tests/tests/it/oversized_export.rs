@@ -1,10 +1,9 @@
 //! Tests a service above 8 MiB, the maximum for a peering without deltas.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use product_tests::binary::LAST_RELEASE_ENV;
+use product_tests::binary;
 use product_tests::peers::{self, Cluster};
-use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 use serde_json::json;
 
@@ -27,11 +26,9 @@ fn export_huge_service(scratch: &Scratch, exporter: &Path, importer: &Path) -> (
     (alpha, beta)
 }
 
-/// Covers peering/I-13 in `tests/inventory/peering.md`.
-#[test]
-fn service_above_the_message_limit_is_imported_whole_and_stays_current() {
+fn assert_imported_whole_and_current(exporter: &Path, importer: &Path) {
     let scratch = Scratch::new("oversized").unwrap();
-    let (alpha, beta) = export_huge_service(&scratch, &consul_binary(), &consul_binary());
+    let (alpha, beta) = export_huge_service(&scratch, exporter, importer);
     let wait_for_nodes = |before: usize, after: usize| {
         beta.wait_for("/v1/catalog/nodes?peer=east", "the update is imported", |nodes| {
             let count = nodes.as_array().unwrap().len();
@@ -48,20 +45,15 @@ fn service_above_the_message_limit_is_imported_whole_and_stays_current() {
     beta.assert_synced();
 }
 
+/// Covers peering/I-13 in `tests/inventory/peering.md`.
 #[test]
-#[ignore = "needs the last release; run cargo xtask test --upgrade"]
-fn importer_doctor_reports_oversized_service_if_either_side_lacks_deltas() {
-    let old = std::env::var_os(LAST_RELEASE_ENV).expect("run cargo xtask test --upgrade");
-    let old = PathBuf::from(old);
-    let new = consul_binary();
-    for (exporter, importer) in [(&old, &new), (&new, &old)] {
-        let scratch = Scratch::new("oversized-mixed").unwrap();
-        let (_alpha, beta) = export_huge_service(&scratch, exporter, importer);
-        let result = poll::until(WAIT_TIMEOUT, || {
-            let report = String::from_utf8(beta.agent.cli(&["peering", "doctor"])?.stdout).unwrap();
-            if report.contains("the peer cannot send \"huge\"") { Ok(report) } else { Err(report) }
-        });
-        let report = result.unwrap();
-        assert!(report.contains("8 MiB") && !report.contains("BROKEN"), "{report}");
-    }
+fn service_above_the_message_limit_is_imported_whole_and_stays_current() {
+    assert_imported_whole_and_current(&consul_binary(), &consul_binary());
+}
+
+#[test]
+#[ignore = "release: upgrade"]
+fn service_above_the_message_limit_crosses_to_and_from_the_last_release() {
+    assert_imported_whole_and_current(&binary::last_release(), &consul_binary());
+    assert_imported_whole_and_current(&consul_binary(), &binary::last_release());
 }

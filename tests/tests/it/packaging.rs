@@ -7,7 +7,7 @@ use product_tests::agent::{self, Agent, AgentSpec};
 use product_tests::cluster::Datacenter;
 use product_tests::peers::{Cluster, connect_with_retry};
 use product_tests::poll;
-use product_tests::project::root;
+use product_tests::project;
 use product_tests::scratch::Scratch;
 use regex::Regex;
 
@@ -20,7 +20,7 @@ const CONFIG_SOURCES: [&str; 3] =
 /// Returns the agent configurations in the file `name`. An `.hcl` file is one configuration. In a
 /// Markdown file, each HCL block that mentions `data_dir` is a configuration.
 fn read_configurations(name: &str) -> Vec<String> {
-    let text = std::fs::read_to_string(root().join(name)).unwrap();
+    let text = std::fs::read_to_string(project::path(name)).unwrap();
     if name.ends_with(".hcl") {
         return vec![text];
     }
@@ -69,7 +69,7 @@ fn deployment_guide_keeps_the_ui_and_prepares_client_agents_for_proxies() {
 fn first_pages_write_one_file_so_that_none_overrides_a_later_page() {
     let file = Regex::new(r"/etc/consul\.d/(\w+\.hcl)").unwrap();
     for page in ["start/install.md", "start/two-machines.md", "operations/deployment.md"] {
-        let text = std::fs::read_to_string(root().join("docs").join(page)).unwrap();
+        let text = std::fs::read_to_string(project::path(format!("docs/{page}"))).unwrap();
         let names: BTreeSet<_> = file.captures_iter(&text).map(|it| it[1].to_owned()).collect();
         assert_eq!(Vec::from_iter(names), ["consul.hcl"], "{page}");
     }
@@ -78,7 +78,7 @@ fn first_pages_write_one_file_so_that_none_overrides_a_later_page() {
 #[test]
 fn unit_fails_the_reload_of_an_invalid_configuration() {
     let scratch = Scratch::new("reload").unwrap();
-    let unit = std::fs::read_to_string(root().join("packaging/linux/consul.service")).unwrap();
+    let unit = std::fs::read_to_string(project::path("packaging/linux/consul.service")).unwrap();
     let first = unit.lines().find_map(|line| line.strip_prefix("ExecReload=")).unwrap();
     let arguments = first.strip_prefix("/usr/bin/consul ").unwrap().replace("/etc/consul.d", ".");
     for (text, is_valid) in [("data_dir = \"data\"", true), ("data_dir = {", false)] {
@@ -101,9 +101,9 @@ install() { if [ "$1" = -d ]; then mkdir -p "$2"; else cp "$7" "$8"; fi; }
         std::fs::create_dir_all(scratch.path(directory)).unwrap();
     }
     scratch.write("opt/consul/raft/raft.db", "").unwrap();
-    let samples = root().join("packaging/linux");
+    let samples = project::path("packaging/linux");
     std::os::unix::fs::symlink(&samples, scratch.path("usr/share/proconsul")).unwrap();
-    let script = std::fs::read_to_string(root().join("packaging/debian/postinst")).unwrap();
+    let script = std::fs::read_to_string(project::path("packaging/debian/postinst")).unwrap();
     let script = Regex::new("/(etc|opt|run|usr|var)/").unwrap().replace_all(&script, "$1/");
     let file = scratch.write("postinst", &format!("{STUBS}{script}")).unwrap();
     let mut shell = Command::new("sh");
@@ -125,7 +125,8 @@ fn container_entrypoint_honors_consul_image_variables() {
     path.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap()));
     let path = std::env::join_paths(path).unwrap();
     let entrypoint = |arguments: &[&str]| {
-        let mut command = agent::consul_command(&root().join("packaging/container/entrypoint.sh"));
+        let mut command =
+            agent::consul_command(&project::path("packaging/container/entrypoint.sh"));
         command.args(arguments).env("PATH", &path);
         command.env("CONSUL_DATA_DIR", &data).env("CONSUL_CONFIG_DIR", &config);
         command
@@ -165,7 +166,8 @@ fn metric_names(dashboard: &str) -> BTreeSet<String> {
 
 #[test]
 fn dashboard_uses_only_exported_metrics() {
-    let dashboard = std::fs::read_to_string(root().join("packaging/grafana/peering.json")).unwrap();
+    let dashboard =
+        std::fs::read_to_string(project::path("packaging/grafana/peering.json")).unwrap();
     serde_json::from_str::<serde_json::Value>(&dashboard).unwrap();
     let metrics = metric_names(&dashboard);
     assert!(metrics.len() > 3, "{metrics:?}");
@@ -194,7 +196,8 @@ fn dashboard_uses_only_exported_metrics() {
 
 #[test]
 fn cluster_dashboard_and_alerts_use_only_metrics_that_a_leader_exports() {
-    let read = |name: &str| std::fs::read_to_string(root().join("packaging").join(name)).unwrap();
+    let read =
+        |name: &str| std::fs::read_to_string(project::path(format!("packaging/{name}"))).unwrap();
     let dashboard = read("grafana/cluster.json");
     serde_json::from_str::<serde_json::Value>(&dashboard).unwrap();
     // The test above covers the metrics of the peering dashboard.
@@ -223,7 +226,7 @@ fn alerts_select_exactly_the_codes_that_an_agent_exports() {
         r#"telemetry { prometheus_retention_time = "1h" disable_hostname = true }"#.to_owned();
     let agent = Agent::start(&scratch, spec).unwrap();
     let scrape = agent.request("GET", "/v1/agent/metrics?format=prometheus", "").unwrap().body;
-    let rules = std::fs::read_to_string(root().join("packaging/prometheus/alerts.yml")).unwrap();
+    let rules = std::fs::read_to_string(project::path("packaging/prometheus/alerts.yml")).unwrap();
     let label = Regex::new(r#"consul_doctor_findings\{code=~?"([^"]+)"\}"#).unwrap();
     let values = |text: &str| -> Vec<String> {
         label.captures_iter(text).map(|found| found[1].to_owned()).collect()
@@ -242,7 +245,7 @@ fn alerts_select_exactly_the_codes_that_an_agent_exports() {
 
 #[test]
 fn every_alert_has_a_rule_test_and_is_documented() {
-    let read = |path: &str| std::fs::read_to_string(root().join(path)).unwrap();
+    let read = |path: &str| std::fs::read_to_string(project::path(path)).unwrap();
     let rules = read("packaging/prometheus/alerts.yml");
     let tests = read("packaging/prometheus/alerts_test.yml");
     let page = read("docs/operations/monitoring.md");
@@ -257,7 +260,7 @@ fn every_alert_has_a_rule_test_and_is_documented() {
 
 #[test]
 fn image_has_numeric_user_health_tools_and_licenses() {
-    let containerfile = std::fs::read_to_string(root().join("packaging/Containerfile")).unwrap();
+    let containerfile = std::fs::read_to_string(project::path("packaging/Containerfile")).unwrap();
     for expected in ["\nUSER 100:1000\n", " curl jq ", "/LICENSE ", "/THIRD-PARTY-LICENSES "] {
         assert!(containerfile.contains(expected), "{expected}");
     }
@@ -271,6 +274,11 @@ fn version_reports_commit_and_its_date() {
     let revision = version["Revision"].as_str().unwrap();
     let mut git = Command::new("git");
     git.args(["log", "-1", "--format=%cd", "--date=format-local:%FT%TZ", revision]);
-    let date = git.env("TZ", "UTC").current_dir(root()).output().unwrap().stdout;
+    let date = git
+        .env("TZ", "UTC")
+        .current_dir(project::path("crates/shell/consul"))
+        .output()
+        .unwrap()
+        .stdout;
     assert_eq!(version["BuildDate"], String::from_utf8_lossy(&date).trim());
 }

@@ -7,7 +7,7 @@
 //! CONSUL_ORACLE=path/to/consul cargo test -p product-tests --test it regexps -- --ignored
 //! ```
 
-use std::{collections::BTreeSet, fs, path::PathBuf};
+use std::{collections::BTreeSet, fs};
 
 use product_tests::{
     agent::{Agent, AgentSpec},
@@ -120,7 +120,7 @@ fn evaluate_in_consul(consul: &Agent, pattern: &str, subjects: &[String]) -> Val
 #[test]
 #[ignore = "writes the recording"]
 fn record() {
-    let oracle = PathBuf::from(std::env::var_os("CONSUL_ORACLE").expect("CONSUL_ORACLE"));
+    let oracle = product_tests::binary::oracle();
     let scratch = Scratch::new("regexps").unwrap();
     // Disable Consul's check for unprintable characters in URLs, because some input strings contain
     // a newline and are used in request paths.
@@ -145,5 +145,5 @@ fn record() {
             json!([pattern, evaluate_in_consul(&consul, &pattern, &subjects)])
         ));
     }
-    fs::write(project::root().join(RECORDING_PATH), lines.concat()).unwrap();
+    fs::write(project::path(RECORDING_PATH), lines.concat()).unwrap();
 }

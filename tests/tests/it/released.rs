@@ -22,17 +22,18 @@ use fixed_ports::{PortLock, Side};
 const FORMAT_1: &str = "1-3a3cf76";
 const FORMAT_2: &str = "2-c70ea10";
 const FORMAT_3: &str = "3-31a8f01";
+const FORMAT_4: &str = "4-beb8d39f";
 
 /// Maximum time for an agent to sync its services and fetch its proxy configurations.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn every_sample_has_a_test() {
-    let entries = std::fs::read_dir(project::root().join("tests/data/released")).unwrap();
+    let entries = std::fs::read_dir(project::path("tests/data/released")).unwrap();
     let dirs = entries.map(Result::unwrap).filter(|entry| entry.path().is_dir());
     let mut names: Vec<_> = dirs.map(|entry| entry.file_name()).collect();
     names.sort();
-    assert_eq!(names, [FORMAT_1, FORMAT_2, FORMAT_3]);
+    assert_eq!(names, [FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4]);
 }
 
 #[test]
@@ -130,7 +131,7 @@ struct ReleaseSample {
 
 impl ReleaseSample {
     fn read(name: &str) -> Self {
-        let dir = project::root().join("tests/data/released").join(name);
+        let dir = project::path("tests/data/released").join(name);
         let read = |name| {
             let bytes = std::fs::read(dir.join(name)).ok()?;
             Some(serde_json::from_slice::<Value>(&bytes).unwrap())

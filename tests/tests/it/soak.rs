@@ -12,6 +12,7 @@ fn settings(seconds: u64) -> Settings {
 }
 
 #[test]
+#[ignore = "release: harness"]
 fn short_churn_leaks_nothing_and_converges() {
     let mut output = Vec::new();
     let report = soak::run(&settings(20), &mut output).unwrap();
@@ -39,6 +40,7 @@ fn short_churn_leaks_nothing_and_converges() {
 }
 
 #[test]
+#[ignore = "release: harness"]
 fn interrupted_run_reports_partial_results_and_fails() {
     let settings = settings(3600);
     settings.stop.set();

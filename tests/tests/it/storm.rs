@@ -29,6 +29,7 @@ fn acknowledged_writes_survive_sigkill() {
 }
 
 #[test]
+#[ignore = "release: harness"]
 fn checker_reports_missing_acknowledged_write() {
     let scratch = Scratch::new("storm-checker").unwrap();
     let mut agent =
@@ -66,6 +67,7 @@ fn checker_reports_missing_acknowledged_write() {
 }
 
 #[test]
+#[ignore = "release: harness"]
 fn deleting_raft_log_fails_the_run_and_names_lost_keys() {
     let mut storm = CrashTest::new(&settings(1)).unwrap();
     let mut output = Vec::new();
@@ -83,6 +85,7 @@ fn deleting_raft_log_fails_the_run_and_names_lost_keys() {
 }
 
 #[test]
+#[ignore = "release: repetitions"]
 fn peers_converge_after_kills_during_full_sync() {
     let mut output = Vec::new();
     let report = storm::run_peered(&settings(5), 40, &mut output).unwrap();
@@ -95,6 +98,7 @@ fn peers_converge_after_kills_during_full_sync() {
 }
 
 #[test]
+#[ignore = "release: harness"]
 fn comparison_detects_service_missing_on_importer() {
     let mut output = Vec::new();
     let storm = PeeredCrashTest::new(&settings(0), 8, &mut output).unwrap();

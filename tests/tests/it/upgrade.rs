@@ -9,8 +9,6 @@ mod calls;
 mod pool;
 mod writes;
 
-use std::path::PathBuf;
-
 use product_tests::agent::Role;
 use product_tests::cluster::WAIT_TIMEOUT;
 use product_tests::mesh::{self, ClusterSpec, MeshCluster, Service, ServiceSpec};
@@ -29,21 +27,20 @@ gossip_lan { probe_interval = "5s"  probe_timeout = "3s" }
 "#;
 
 #[test]
-#[ignore = "needs the last release; run cargo xtask test --upgrade"]
+#[ignore = "release: upgrade"]
 fn loses_nothing_when_the_acceptor_is_upgraded_first() {
     upgrade_both(mesh::peer);
 }
 
 #[test]
-#[ignore = "needs the last release; run cargo xtask test --upgrade"]
+#[ignore = "release: upgrade"]
 fn loses_nothing_when_the_dialer_is_upgraded_first() {
     upgrade_both(|first, second| mesh::peer(second, first));
 }
 
 fn upgrade_both(peer: fn(&MeshCluster, &MeshCluster)) {
     let scratch = Scratch::new("upgrade").unwrap();
-    let old = std::env::var_os(binary::LAST_RELEASE_ENV).expect("run cargo xtask test --upgrade");
-    let old = PathBuf::from(old);
+    let old = binary::last_release();
     let clusters = ["alpha", "beta"].map(|name| {
         let spec = ClusterSpec::new(name).with_binary(&old).with_hcl(SETTINGS);
         spec.with_acls().with_servers(3).with_client_agent().start(&scratch)

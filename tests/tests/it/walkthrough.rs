@@ -10,7 +10,7 @@ use product_tests::random::Random;
 use product_tests::walkthrough::{self, Failure, Outcome, Settings};
 
 fn read_page() -> String {
-    std::fs::read_to_string(project::root().join("docs/start/walkthrough.md"))
+    std::fs::read_to_string(project::path("docs/start/walkthrough.md"))
         .expect("the walkthrough should be readable")
 }
 

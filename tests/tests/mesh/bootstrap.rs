@@ -1,5 +1,5 @@
-//! `consul connect envoy` up to the start of Envoy, and `consul connect expose`. If `CONSUL_ORACLE`
-//! is set, Consul's command runs against the same agent and must have the same result.
+//! `consul connect envoy` up to the start of Envoy, and `consul connect expose`. Before a
+//! release, Consul's command runs against the same agent and must have the same result.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -108,7 +108,7 @@ fn generated_bootstraps_are_valid() {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn generated_bootstraps_are_valid_and_equal_consuls() {
     check_generated_bootstraps(Some(&product_tests::binary::oracle()));
 }

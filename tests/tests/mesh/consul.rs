@@ -1,5 +1,4 @@
-//! Calls and peering through mesh gateways, with Consul and its Envoys on the other side. The tests
-//! are skipped unless `CONSUL_ORACLE` names a Consul binary.
+//! Calls and peering through mesh gateways, with Consul and its Envoys on the other side.
 
 use std::process::Command;
 
@@ -145,25 +144,25 @@ fn peer_and_call(name: &str, proxy: Proxy, consul_dials: bool) {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn envoys_call_and_serve_a_consul_that_accepts() {
     peer_and_call("mesh-consul-accepts-envoy", Proxy::Envoy, false);
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn envoys_call_and_serve_a_consul_that_dials() {
     peer_and_call("mesh-consul-dials-envoy", Proxy::Envoy, true);
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn builtin_proxies_call_and_serve_a_consul_that_accepts() {
     peer_and_call("mesh-consul-accepts-builtin", Proxy::BuiltIn, false);
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn builtin_proxies_call_and_serve_a_consul_that_dials() {
     peer_and_call("mesh-consul-dials-builtin", Proxy::BuiltIn, true);
 }

@@ -285,7 +285,7 @@ fn one_server_without_acls_and_tls_returns_at_a_new_address() {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn consul_gives_the_same_responses() {
     check_bad_logins(&Servers::start(&binary::oracle(), 1, Some(Issuer::new())));
     drop(start_without_acls_and_tls(&binary::oracle()));
@@ -298,7 +298,7 @@ mod ecosystem {
 
     /// Too slow for the gate: balancing moves only streams that are three minutes old.
     #[test]
-    #[ignore = "run by `cargo xtask test --ecosystem`"]
+    #[ignore = "release: ecosystem"]
     fn no_call_fails_while_balancing_moves_a_stream() {
         let Some(consul) = prepare() else { return };
         let servers = Servers::start(&consul, 3, None);

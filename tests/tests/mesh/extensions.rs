@@ -278,7 +278,7 @@ fn envoy_applies_every_extension() {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn consul_applies_the_extensions_in_the_same_way() {
     let scratch = Scratch::new("extensions-consul").unwrap();
     let spec = ClusterSpec::new("dc1").with_binary(&product_tests::binary::oracle());

@@ -32,7 +32,7 @@ fn trace_agrees_with_calls_after_a_few_changes() {
 }
 
 #[test]
-#[ignore = "takes minutes; run cargo xtask changes"]
+#[ignore = "release: changes"]
 fn trace_agrees_with_calls_within_ten_seconds() {
     let setting =
         |name, default: u64| std::env::var(name).map_or(default, |it| it.parse().unwrap());

@@ -30,7 +30,7 @@ fn sidecars_and_terminating_gateways_agree_for_local_callers_and_peers() {
 
 /// The default is to deny, because Consul otherwise ignores the JWTs of intentions that allow.
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn consul_gives_the_same_verdicts_except_for_listed_differences() {
     let scratch = Scratch::new("jwt-oracle").unwrap();
     let oracle = product_tests::binary::oracle();

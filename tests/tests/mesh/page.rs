@@ -8,7 +8,7 @@ use product_tests::walkthrough::{self, Settings};
 
 /// Reads a page by its path in the repository.
 pub(crate) fn read(path: &str) -> String {
-    std::fs::read_to_string(project::root().join(path)).unwrap()
+    std::fs::read_to_string(project::path(path)).unwrap()
 }
 
 /// Asserts that every command produces the output shown, and returns the number of commands.

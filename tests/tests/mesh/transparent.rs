@@ -191,7 +191,7 @@ fn rules_are_replaced_atomically() {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn rules_are_replaced_atomically_and_equal_consuls() {
     check_rule_replacement(Some(&binary::oracle()));
 }

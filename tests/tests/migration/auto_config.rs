@@ -243,7 +243,7 @@ fn client_needs_its_intro_token_only_without_valid_credentials() {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn either_program_continues_from_the_others_response() {
     for [first, second] in [[binary::oracle(), ours()], [ours(), binary::oracle()]] {
         let fixture = Fixture::start();

@@ -37,7 +37,7 @@ fn cannot_run_without_a_token_or_on_proconsul() {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn consul_cluster_is_ready_only_when_everything_was_read() {
     let scratch = Scratch::new("check").unwrap();
     let spec = ClusterSpec::new("east").with_binary(&binary::oracle()).with_servers(3).with_acls();

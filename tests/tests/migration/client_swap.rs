@@ -47,7 +47,7 @@ fn checks_have_the_catalogs_status_until_their_first_result_after_consul() {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn consul_continues_from_the_data_directory() {
     let scratch = Scratch::new("back-to-consul").unwrap();
     let spec = AgentSpec::new(&binary::path(Build::Plain).unwrap(), "client", "dc1");

@@ -51,7 +51,9 @@ struct Run {
 
 impl Script {
     fn load(name: &str, hcl: &str) -> Self {
-        let text = fs::read_to_string(format!("data/consul-agent-mesh/{name}.txt")).unwrap();
+        let text =
+            fs::read_to_string(project::path(format!("tests/data/consul-agent-mesh/{name}.txt")))
+                .unwrap();
         let text = text.replace("\n  ", " ");
         let steps = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
         let spec = |node, datacenter| AgentSpec {
@@ -195,25 +197,25 @@ fn compare_with_consuls_server(name: &str) {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn envoys_get_the_same_configuration_as_from_consuls_server() {
     compare_with_consuls_server("proxies");
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn requests_get_the_same_responses_as_from_consuls_server() {
     compare_with_consuls_server("api");
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn envoy_denies_the_calls_that_the_servers_deny() {
     Script::load("denials", "").run(&binary::path(Build::Plain).unwrap());
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn a_jwt_is_required_whatever_the_agents_default_policy_is() {
     for (policy, status) in [("deny", "200"), ("allow", "403")] {
         let mut script = Script::load("jwt", ACLS);

@@ -46,13 +46,13 @@ fn proconsul_restores_the_export() {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn consul_restores_the_export_of_a_dialer() {
     restore_into(&binary::oracle(), true);
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn consul_restores_the_export_of_an_acceptor() {
     restore_into(&binary::oracle(), false);
 }

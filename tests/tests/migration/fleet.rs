@@ -45,7 +45,7 @@ fn guide_has_the_sections_that_the_fleet_runs() {
 }
 
 #[test]
-#[ignore = "takes minutes and needs Consul; run `cargo xtask fleet`"]
+#[ignore = "release: fleet"]
 fn migrates_and_rolls_back_under_load() {
     namespace::isolate_unprivileged(|| {
         let hosts = Hosts::start();

@@ -124,7 +124,7 @@ fn host_based_node_id_is_stable_but_never_replaces_a_stored_one() {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn host_based_node_id_equals_consuls() {
     let scratch = Scratch::new("host-id-consul").unwrap();
     let [ours, consul] = ["a", "b"].map(|node| spec(node, "disable_host_node_id = false"));

@@ -6,8 +6,7 @@ use product_tests::{
     agent::{Agent, Role, consul_command},
     binary::{self, Build},
     cluster::{Datacenter, FAST_TIMERS},
-    dns, http, ports,
-    project::root,
+    dns, http, ports, project,
     scratch::Scratch,
 };
 use serde_json::{Value, json};
@@ -71,7 +70,7 @@ fn expect_exit(output: Output, code: i32, text: &str) {
 }
 
 fn restore(agent: &Agent) -> Output {
-    agent.cli(&["snapshot", "restore", root().join(RECORDED).to_str().unwrap()]).unwrap()
+    agent.cli(&["snapshot", "restore", project::path(RECORDED).to_str().unwrap()]).unwrap()
 }
 
 fn import(cluster: &Datacenter, node: &str, file: &Path) -> Output {
@@ -121,9 +120,9 @@ fn standby_serves_nothing_until_a_restore_with_the_management_token() {
     expect_exit(restore(cluster.agent(node)), 0, "");
     expect(cluster.agent(node), "PUT /v1/kv/since", 200, "true");
     cluster.kill(node);
-    expect_exit(import(&cluster, node, &root().join(RECORDED)), 1, "snapshot restore");
+    expect_exit(import(&cluster, node, &project::path(RECORDED)), 1, "snapshot restore");
     // A file that was left behind must not replace later writes.
-    fs::copy(root().join(RECORDED), data.join("import.snap")).unwrap();
+    fs::copy(project::path(RECORDED), data.join("import.snap")).unwrap();
     cluster.launch(node);
     let entries = cluster.leader().request_json("GET", "/v1/kv/since", "").unwrap();
     assert!(entries[0]["CreateIndex"].as_u64() > Some(151), "{entries}");
@@ -138,7 +137,7 @@ fn import_file_of_a_single_server_is_used_only_with_its_fence() {
     let spec = cluster.specs.get_mut(node).unwrap();
     (spec.role, spec.join_ports) = (Role::Bootstrap, Vec::new());
     plant_consul_data(&cluster);
-    expect_exit(import(&cluster, node, &root().join(RECORDED)), 0, "");
+    expect_exit(import(&cluster, node, &project::path(RECORDED)), 0, "");
     let (fence, data) = (scratch.path("fence"), cluster.data_dir(node));
     std::os::unix::fs::symlink(&fence, data.join("import.fence")).unwrap();
     cluster.launch(node);
@@ -169,9 +168,9 @@ fn failed_attempt_puts_consuls_data_back_and_import_files_form_one_cluster() {
     });
 
     SERVERS.iter().for_each(|node| cluster.kill(node));
-    expect_exit(import(&cluster, first, &root().join("Cargo.toml")), 1, "not a snapshot");
+    expect_exit(import(&cluster, first, &project::path("Cargo.toml")), 1, "not a snapshot");
     for node in [first, second] {
-        expect_exit(import(&cluster, node, &root().join(RECORDED)), 0, "");
+        expect_exit(import(&cluster, node, &project::path(RECORDED)), 0, "");
     }
     cluster.launch_all();
     cluster.wait_for_voters(3);

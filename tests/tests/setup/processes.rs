@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 
 use product_tests::hosts::{self, Host};
-use product_tests::project::root;
+use product_tests::project;
 use serde_json::{Value, json};
 
 use crate::connect_run::assert_contains;
@@ -122,7 +122,7 @@ fn starts_the_packaged_units_with_a_mock_systemctl() {
     hosts::test(|network| {
         let [host] = network.hosts(["server"]);
         host.write("bin/systemctl", SYSTEMCTL);
-        host.ok(&format!("PACKAGE='{}'\n{INSTALL}", root().join("packaging/linux").display()));
+        host.ok(&format!("PACKAGE='{}'\n{INSTALL}", project::path("packaging/linux").display()));
         let init = "PATH=~/bin:$PATH consul cluster init -gateway 10.0.0.1";
         host.ok("mkdir elsewhere && ln -s ~/elsewhere /opt/consul/agent-tls");
         assert_contains(&host.fails(init), &["agent-tls"]);

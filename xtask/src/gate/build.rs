@@ -15,13 +15,24 @@ pub(super) struct Suite {
     pub(super) package: String,
     /// `lib`, or the name of the binary or integration test.
     pub(super) target: String,
+    /// The last part of `package` with `target`, such as `model/lib`.
+    pub(super) name: String,
     pub(super) executable: PathBuf,
+    /// The package's own programs, whose paths cargo compiles into an integration test.
+    pub(super) programs: Vec<PathBuf>,
+}
+
+impl Suite {
+    pub(super) fn new(package: &str, target: &str, executable: PathBuf) -> Self {
+        let name = format!("{}/{target}", package.rsplit('/').next().unwrap_or(package));
+        let (package, target) = (package.to_owned(), target.to_owned());
+        Self { package, target, name, executable, programs: Vec::new() }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Artifacts {
-    /// The `consul` binary. It is built with failpoints, because the dev-dependencies of the `raft`
-    /// crate enable that feature.
+    /// The `consul` binary. It has failpoints, which the `test-features` crate enables.
     pub(super) consul: PathBuf,
     pub(super) suites: Vec<Suite>,
 }
@@ -48,21 +59,33 @@ pub(super) fn run(root: &Path) -> Result<Artifacts, String> {
 
 /// Extracts the built executables from cargo's JSON messages (one object per line).
 fn parse_artifacts(messages: &str, root: &Path) -> Result<Artifacts, String> {
-    let (mut consul, mut suites) = (None, Vec::new());
+    let (mut consul, mut suites, mut programs) = (None, Vec::new(), Vec::new());
     for message in messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
         let Some(executable) = message["executable"].as_str().map(PathBuf::from) else { continue };
         let name = message["target"]["name"].as_str().unwrap_or_default();
+        let kind = &message["target"]["kind"][0];
+        let manifest = Path::new(message["manifest_path"].as_str().unwrap_or_default());
+        let package = manifest.parent().and_then(|folder| folder.strip_prefix(root).ok());
+        let package = package.ok_or_else(|| format!("{name} is not in {}", root.display()))?;
+        let package = package.display().to_string();
         if message["profile"]["test"] == true {
-            let manifest = Path::new(message["manifest_path"].as_str().unwrap_or_default());
-            let package = manifest.parent().and_then(|folder| folder.strip_prefix(root).ok());
-            let package = package.ok_or_else(|| format!("{name} is not in {}", root.display()))?;
-            let target = if message["target"]["kind"][0] == "lib" { "lib" } else { name };
-            let (package, target) = (package.display().to_string(), target.to_owned());
-            suites.push(Suite { package, target, executable });
-        } else if name == "consul" {
-            consul = Some(executable);
+            let target = if kind == "lib" { "lib" } else { name };
+            suites.push((Suite::new(&package, target, executable), kind == "test"));
+        } else if kind == "bin" {
+            consul = consul.or_else(|| (name == "consul").then(|| executable.clone()));
+            programs.push((package, executable));
         }
     }
+    // Cargo reports the targets in the order in which they finish.
+    programs.sort();
+    suites.sort_by_key(|(suite, _)| suite.name.clone());
+    let add_programs = |(mut suite, is_integration): (Suite, bool)| {
+        let own =
+            programs.iter().filter(|(package, _)| is_integration && *package == suite.package);
+        suite.programs = own.map(|(_, program)| program.clone()).collect();
+        suite
+    };
+    let suites = suites.into_iter().map(add_programs).collect();
     Ok(Artifacts { consul: consul.ok_or("cargo did not build the consul binary")?, suites })
 }
 
@@ -85,13 +108,11 @@ mod tests {
             message("model", "lib", true, Some("/t/model-1")),
             message("consul", "bin", false, Some("/t/consul")),
             message("consul", "bin", true, Some("/t/consul-2")),
+            message("docs", "test", true, Some("/t/docs-3")),
         ];
-        let suite = |target: &str, executable: &str| Suite {
-            package: "c".to_owned(),
-            target: target.to_owned(),
-            executable: executable.into(),
-        };
-        let suites = vec![suite("lib", "/t/model-1"), suite("consul", "/t/consul-2")];
+        let suite = |target, executable: &str| Suite::new("c", target, executable.into());
+        let docs = Suite { programs: vec!["/t/consul".into()], ..suite("docs", "/t/docs-3") };
+        let suites = vec![suite("consul", "/t/consul-2"), docs, suite("lib", "/t/model-1")];
         let found = parse_artifacts(&messages.join("\n"), Path::new("/p"));
         assert_eq!(found, Ok(Artifacts { consul: "/t/consul".into(), suites }));
         assert!(parse_artifacts(&messages[1], Path::new("/p")).is_err());

@@ -4,24 +4,23 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Command;
 
-use super::build::Suite;
-use crate::tidy::{files, mask};
+use super::catalog::Test;
+use crate::tidy::files::SourceFile;
+use crate::tidy::mask;
+
+/// The names of a package's test functions, by the package's directory.
+type Listings<'a> = BTreeMap<&'a str, Vec<&'a str>>;
 
 /// Fails if a test function in a package's sources is missing from that package's test binaries.
-/// Returns the total number of tests in the binaries.
-pub(super) fn check(root: &Path, suites: &[Suite]) -> Result<usize, String> {
-    let mut listings: BTreeMap<&str, String> = BTreeMap::new();
-    for suite in suites {
-        let output = Command::new(&suite.executable).args(["--list", "--format=terse"]).output();
-        let output = output.map_err(|e| format!("{}: {e}", suite.executable.display()))?;
-        *listings.entry(&suite.package).or_default() += &String::from_utf8_lossy(&output.stdout);
+pub(super) fn check(sources: &[SourceFile], catalog: &[Test]) -> Result<(), String> {
+    let mut listings = Listings::new();
+    for test in catalog {
+        listings.entry(&test.suite.package).or_default().extend(test.name.rsplit("::").next());
     }
-    let sources = files::read_all(root)?;
-    let sources = sources.iter().filter(|file| file.is_rust());
-    match find_missing_tests(sources.map(|file| (&*file.path, &*file.text)), &listings).as_slice() {
-        [] => Ok(listings.values().map(|listing| listed_test_names(listing).count()).sum()),
+    let sources = sources.iter().filter(|file| file.is_rust() && file.text.contains("test"));
+    match find_missing_tests(sources.map(|file| (&*file.path, &*file.text)), listings).as_slice() {
+        [] => Ok(()),
         missing => Err(format!(
             "{}\n\nThese tests are not compiled into any test binary; check their `cfg` and \
              `mod` lines.",
@@ -34,15 +33,12 @@ pub(super) fn check(root: &Path, suites: &[Suite]) -> Result<usize, String> {
 /// its package's listing.
 fn find_missing_tests<'a>(
     sources: impl Iterator<Item = (&'a str, &'a str)>,
-    listings: &BTreeMap<&str, String>,
+    mut unmatched: Listings<'_>,
 ) -> Vec<String> {
-    let mut unmatched: BTreeMap<&str, Vec<&str>> = listings
-        .iter()
-        .map(|(package, listing)| (*package, listed_test_names(listing).collect()))
-        .collect();
     let mut missing = Vec::new();
     for (path, text) in sources {
-        let package = listings.keys().rfind(|package| Path::new(path).starts_with(package));
+        let package =
+            unmatched.keys().copied().rfind(|package| Path::new(path).starts_with(package));
         for name in declared_test_names(&mask::mask(text)) {
             let names = package.and_then(|package| unmatched.get_mut(package));
             let matched = names.and_then(|names| {
@@ -57,11 +53,6 @@ fn find_missing_tests<'a>(
         }
     }
     missing
-}
-
-/// Yields the test function names in the output of `--list`.
-fn listed_test_names(listing: &str) -> impl Iterator<Item = &str> {
-    listing.lines().filter_map(|line| line.strip_suffix(": test")?.rsplit("::").next())
 }
 
 /// Yields the names of functions with a test attribute, except macro-generated names (`fn $name`).
@@ -80,7 +71,7 @@ mod tests {
 
     #[test]
     fn reports_uncompiled_test_despite_duplicate_name() {
-        let listings = BTreeMap::from([("a", "m::one: test\ntwo: test\n".to_owned())]);
+        let listings = BTreeMap::from([("a", vec!["one", "two"])]);
         let sources = [
             ("a/src/m.rs", "#[test]\nfn one() {}\n// #[test] fn comment()\n#[test] fn $name() {}"),
             ("a/tests/it.rs", "#[tokio::test(start_paused = true)]\nasync fn two() {}"),
@@ -88,6 +79,6 @@ mod tests {
             ("ab/src/lib.rs", "#[test]\nfn two() {}"),
         ];
         let expected = ["a/tests/gated.rs: one", "ab/src/lib.rs: two"];
-        assert_eq!(find_missing_tests(sources.into_iter(), &listings), expected);
+        assert_eq!(find_missing_tests(sources.into_iter(), listings), expected);
     }
 }

@@ -1,27 +1,19 @@
-//! `cargo xtask test --upgrade`: a rolling upgrade from the last release to this build.
+//! Builds the last release, from which the upgrade tests start.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use product_tests::binary::{self, BINARY_ENV, LAST_RELEASE_ENV};
-use product_tests::project::root;
+use product_tests::binary::{self, LAST_RELEASE_ENV};
+use product_tests::project;
 
-use super::build;
 use crate::step::{self, execute};
 
-/// The commit of the last release, 0.3.0.
-const LAST_RELEASE: &str = "31a8f0129867d1552d44668dfac26f9d0657cfb3";
+/// The commit of the last release, 0.4.0.
+const LAST_RELEASE: &str = "beb8d39f35ade5b78658c523109418d54929b0cd";
 
-pub(super) fn run() -> Result<(), String> {
-    let old = binary::path_from_env(LAST_RELEASE_ENV).unwrap_or_else(|| {
-        step::run_timed("build the last release", || build_commit(&root(), LAST_RELEASE))
-    })?;
-    let artifacts = step::run_timed("build", || build::run(&root()))?;
-    let mut test = artifacts.end_to_end_command("it")?;
-    test.args(["--ignored", "--test-threads=1", "upgrade::loses_nothing", "oversized_export::"]);
-    test.env(LAST_RELEASE_ENV, old);
-    test.env(BINARY_ENV, binary::stash_binary(&artifacts.consul, "upgrade")?);
-    step::run_timed("rolling upgrade", || execute(&mut test))
+pub(super) fn last_release() -> Result<PathBuf, String> {
+    binary::path_from_env(LAST_RELEASE_ENV)
+        .unwrap_or_else(|| build_commit(&project::root(), LAST_RELEASE))
 }
 
 /// Returns an unoptimized binary of `commit`, which is cached in `target/releases/`.
@@ -56,7 +48,7 @@ mod tests {
 
     #[test]
     fn last_release_is_the_one_with_the_newest_data_sample() {
-        let entries = std::fs::read_dir(root().join("tests/data/released")).unwrap();
+        let entries = std::fs::read_dir(project::path("tests/data/released")).unwrap();
         let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
         let samples = names.filter_map(|name| {
             let (number, commit) = name.split_once('-')?;

@@ -1,6 +1,6 @@
 //! The files shipped with the binary, and their paths in the `.deb` and the `.tar.gz`.
 
-use std::path::Path;
+use product_tests::project;
 
 use super::tarball::{self, Member};
 
@@ -69,25 +69,24 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    /// Reads the files from the project directory `root`.
-    pub(super) fn read(root: &Path) -> Result<Self, String> {
+    pub(super) fn read() -> Result<Self, String> {
         let mut contents = Self::default();
         // Debian ships the licence text itself and requires a copyright file that refers to it.
-        let copyright = read(root, "packaging/debian/copyright")?;
+        let copyright = read("packaging/debian/copyright")?;
         contents.deb_files.push(Member::new("usr/share/doc/proconsul/copyright", 0o644, copyright));
-        contents.tarball_files.push(Member::new("LICENSE", 0o644, read(root, "LICENSE")?));
+        contents.tarball_files.push(Member::new("LICENSE", 0o644, read("LICENSE")?));
         for (source, installed, unpacked) in FILES {
-            contents.add(installed, unpacked, 0o644, &read(root, source)?);
+            contents.add(installed, unpacked, 0o644, &read(source)?);
         }
         // Debian Policy 12.7 requires a compressed changelog.
-        let changelog = tarball::gzip(&read(root, "CHANGELOG.md")?)
+        let changelog = tarball::gzip(&read("CHANGELOG.md")?)
             .map_err(|e| format!("cannot compress the changelog: {e}"))?;
         let path = "usr/share/doc/proconsul/changelog.gz";
         contents.deb_files.push(Member::new(path, 0o644, changelog));
         // Keep the directory layout of `docs`, so that relative links work in both archives.
-        for page in list_doc_files(root, "docs")? {
+        for page in list_doc_files("docs")? {
             let installed = format!("usr/share/doc/proconsul/{page}");
-            contents.add(&installed, &page, 0o644, &read(root, &page)?);
+            contents.add(&installed, &page, 0o644, &read(&page)?);
         }
         Ok(contents)
     }
@@ -98,21 +97,21 @@ impl Contents {
     }
 }
 
-/// Reads the file `name`, relative to the project directory `root`.
-pub(super) fn read(root: &Path, name: &str) -> Result<Vec<u8>, String> {
-    std::fs::read(root.join(name)).map_err(|e| format!("{name}: {e}"))
+/// Reads the file `name`, relative to the project root.
+pub(super) fn read(name: &str) -> Result<Vec<u8>, String> {
+    std::fs::read(project::path(name)).map_err(|e| format!("{name}: {e}"))
 }
 
-/// Lists the Markdown and PNG files under `directory`, recursively. Paths are relative to `root`,
-/// and sorted for reproducibility.
-fn list_doc_files(root: &Path, directory: &str) -> Result<Vec<String>, String> {
+/// Lists the Markdown and PNG files under `directory`, recursively. Paths are relative to the
+/// project root, and sorted for reproducibility.
+fn list_doc_files(directory: &str) -> Result<Vec<String>, String> {
     let failed = |e: std::io::Error| format!("{directory}: {e}");
     let mut files = Vec::new();
-    for entry in std::fs::read_dir(root.join(directory)).map_err(failed)? {
+    for entry in std::fs::read_dir(project::path(directory)).map_err(failed)? {
         let entry = entry.map_err(failed)?;
         let path = format!("{directory}/{}", entry.file_name().to_string_lossy());
         if entry.file_type().map_err(failed)?.is_dir() {
-            files.extend(list_doc_files(root, &path)?);
+            files.extend(list_doc_files(&path)?);
         } else if path.ends_with(".md") || path.ends_with(".png") {
             files.push(path);
         }

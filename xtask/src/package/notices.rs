@@ -28,12 +28,12 @@ pub(super) fn collect(machine: &str) -> Result<String, String> {
     }
     let metadata = serde_json::from_slice(&output.stdout)
         .map_err(|e| format!("cargo metadata returned invalid JSON: {e}"))?;
-    let apache = super::contents::read(&root(), "LICENSE")?;
+    let apache = super::contents::read("LICENSE")?;
     let packages = linked_packages(&metadata, "consul").into_iter().map(Package::read);
     let packages = packages.collect::<Result<Vec<_>, String>>()?;
     let texts = group_by_licence_text(&packages, String::from_utf8_lossy(&apache).trim())?;
     // Credits the code that is part of this repository, and so of no package.
-    let notice = super::contents::read(&root(), "NOTICE")?;
+    let notice = super::contents::read("NOTICE")?;
     Ok(format!("{}\n{}", render_document(&texts), String::from_utf8_lossy(&notice)))
 }
 

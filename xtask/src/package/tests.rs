@@ -22,8 +22,8 @@ fn sample_release() -> Release {
 }
 
 fn build_sample_archives() -> [(String, Vec<u8>); 2] {
-    let contents = Contents::read(&root()).unwrap();
-    build_archives(&sample_release(), b"the binary", contents, &root()).unwrap()
+    let contents = Contents::read().unwrap();
+    build_archives(&sample_release(), b"the binary", contents).unwrap()
 }
 
 fn unpack(tar_gz: &[u8]) -> Files {
@@ -92,7 +92,10 @@ fn deb_uses_consul_paths_and_root_ownership() {
     let mut changelog = String::new();
     let compressed = files["usr/share/doc/proconsul/changelog.gz"].3.as_deref().unwrap();
     GzDecoder::new(compressed).read_to_string(&mut changelog).unwrap();
-    assert_eq!(changelog, std::fs::read_to_string(root().join("CHANGELOG.md")).unwrap());
+    assert_eq!(
+        changelog,
+        std::fs::read_to_string(product_tests::project::path("CHANGELOG.md")).unwrap()
+    );
     // The package must not ship files under /etc or /opt, because upgrades would overwrite the
     // user's edits.
     assert!(!files.keys().any(|path| path.starts_with("etc") || path.starts_with("opt")));

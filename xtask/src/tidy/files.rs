@@ -42,28 +42,40 @@ impl SourceFile {
     }
 }
 
-/// Reads all tracked text files, and untracked ones that are not ignored.
-pub(crate) fn read_all(root: &Path) -> Result<Vec<SourceFile>, String> {
+/// Lists all tracked files, and untracked ones that are not ignored.
+pub(crate) fn list_paths(root: &Path) -> Result<Vec<String>, String> {
+    list_with_git(root, &["ls-files", "-z", "--cached", "--others", "--exclude-standard"])
+}
+
+/// Lists the files that are new or differ from the last commit.
+pub(crate) fn list_edited(root: &Path) -> Result<Vec<String>, String> {
+    let new = list_with_git(root, &["ls-files", "-z", "--others", "--exclude-standard"])?;
+    Ok([new, list_with_git(root, &["diff", "-z", "--name-only", "HEAD"])?].concat())
+}
+
+fn list_with_git(root: &Path, arguments: &[&str]) -> Result<Vec<String>, String> {
     let output = Command::new("git")
-        .args(["-c", "safe.directory=*", "ls-files", "-z", "--cached", "--others"])
-        .arg("--exclude-standard")
+        .args(["-c", "safe.directory=*"])
+        .args(arguments)
         .current_dir(root)
         .output()
         .map_err(|e| format!("tidy: cannot run git: {e}"))?;
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr);
-        return Err(format!(
-            "tidy: git ls-files failed (it needs a git checkout): {}",
-            stderr.trim()
-        ));
+        return Err(format!("tidy: git failed (it needs a git checkout): {}", stderr.trim()));
     }
     let listing = String::from_utf8_lossy(&output.stdout).into_owned();
     let paths: BTreeSet<&str> = listing.split('\0').filter(|path| !path.is_empty()).collect();
+    Ok(paths.into_iter().map(str::to_owned).collect())
+}
+
+/// Reads the text files among [`list_paths`].
+pub(crate) fn read_all(root: &Path) -> Result<Vec<SourceFile>, String> {
     let mut files = Vec::new();
-    for path in paths {
+    for path in list_paths(root)? {
         // Skip tracked files that were deleted, and binary files.
-        if let Ok(text) = std::fs::read_to_string(root.join(path)) {
-            files.push(SourceFile { path: path.to_owned(), text });
+        if let Ok(text) = std::fs::read_to_string(root.join(&path)) {
+            files.push(SourceFile { path, text });
         }
     }
     Ok(files)

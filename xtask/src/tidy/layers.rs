@@ -185,8 +185,10 @@ const LAYERS: &[(&str, &[&str])] = &[
             "cli",
         ],
     ),
-    ("product-tests", &[]),
-    ("recordings", &[]),
+    ("project", &[]),
+    ("test-features", &[]),
+    ("product-tests", &["project"]),
+    ("recordings", &["project"]),
     (
         "fuzz",
         &[

@@ -4,7 +4,6 @@
 
 use std::{collections::BTreeSet, fs, path::Path};
 
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 const REPORTING_CRATES: [&str; 4] =
     ["pure/troubleshoot", "shell/agent", "shell/cli", "shell/server"];
 const MANUAL_PAGES: [&str; 3] = ["monitoring.md", "proxy-status.md", "troubleshooting.md"];
@@ -46,7 +45,7 @@ fn collect_reported(path: &Path, codes: &mut BTreeSet<String>) {
 fn sources_report_exactly_the_declared_codes() {
     let mut reported = BTreeSet::new();
     for name in REPORTING_CRATES {
-        collect_reported(Path::new(&format!("{ROOT}/crates/{name}/src")), &mut reported);
+        collect_reported(&project::path(format!("crates/{name}/src")), &mut reported);
     }
     let differences = &reported ^ &declared();
     assert!(differences.is_empty(), "declare new codes, and keep released ones: {differences:?}");
@@ -55,7 +54,7 @@ fn sources_report_exactly_the_declared_codes() {
 #[test]
 fn manual_lists_only_declared_codes() {
     for page in MANUAL_PAGES {
-        let text = fs::read_to_string(format!("{ROOT}/docs/operations/{page}")).unwrap();
+        let text = fs::read_to_string(project::path(format!("docs/operations/{page}"))).unwrap();
         let first_cells =
             text.lines().filter_map(|line| line.strip_prefix("| `")?.split('|').next());
         let codes = first_cells.flat_map(|cell| cell.split('`')).filter(|text| is_code(text));

@@ -50,14 +50,14 @@ fn signing_keeps_its_released_format() {
 }
 
 #[test]
-fn joining_gets_a_released_format() {
+fn joining_keeps_its_released_format() {
     use model::join::{JoinRequest, JoinResponse};
     use server::{AutoConfigure, AutoConfigured};
 
-    use crate::test_recordings::check_unreleased;
+    use crate::test_recordings::check_message;
 
-    check_unreleased::<JoinRequest>(rpc::JOIN_METHOD, "request");
-    check_unreleased::<JoinResponse>(rpc::JOIN_METHOD, "response");
-    check_unreleased::<AutoConfigure>(rpc::AUTO_CONFIG_METHOD, "request");
-    check_unreleased::<Result<AutoConfigured, String>>(rpc::AUTO_CONFIG_METHOD, "response");
+    check_message::<JoinRequest>(rpc::JOIN_METHOD, "request");
+    check_message::<JoinResponse>(rpc::JOIN_METHOD, "response");
+    check_message::<AutoConfigure>(rpc::AUTO_CONFIG_METHOD, "request");
+    check_message::<Result<AutoConfigured, String>>(rpc::AUTO_CONFIG_METHOD, "response");
 }

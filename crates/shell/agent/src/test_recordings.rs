@@ -17,8 +17,7 @@ pub(crate) fn check_message<T: Serialize + DeserializeOwned>(method: &str, part:
     recordings::check(&format!("{method}.{part}"), Format::MessagePack, write::<T>, reencode::<T>);
 }
 
-/// Checks a message that the next release will record.
-pub(crate) fn check_unreleased<T: Serialize + DeserializeOwned>(method: &str, part: &str) {
-    let name = format!("{method}.{part}");
-    recordings::check_unreleased(&name, Format::MessagePack, write::<T>, reencode::<T>);
+/// Like [`check_message`], for a message in JSON.
+pub(crate) fn check_json<T: Serialize + DeserializeOwned>(method: &str, part: &str) {
+    recordings::check_json::<T>(&format!("{method}.{part}"));
 }

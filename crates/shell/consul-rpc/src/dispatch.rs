@@ -309,7 +309,7 @@ mod tests {
         let msgpack = METHODS.iter().copied().flatten().map(|it| it.name.to_owned());
         let grpc = GRPC_METHODS.iter().copied().flatten().map(|it| it.name[1..].replace('/', "."));
         let mut served: Vec<String> = msgpack.chain(grpc).collect();
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/consul-agents.md");
+        let path = project::path("docs/reference/consul-agents.md");
         let page = std::fs::read_to_string(path).unwrap();
         let (_, tables) = page.split_once("## Methods").unwrap();
         let mut listed = Vec::new();

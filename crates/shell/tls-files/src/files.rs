@@ -319,7 +319,7 @@ mod tests {
 
     #[test]
     fn version_1_certificate_stops_only_a_server_that_needs_other_servers() {
-        let pem = concat!(env!("CARGO_MANIFEST_DIR"), "/../pki/tests/data/version-1.pem");
+        let pem = project::path("crates/shell/pki/tests/data/version-1.pem");
         let read = |servers: u32, verifies: bool| {
             let hcl = format!(
                 "server = true bootstrap_expect = {servers} tls {{ defaults {{ ca_file = {pem:?} \

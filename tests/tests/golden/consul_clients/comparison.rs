@@ -29,7 +29,8 @@ const MAX_FAILED_RETRY_TIME: Duration = Duration::from_secs(30);
 const UNORDERED: [&str; 4] = ["/v1/acl/", "/v1/session/", "/v1/query", "/v1/agent/members"];
 
 pub(super) fn read_data(file: &str) -> String {
-    std::fs::read_to_string(format!("data/golden/consul-clients/{file}")).unwrap()
+    std::fs::read_to_string(project::path(format!("tests/data/golden/consul-clients/{file}")))
+        .unwrap()
 }
 
 /// Two clusters, each with one server and one of Consul's client agents.

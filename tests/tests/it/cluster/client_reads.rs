@@ -102,7 +102,7 @@ fn blocked_readers_and_live_pages_survive_the_loss_of_each_server() {
 /// The sample of a released version has rows of every kind, and lists the paths that read them.
 #[test]
 fn responses_equal_those_of_a_server_and_the_rate_limit_applies() {
-    let sample = project::root().join("tests/data/released/2-c70ea10");
+    let sample = project::path("tests/data/released/2-c70ea10");
     let read_json =
         |name| serde_json::from_slice::<Value>(&fs::read(sample.join(name)).unwrap()).unwrap();
     let scratch = Scratch::new("client-parity").unwrap();

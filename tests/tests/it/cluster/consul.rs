@@ -1,5 +1,4 @@
-//! Clusters that are peered with Consul or share a gossip pool with it. The tests are skipped
-//! unless `CONSUL_ORACLE` names a Consul binary.
+//! Clusters that are peered with Consul or share a gossip pool with it.
 //!
 //! `CONSUL_ORACLE_SECONDS` sets the time for which a shared pool is watched for suspicions (20).
 
@@ -145,7 +144,7 @@ fn assert_peering_survives_elections(mut sides: [Side; 2]) {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn peering_dialed_by_proconsul_survives_elections() {
     let oracle = binary::oracle();
     let scratch = Scratch::new("cluster-dials-consul").unwrap();
@@ -154,7 +153,7 @@ fn peering_dialed_by_proconsul_survives_elections() {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn peering_dialed_by_consul_survives_elections() {
     let oracle = binary::oracle();
     let scratch = Scratch::new("cluster-consul-dials").unwrap();
@@ -188,7 +187,7 @@ fn find_suspicion(agent: &Agent) -> Option<String> {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn consul_clients_stay_in_the_pool_and_are_served() {
     let oracle = binary::oracle();
     let seconds = std::env::var("CONSUL_ORACLE_SECONDS").map_or(20, |text| text.parse().unwrap());
@@ -249,7 +248,7 @@ fn raft_addresses(agent: &Agent) -> Result<BTreeSet<String>, String> {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn consul_server_never_enters_the_quorum() {
     const SERVERS: [&str; 3] = ["dc1-s1", "dc1-s2", "dc1-s3"];
     let oracle = binary::oracle();

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use product_tests::cluster::Datacenter;
-use product_tests::project::root;
+use product_tests::project;
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};
 
@@ -50,7 +50,7 @@ fn follower_accepts_edited_archive_and_null_in_proxy_config() {
         sed -i "s/\"Size\":[0-9]*/\"Size\":$(wc -c <state.bin)/" meta.json &&
         sha256sum meta.json state.bin >SHA256SUMS &&
         tar -czf edited.snap meta.json state.bin SHA256SUMS"#;
-    let original = root().join("crates/pure/state/tests/archives/1.22-accepts.snap");
+    let original = project::path("crates/pure/state/tests/archives/1.22-accepts.snap");
     let mut edit = Command::new("sh");
     edit.args(["-c", script]).arg(original).current_dir(scratch.path(""));
     assert!(edit.status().unwrap().success());

@@ -14,13 +14,13 @@ use crate::consul_binary;
 use crate::peers::{self, Cluster};
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn migrates_dialer_from_consul_snapshot() {
     scenario(|acceptor, dialer| (dialer, acceptor));
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn migrates_acceptor_from_consul_snapshot() {
     scenario(|acceptor, dialer| (acceptor, dialer));
 }

@@ -10,7 +10,10 @@ use super::{Clusters, Pairing};
 const SERVICE_COUNT: usize = 500;
 const INSTANCES_PER_SERVICE: usize = 5;
 
-for_each_pair!(scenario);
+for_each_pair!(
+    #[ignore = "release: repetitions"]
+    scenario
+);
 
 /// Covers peering/I-13 in `tests/inventory/peering.md`.
 fn scenario(pair: Pairing) {

@@ -1,4 +1,4 @@
-//! Opens the sample of three servers, a client agent and their peer. The sample's services and
+//! Opens the samples of three servers, a client agent and their peer. Their services and
 //! proxies have fixed ports, so each test runs in a network namespace.
 
 use std::process::Command;
@@ -10,7 +10,7 @@ use product_tests::process::Process;
 use product_tests::scratch::Scratch;
 use product_tests::{http, serve_http};
 
-use super::{FORMAT_3, ReleaseSample, difference, to_hcl, wait_for_peering};
+use super::{FORMAT_3, FORMAT_4, ReleaseSample, difference, to_hcl, wait_for_peering};
 use crate::consul_binary;
 use crate::peers::Cluster;
 
@@ -22,9 +22,28 @@ const UPSTREAM_PORT: u16 = 9501;
 
 #[test]
 fn opens_format_3_cluster_carries_calls_and_survives_its_leader() {
+    open_call_and_kill_leader(FORMAT_3);
+}
+
+#[test]
+fn opens_format_4_cluster_carries_calls_and_survives_its_leader() {
+    open_call_and_kill_leader(FORMAT_4);
+}
+
+#[test]
+fn restores_format_3_archive_into_three_servers() {
+    restore_into_three_servers(FORMAT_3);
+}
+
+#[test]
+fn restores_format_4_archive_into_three_servers() {
+    restore_into_three_servers(FORMAT_4);
+}
+
+fn open_call_and_kill_leader(format: &str) {
     isolate_unprivileged(|| {
         let scratch = Scratch::new("released").unwrap();
-        let sample = ReleaseSample::read(FORMAT_3);
+        let sample = ReleaseSample::read(format);
         let mut a = unpack(&scratch, &sample);
         let b = start_and_compare(&scratch, &sample, &mut a);
 
@@ -56,11 +75,10 @@ fn opens_format_3_cluster_carries_calls_and_survives_its_leader() {
     });
 }
 
-#[test]
-fn restores_format_3_archive_into_three_servers() {
+fn restore_into_three_servers(format: &str) {
     isolate_unprivileged(|| {
         let scratch = Scratch::new("released").unwrap();
-        let mut sample = ReleaseSample::read(FORMAT_3);
+        let mut sample = ReleaseSample::read(format);
         difference::remove_indexes(&mut sample.responses);
         let mut a = unpack(&scratch, &sample);
         for node in SERVERS {

@@ -3,8 +3,16 @@
 use serde_json::{Map, Value};
 
 /// Fields omitted from recordings because they vary between runs.
-const VOLATILE_FIELDS: [&str; 7] =
-    ["Index", "CreateIndex", "ModifyIndex", "LockIndex", "Output", "State", "StreamStatus"];
+const VOLATILE_FIELDS: [&str; 8] = [
+    "Index",
+    "CreateIndex",
+    "ModifyIndex",
+    "LockIndex",
+    "Output",
+    "State",
+    "StreamStatus",
+    "TotalUsage",
+];
 
 /// Describes the first difference with its path, such as `[0].Node was "a" and is "b"`.
 pub(super) fn first_difference(recorded: &Value, actual: &Value) -> Option<String> {

@@ -27,8 +27,8 @@ pub(super) fn collect_commands(binary: &Path, path: &[&str], surface: &mut Surfa
 
 /// Adds the settings listed in `docs/reference/configuration.md` to `surface`. A test in the
 /// `config` crate keeps that page in sync with the supported configuration keys.
-pub(super) fn collect_settings(sources: &Path, surface: &mut Surface) {
-    let page = std::fs::read_to_string(sources.join("docs/reference/configuration.md")).unwrap();
+pub(super) fn collect_settings(page: &Path, surface: &mut Surface) {
+    let page = std::fs::read_to_string(page).unwrap();
     for row in page.lines().filter(|line| line.starts_with("| `")) {
         let cells: Vec<_> = row.split('|').map(|cell| cell.trim().trim_matches('`')).collect();
         let ["", key, _, _, flag, reload, support, ..] = cells[..] else { continue };
@@ -49,8 +49,8 @@ pub(super) fn collect_settings(sources: &Path, surface: &mut Surface) {
 
 /// Extracts the HTTP paths from the route table's source file. The caller gets the allowed methods
 /// of each path from a running agent.
-pub(super) fn read_routes(sources: &Path) -> Vec<String> {
-    let table = std::fs::read_to_string(sources.join("crates/shell/http/src/routes.rs")).unwrap();
+pub(super) fn read_routes(table: &Path) -> Vec<String> {
+    let table = std::fs::read_to_string(table).unwrap();
     let literals = table.split('"').skip(1).step_by(2);
     literals.filter(|path| path.starts_with('/')).map(str::to_owned).collect()
 }

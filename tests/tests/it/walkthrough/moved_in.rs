@@ -29,6 +29,7 @@ const DIALER_ARCHIVE: Archive =
     Archive { name: "", datacenter: "basalt", server: "two", peers: &["amber"], dial_port: None };
 
 #[test]
+#[ignore = "release: repetitions"]
 fn passes_after_restoring_1_16_acceptor() {
     assert_passes_after_restore(&Archive { name: "1.16-accepts", ..ACCEPTOR_ARCHIVE });
 }
@@ -48,6 +49,7 @@ fn passes_after_restoring_1_22_acceptor() {
 }
 
 #[test]
+#[ignore = "release: repetitions"]
 fn passes_after_restoring_1_22_dialer() {
     assert_passes_after_restore(&Archive {
         name: "1.22-dials",
@@ -90,7 +92,7 @@ fn assert_passes_after_restore(archive: &Archive) {
 /// services and peerings.
 fn migration_section(archive: &Archive) -> String {
     let path = format!("crates/pure/state/tests/archives/{}.snap", archive.name);
-    let path = project::root().join(path);
+    let path = project::path(path);
     let mut steps = vec![
         (format!("consul snapshot restore '{}'", path.display()), "Restored snapshot".to_owned()),
         (format!("consul force-leave {}", archive.server), String::new()),

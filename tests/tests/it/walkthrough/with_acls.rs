@@ -66,7 +66,7 @@ impl RequiredRule {
 
 #[test]
 fn the_guide_runs_and_each_of_its_write_permissions_is_required() {
-    let path = project::root().join("docs/guides/peering-with-acls.md");
+    let path = project::path("docs/guides/peering-with-acls.md");
     let mut page = std::fs::read_to_string(path).unwrap();
     page.extend(
         REQUIRED_RULES.iter().enumerate().map(|(number, rule)| rule.render_section(number)),

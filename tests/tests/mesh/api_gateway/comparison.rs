@@ -190,7 +190,7 @@ impl Deployment {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn generated_routes_give_the_same_responses_as_consul() {
     let seed = std::env::var("DIFFERENTIAL_SEED").map_or(1, |seed| seed.parse().unwrap());
     let mut generator = Generator(Random::seeded(seed));

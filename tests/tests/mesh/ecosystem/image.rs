@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use product_tests::agent::{Agent, AgentSpec};
 use product_tests::binary::{self, Build};
-use product_tests::project::root;
+use product_tests::project;
 use product_tests::scratch::Scratch;
 use product_tests::{ecosystem, namespace, poll};
 use serde_json::json;
@@ -33,7 +33,7 @@ fn container(image: &Path, scratch: &Scratch, consul: &Path) -> Command {
     for (mode, source, target) in [
         ("--ro-bind", image, "/"),
         ("--ro-bind", consul, "/usr/bin/consul"),
-        ("--ro-bind", root().join("packaging/container/entrypoint.sh").as_path(), ENTRYPOINT),
+        ("--ro-bind", project::path("packaging/container/entrypoint.sh").as_path(), ENTRYPOINT),
         ("--ro-bind", scratch.path("config").as_path(), "/consul/config"),
         ("--bind", scratch.path("data").as_path(), "/consul/data"),
     ] {
@@ -45,7 +45,7 @@ fn container(image: &Path, scratch: &Scratch, consul: &Path) -> Command {
 }
 
 #[test]
-#[ignore = "run by `cargo xtask test --ecosystem`"]
+#[ignore = "release: ecosystem"]
 fn entrypoint_runs_as_pid_1_and_user_100_on_a_read_only_root() {
     let image = ecosystem::prepare_image_root().unwrap();
     let consul = binary::path(Build::Plain).unwrap();

@@ -15,7 +15,9 @@ const TIMEOUT: Duration = Duration::from_hours(1);
 fn scenario(name: &str) -> Command {
     let mut command = Command::new("unshare");
     command.args(["--net", "--pid", "--kill-child", "--mount-proc", "python3", "-Bu"]);
-    command.arg(project::root().join("tests/kubernetes/main.py")).arg(name);
+    command.arg(project::path("tests/kubernetes").join("main.py")).arg(name);
+    // The scripts read these files, so they are inputs of the test.
+    drop(["packaging/container/entrypoint.sh", "docs/guides/kubernetes.md"].map(project::path));
     command.env(BINARY_ENV, binary::path(Build::Plain).unwrap());
     command
 }
@@ -31,7 +33,7 @@ fn assert_passes(mut scenario: Command) {
 }
 
 #[test]
-#[ignore = "run by `cargo xtask test --ecosystem`"]
+#[ignore = "release: ecosystem"]
 fn grpc_login_accepts_only_valid_service_account_tokens() {
     let mut login = scenario("login");
     login.env("DATAPLANE_CLIENT", clients::build_dataplane().unwrap());
@@ -48,23 +50,26 @@ mod chart {
         let mut command = scenario(name);
         command.env("CONSUL_IMAGE_ROOT", ecosystem::prepare_image_root().unwrap());
         command.env("ENVOY_BINARY", envoy::binary());
+        for variable in ecosystem::CHART_VARIABLES {
+            command.env(variable, binary::required_path(variable));
+        }
         command
     }
 
     #[test]
-    #[ignore = "run by `cargo xtask test --ecosystem` with CONSUL_K8S_CHART"]
+    #[ignore = "release: chart"]
     fn peering_from_custom_resources_carries_calls_while_servers_are_killed() {
         assert_passes(chart_scenario("peering"));
     }
 
     #[test]
-    #[ignore = "run by `cargo xtask test --ecosystem` with CONSUL_K8S_CHART"]
+    #[ignore = "release: chart"]
     fn default_values_carry_calls_without_acls_and_tls() {
         assert_passes(chart_scenario("defaults"));
     }
 
     #[test]
-    #[ignore = "run by `cargo xtask test --ecosystem` with CONSUL_K8S_CHART"]
+    #[ignore = "release: chart"]
     fn vault_signs_the_certificates_of_dataplanes() {
         assert_passes(chart_scenario("vault"));
     }

@@ -16,7 +16,7 @@ use pair::{
 use server::{Vault, text};
 
 #[test]
-#[ignore = "run by `cargo xtask test --ecosystem`"]
+#[ignore = "release: ecosystem"]
 fn no_call_fails_while_the_provider_changes_in_both_directions() {
     let scratch = Scratch::new("vault-change").unwrap();
     let vault = Vault::start(&scratch);
@@ -66,7 +66,7 @@ fn no_call_fails_while_the_provider_changes_in_both_directions() {
 }
 
 #[test]
-#[ignore = "run by `cargo xtask test --ecosystem`"]
+#[ignore = "release: ecosystem"]
 fn sealed_vault_blocks_only_signing_even_after_a_restart() {
     let scratch = Scratch::new("vault-sealed").unwrap();
     let vault = Vault::start(&scratch);
@@ -114,7 +114,7 @@ fn sealed_vault_blocks_only_signing_even_after_a_restart() {
 }
 
 #[test]
-#[ignore = "run by `cargo xtask test --ecosystem`"]
+#[ignore = "release: ecosystem"]
 fn token_is_renewed_until_it_expires_and_is_replaced_without_a_restart() {
     let scratch = Scratch::new("vault-token").unwrap();
     let vault = Vault::start(&scratch);

@@ -52,7 +52,7 @@ pub(super) struct Generator {
 
 impl Generator {
     pub(super) fn new(random: Random, protocol: &str) -> Self {
-        let text = std::fs::read_to_string(project::root().join("tests/data/mesh-changes.txt"));
+        let text = std::fs::read_to_string(project::path("tests/data/mesh-changes.txt"));
         let text = text.unwrap().replace("\n  ", " ");
         let mut section = "";
         let mut templates = Vec::new();

@@ -74,13 +74,13 @@ impl Hosts {
         let servers = std::env::var("FLEET_SERVERS").map_or(3, |count| count.parse().unwrap());
         let scratch = Scratch::new("fleet").unwrap();
         let hosts = Self { scratch, servers, started: Instant::now() };
-        let script = project::root().join("tests/fleet/start.sh");
+        let script = project::path("tests/fleet/start.sh");
         finish(hosts.spawn_program("start", &script, &[])).unwrap_or_else(|log| panic!("{log}"));
         hosts
     }
 
     fn spawn_program(&self, name: &str, program: &Path, arguments: &[&str]) -> Process {
-        let bin = project::root().join("tests/fleet/bin");
+        let bin = project::path("tests/fleet/bin");
         let mut command = consul_command(program);
         command
             .args(arguments)
@@ -101,7 +101,7 @@ impl Hosts {
 
     /// Starts a script on a host. `name` is that of its log.
     pub(super) fn spawn(&self, name: &str, host: &str, script: &str) -> Process {
-        let ssh = project::root().join("tests/fleet/bin/ssh");
+        let ssh = project::path("tests/fleet/bin/ssh");
         self.spawn_program(name, &ssh, &[host, &format!("set -e\n{script}")])
     }
 
@@ -155,7 +155,7 @@ fn finish(mut process: Process) -> Result<String, String> {
 
 /// Returns the `sh` blocks between a heading of the guide and the next heading.
 pub(super) fn guide_commands(heading: &str) -> String {
-    let page = log::read(&project::root().join("docs/start/migrating.md"));
+    let page = log::read(&project::path("docs/start/migrating.md"));
     let (_, rest) = page.split_once(&format!("## {heading}\n")).expect(heading);
     let blocks = rest.split("\n##").next().unwrap().split("```sh\n").skip(1);
     let commands: String = blocks.filter_map(|block| block.split("```").next()).collect();

@@ -31,7 +31,7 @@ const VARYING: [&str; 13] = [
 ];
 
 fn read_data(name: &str) -> String {
-    std::fs::read_to_string(format!("data/consul-rpc/{name}")).unwrap()
+    std::fs::read_to_string(project::path(format!("tests/data/consul-rpc/{name}"))).unwrap()
 }
 
 #[derive(Default)]

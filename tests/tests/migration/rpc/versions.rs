@@ -45,7 +45,7 @@ fn start_standby(scratch: &Scratch) -> Agent {
 }
 
 #[test]
-#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
+#[ignore = "release: consul"]
 fn streaming_query_that_reaches_only_a_standby_fails_instead_of_being_empty() {
     let scratch = Scratch::new("standby-stream").unwrap();
     let standby = start_standby(&scratch);

@@ -22,16 +22,19 @@ fn first_violating_seed(defect: Defect) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "release: harness"]
 fn detects_dropped_update() {
     assert!(first_violating_seed(Defect::DropUpdate).is_some());
 }
 
 #[test]
+#[ignore = "release: harness"]
 fn detects_list_reordered_before_services() {
     assert!(first_violating_seed(Defect::ListFirst).is_some());
 }
 
 #[test]
+#[ignore = "release: harness"]
 fn detects_skipped_unexport() {
     assert!(first_violating_seed(Defect::SkipUnexport).is_some());
 }

@@ -5,8 +5,18 @@ use crate::simulation::Simulation;
 
 #[test]
 fn restart_of_either_side_resends_no_unchanged_service() {
+    restart_each_side(20);
+}
+
+#[test]
+#[ignore = "release: seeds"]
+fn restarts_of_more_seeds_resend_no_unchanged_service() {
+    restart_each_side(200);
+}
+
+fn restart_each_side(seeds: usize) {
     let mut resumed_imports = 0;
-    for seed in 0..200 {
+    for seed in 0..seeds as u64 {
         let mut sim = Simulation::new(seed);
         sim.run_scenario(Scenario { steps: DEFAULT_STEPS, defect: None }).unwrap();
         for side in 0..2 {
@@ -27,5 +37,5 @@ fn restart_of_either_side_resends_no_unchanged_service() {
             }
         }
     }
-    assert!(resumed_imports > 200, "the scenarios import too little: {resumed_imports}");
+    assert!(resumed_imports > seeds, "the scenarios import too little: {resumed_imports}");
 }

@@ -9,17 +9,24 @@
 use crate::scenario::{DEFAULT_STEPS, Scenario};
 use crate::simulation::Simulation;
 
-/// Number of seeds run by each of the four parallel tests.
-const SEEDS_PER_TEST: u64 = 500;
+/// Number of seeds that run on every commit.
+const FIRST_SEEDS: u64 = 100;
+/// Number of seeds that run before a release, unless `PAIR_SEEDS` is set.
+const ALL_SEEDS: u64 = 2_000;
 
 fn env_u64(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().and_then(|text| text.parse().ok())
 }
 
-/// Runs the scenario for one of the four shards of the seed range, selected by `quarter` (0 to 3).
-fn run_seeds(quarter: u64) {
-    let count = env_u64("PAIR_SEEDS").map_or(SEEDS_PER_TEST, |seeds| seeds.div_ceil(4));
-    for seed in (0..count).map(|number| number * 4 + quarter) {
+/// Returns one of four shards (0 to 3) of the seeds after [`FIRST_SEEDS`].
+fn later_seeds(shard: u64) -> impl Iterator<Item = u64> {
+    let seeds = FIRST_SEEDS + shard..env_u64("PAIR_SEEDS").unwrap_or(ALL_SEEDS);
+    assert!(!seeds.is_empty(), "PAIR_SEEDS leaves no seed for this test");
+    seeds.step_by(4)
+}
+
+fn run_seeds(seeds: impl Iterator<Item = u64>) {
+    for seed in seeds {
         let mut sim = Simulation::new(seed);
         let outcome = sim.run_scenario(Scenario { steps: DEFAULT_STEPS, defect: None });
         let outcome = outcome.and_then(|()| match sim.failed_proofs() {
@@ -36,23 +43,32 @@ fn run_seeds(quarter: u64) {
 
 /// Covers `peering/I-11` and `peering/I-12` in `tests/inventory/peering.md`.
 #[test]
-fn random_scenarios_converge_1() {
-    run_seeds(0);
+fn random_scenarios_converge() {
+    run_seeds(0..FIRST_SEEDS);
 }
 
 #[test]
-fn random_scenarios_converge_2() {
-    run_seeds(1);
+#[ignore = "release: seeds"]
+fn later_seeds_converge_1() {
+    run_seeds(later_seeds(0));
 }
 
 #[test]
-fn random_scenarios_converge_3() {
-    run_seeds(2);
+#[ignore = "release: seeds"]
+fn later_seeds_converge_2() {
+    run_seeds(later_seeds(1));
 }
 
 #[test]
-fn random_scenarios_converge_4() {
-    run_seeds(3);
+#[ignore = "release: seeds"]
+fn later_seeds_converge_3() {
+    run_seeds(later_seeds(2));
+}
+
+#[test]
+#[ignore = "release: seeds"]
+fn later_seeds_converge_4() {
+    run_seeds(later_seeds(3));
 }
 
 #[test]

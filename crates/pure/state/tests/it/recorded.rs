@@ -5,18 +5,14 @@
 //! lacks. It never rewrites a file, so a snapshot may precede the last commands of its directory.
 #![allow(clippy::disallowed_methods, reason = "recorded bytes are files")]
 
-use std::{
-    collections::BTreeSet,
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeSet, fs, path::PathBuf};
 
 use state::{Command, Envelope, Store};
 
 use super::samples;
 
 fn fixtures_dir() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data")
+    project::path("crates/pure/state/tests/data")
 }
 
 /// Returns the fixture directory of this release, `release-<major>.<minor>`.

@@ -57,3 +57,11 @@ async fn dial(address: SocketAddr) -> DialResult {
         },
     }
 }
+
+#[test]
+fn dials_keep_their_released_format() {
+    use crate::test_recordings::check_json;
+
+    check_json::<Vec<SocketAddr>>(METHOD, "request");
+    check_json::<Vec<DialResult>>(METHOD, "response");
+}

@@ -148,6 +148,11 @@ mod tests {
     }
 
     #[test]
+    fn ticket_keeps_its_released_format() {
+        crate::test_recordings::check_json::<Ticket>(REDEEM_METHOD, "request");
+    }
+
+    #[test]
     fn ticket_is_valid_once_for_one_node_and_method_during_its_call() {
         let tickets = Tickets::default();
         let valid = ticket("1", "a", "m");

@@ -6,8 +6,6 @@
 mod responses;
 mod transcript;
 
-use std::path::Path;
-
 use self::responses::mock_responses;
 use self::transcript::{Command, Recording, Step};
 use crate::run::{CliRunner, Outcome, ScratchDir};
@@ -74,7 +72,7 @@ fn normalize(command: &Command, outcome: Outcome) -> Outcome {
 
 /// Replays a set of recordings and returns the number of commands compared.
 fn replay(recording_dir: &str, replacements: &[(&str, &str)]) -> usize {
-    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
+    let data = project::path("crates/shell/cli/tests/data");
     let scratch = ScratchDir::new(recording_dir);
     for file in std::fs::read_dir(data.join("files")).unwrap() {
         let path = file.unwrap().path();

@@ -139,8 +139,8 @@ fn reports_missing_file() {
 
 #[test]
 fn consul_snapshots_use_consul_type_names_and_hide_secrets() {
-    let archives = concat!(env!("CARGO_MANIFEST_DIR"), "/../../pure/state/tests/archives");
-    let run = CliRunner::default().directory(archives.into());
+    let archives = project::path("crates/pure/state/tests/archives");
+    let run = CliRunner::default().directory(archives);
     let output = run.consul(&["snapshot", "inspect", "1.22-accepts.snap"]).stdout;
     let rows: Vec<Vec<&str>> =
         output.lines().map(|line| line.split_whitespace().collect()).collect();

@@ -19,7 +19,7 @@ fn pages() -> [(&'static str, String); 4] {
 }
 
 fn page_path(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference").join(name)
+    project::path(Path::new("docs/reference").join(name))
 }
 
 fn read_page(name: &str) -> String {

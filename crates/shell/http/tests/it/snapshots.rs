@@ -287,8 +287,8 @@ fn normalize(value: &Value) -> Value {
 /// Covers cluster/C-40.
 #[tokio::test(flavor = "multi_thread")]
 async fn consul_snapshot_reproduces_recorded_responses() {
-    let archives = concat!(env!("CARGO_MANIFEST_DIR"), "/../../pure/state/tests/archives");
-    let recordings = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/archives");
+    let archives = project::path("crates/pure/state/tests/archives").display().to_string();
+    let recordings = project::path("crates/shell/http/tests/data/archives").display().to_string();
     let mut mismatches = Vec::new();
     // Two of the snapshots contain peerings that dial these ports. Bind the ports, so that the
     // restored cluster does not contact another process.

@@ -26,7 +26,10 @@ async fn server_of_first_release_grows_and_shrinks_without_restart() {
     cluster.uses_files = true;
     let directory = cluster.data_dir(0).join("raft");
     fs::create_dir_all(&directory).unwrap();
-    for file in fs::read_dir("tests/data/release-0.1/raft").unwrap().flatten() {
+    for file in fs::read_dir(project::path("crates/shell/raft/tests/data/release-0.1/raft"))
+        .unwrap()
+        .flatten()
+    {
         fs::copy(file.path(), directory.join(file.file_name())).unwrap();
     }
     let first = cluster.start(0).await;

@@ -1,8 +1,4 @@
-//! A pool shared with agents of HashiCorp Consul. Run with:
-//!
-//! ```sh
-//! CONSUL_ORACLE=path/to/consul cargo test -p serf --test it consul -- --ignored
-//! ```
+//! A pool shared with agents of HashiCorp Consul.
 //!
 //! `CONSUL_ORACLE_SECONDS` sets the time for which the pool is watched for suspicions (20).
 
@@ -31,7 +27,8 @@ struct Consul {
 }
 
 fn command() -> Command {
-    let mut command = Command::new(std::env::var_os("CONSUL_ORACLE").expect("CONSUL_ORACLE"));
+    let oracle = project::path_in_variable("CONSUL_ORACLE").expect("CONSUL_ORACLE");
+    let mut command = Command::new(oracle);
     command.kill_on_drop(true).stdin(Stdio::null());
     command
 }
@@ -152,13 +149,13 @@ async fn shares_a_pool(is_encrypted: bool) {
 }
 
 #[tokio::test]
-#[ignore = "needs CONSUL_ORACLE"]
+#[ignore = "release: consul"]
 async fn shares_a_plain_pool_with_consul() {
     shares_a_pool(false).await;
 }
 
 #[tokio::test]
-#[ignore = "needs CONSUL_ORACLE"]
+#[ignore = "release: consul"]
 async fn shares_an_encrypted_pool_with_consul() {
     shares_a_pool(true).await;
 }

@@ -134,6 +134,13 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn inquiries_keep_their_released_format() {
+        use crate::test_recordings::check_method;
+
+        check_method::<(Str, Inquiry), Result<Facts, Unchecked>>(INQUIRE_METHOD);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn asks_in_turn_at_a_limited_rate_and_only_while_a_reader_wants_it() {
         let cache = ReplyCache::default();

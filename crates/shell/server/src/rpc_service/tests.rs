@@ -1,13 +1,15 @@
 //! Replays the recordings of the server's methods. Those with private messages are checked beside
 //! their types.
 
+use model::{Secret, Str};
+
 use super::*;
 use crate::{
-    ClusterStatus, RpcError,
+    ClusterStatus,
     acl::TokenRules,
     leader::request::{Forwarded, LeaderRequest, Served, TxnResponse},
     read::{barrier::ReadIndex, rpc_query::QueryResponse},
-    test_recordings::{check_message, check_method, check_unreleased},
+    test_recordings::{check_message, check_method},
 };
 
 #[test]
@@ -31,6 +33,8 @@ fn other_methods_keep_their_released_format() {
     check_method::<u64, ()>(archives::SETTLE);
     check_method::<server_probe::Inquiry, server_probe::Description>(server_probe::DESCRIBE);
     check_method::<proxy_status::Cursor, proxy_status::Changes>(proxy_status::CHANGES_METHOD);
-    check_unreleased::<()>(agent_ca::REVISION, "request");
-    check_unreleased::<Result<(model::Str, Option<u64>), RpcError>>(agent_ca::REVISION, "response");
+    check_method::<Vec<crate::ReportProxies>, ()>(proxy_status::STREAMS_METHOD);
+    check_method::<(), (Str, Option<u64>)>(agent_ca::REVISION);
+    check_method::<(), model::standby::ServerReport>(standby::REPORT);
+    check_method::<(Str, Secret<String>), ()>(standby::INVITE);
 }

@@ -82,7 +82,7 @@ fn enable_methods(vault: &Vault, key: &rcgen::KeyPair) {
 }
 
 #[test]
-#[ignore = "run by `cargo xtask test --ecosystem`"]
+#[ignore = "release: ecosystem"]
 fn each_auth_method_logs_in_again_when_its_token_is_revoked() {
     let scratch = Scratch::new("vault-logins").unwrap();
     let vault = Vault::start(&scratch);

@@ -9,7 +9,7 @@ use super::pair::{CONFIGURATION, Services, active_root, assert_hidden, cli, wait
 use super::server::Vault;
 
 #[test]
-#[ignore = "run by `cargo xtask test --ecosystem` with CONSUL_ORACLE"]
+#[ignore = "release: consul-vault"]
 fn restored_snapshot_keeps_its_provider_roots_and_peering() {
     let scratch = Scratch::new("vault-restore").unwrap();
     let vault = Vault::start(&scratch);

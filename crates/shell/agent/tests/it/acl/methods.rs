@@ -23,8 +23,7 @@ use crate::peering;
 
 /// Returns the names of all methods declared in the proto files.
 fn declared_methods() -> Vec<String> {
-    let files =
-        fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../pure/wire/proto")).unwrap();
+    let files = fs::read_dir(project::path("crates/pure/wire/proto")).unwrap();
     let text: String =
         files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect();
     let declared =

@@ -9,7 +9,7 @@ use std::{fs, path::PathBuf};
 use super::*;
 
 fn fixtures_dir() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data")
+    project::path("crates/shell/raft/tests/data")
 }
 
 /// Returns the keys and values expected in a fixture. Some are stored in a snapshot, the rest only

@@ -222,3 +222,11 @@ pub(super) fn remedy(address: SocketAddr) -> String {
 fn generate() -> Secret<String> {
     Secret::new([(); SECRET_DIGITS / 16].map(|()| format!("{:016x}", rt::random())).concat())
 }
+
+#[test]
+fn admission_keeps_its_released_format() {
+    use crate::test_recordings::check_method;
+
+    check_method::<Inquiry, Status>(CHALLENGE);
+    check_method::<Grant, ()>(GRANT);
+}
