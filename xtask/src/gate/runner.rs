@@ -136,6 +136,8 @@ impl Runner {
             }
             builds.insert(suite.name.clone(), digest::of_parts(parts));
         }
+        // Saved now too, so that an interrupted or concurrent run does not hash them again.
+        inputs.cache.save()?;
         Ok(Self { root: root.to_owned(), results, run_dir, consul, inputs, builds, reaper })
     }
 

@@ -1,10 +1,11 @@
 //! Boots Debian with `systemd-nspawn` in the network of a [`Host`]. This needs root.
 
+use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 
-use product_tests::hosts::{Host, TIMEOUT};
-use product_tests::{namespace, poll};
+use product_tests::hosts::Host;
+use product_tests::namespace;
 
 /// Prefix of a line that runs in the booted system, as a user who may use `sudo`.
 pub(super) const ON_HOST: &str = "sh on-host";
@@ -31,9 +32,20 @@ cp "$PACKAGE" ".$PACKAGE_PATH"
 const NSPAWN: &str = "systemd-nspawn --quiet --boot --register=no --keep-unit --console=pipe \
                       --resolv-conf=off --timezone=off --link-journal=no --directory=/run/system";
 
-/// The control group of all booted systems. Dropping it kills their processes.
+/// Waits for the end of its input, so that it also cleans up after a test that was killed. A group
+/// can be removed only after its last process has exited.
+const CLEANUP_SCRIPT: &str = r#"
+cat
+echo 1 > "$0/cgroup.kill"
+timeout 60 sh -c 'until find "$0" -depth -type d -delete 2>/dev/null; do sleep 0.1; done' "$0"
+"#;
+
+/// The control group of all booted systems, which outlive `systemd-nspawn`. Dropping it kills them.
 #[derive(Debug)]
-pub(super) struct Cgroup(String);
+pub(super) struct Cgroup {
+    path: String,
+    cleanup: Child,
+}
 
 impl Cgroup {
     /// The caller must be in a mount namespace of its own, and create its hosts afterwards.
@@ -46,19 +58,17 @@ impl Cgroup {
         let own = namespace::shell("sed -n 's/^0:://p' /proc/self/cgroup");
         let path = format!("/sys/fs/cgroup{}/package-test-{}", own.trim(), std::process::id());
         std::fs::create_dir(&path).unwrap();
-        Self(path)
+        let mut cleanup = Command::new("sh");
+        cleanup.args(["-c", CLEANUP_SCRIPT, &path]).stdin(Stdio::piped()).process_group(0);
+        Self { cleanup: cleanup.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap(), path }
     }
 }
 
 impl Drop for Cgroup {
     fn drop(&mut self) {
-        drop(std::fs::write(format!("{}/cgroup.kill", self.0), "1"));
-        // A group can be removed only after its last process has exited.
-        let mut remove = Command::new("find");
-        remove.args([&self.0, "-depth", "-type", "d", "-delete"]);
-        let is_removed = |command: &mut Command| command.output().is_ok_and(|o| o.status.success());
-        if poll::until(TIMEOUT, || is_removed(&mut remove).then_some(()).ok_or(())).is_err() {
-            product_tests::print_notice(&format!("cannot remove {}", self.0));
+        // Waiting closes the script's input.
+        if !self.cleanup.wait().is_ok_and(|status| status.success()) {
+            product_tests::print_notice(&format!("cannot remove {}", self.path));
         }
     }
 }
@@ -76,7 +86,7 @@ pub(super) fn boot(host: &Host, cgroup: &Cgroup) {
     host.start(&format!(
         "group=$(mktemp -d -p '{}') && chmod 755 $group && echo $$ | tee nspawn.pid > \
          $group/cgroup.procs && exec {NSPAWN} --machine={}",
-        cgroup.0, host.name
+        cgroup.path, host.name
     ));
     host.eventually(&format!("{ON_HOST} systemctl is-system-running"), "running");
 }
