@@ -169,7 +169,7 @@ pub fn one_line(text: &str) -> String {
     text.chars().take(MAX_LINE_CHARS).map(|it| if it.is_control() { ' ' } else { it }).collect()
 }
 
-/// Joins the first [`MAX_LISTED`] names, and counts the others.
+/// Joins the first `MAX_LISTED` names, and counts the others.
 pub fn list_names<T: AsRef<str>>(names: &[T]) -> String {
     let listed: Vec<&str> = names.iter().take(MAX_LISTED).map(AsRef::as_ref).collect();
     match names.len().saturating_sub(MAX_LISTED) {

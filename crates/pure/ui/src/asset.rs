@@ -44,7 +44,7 @@ pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| {
 });
 
 /// The `Content-Security-Policy` header of every page. It allows no styles other than the inlined
-/// [`STYLE`].
+/// `STYLE`.
 pub static CONTENT_SECURITY_POLICY: LazyLock<String> = LazyLock::new(|| {
     let style = STANDARD.encode(Sha256::digest(STYLE.as_bytes()));
     format!(

@@ -15,7 +15,7 @@ pub(crate) const MAX_HITS_PER_KIND: usize = 1_000;
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct SearchResults {
     pub hits: Vec<Hit>,
-    /// `true` if a kind has more than [`MAX_HITS_PER_KIND`] matches.
+    /// `true` if a kind has more than `MAX_HITS_PER_KIND` matches.
     pub is_truncated: bool,
 }
 

@@ -38,7 +38,7 @@ pub(super) struct PlannedService {
 
 impl Local {
     /// Registers an instance and its sidecar, if any. Both are persisted on return;
-    /// [`Local::flush`] waits for the catalog sync.
+    /// `SyncControl::flush` waits for the catalog sync.
     ///
     /// # Errors
     /// Fails, without changing anything, if the definition is invalid or names another partition, a
