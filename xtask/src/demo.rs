@@ -1,6 +1,6 @@
 //! `cargo xtask demo`: starts two clusters and runs docs/start/walkthrough.md against them.
-//! `--gateways` and `--envoy` run docs/start/gateways.md instead, and `--cluster` runs the failover
-//! scenario on clusters of several servers.
+//! `--gateways` and `--envoy` run docs/peering/gateways.md instead, and `--cluster` runs the
+//! failover scenario on clusters of several servers.
 
 use std::path::PathBuf;
 
@@ -32,9 +32,22 @@ struct Options {
 impl Options {
     const fn page(&self) -> &'static str {
         match self.gateways {
-            Some(_) => "docs/start/gateways.md",
+            Some(_) => "docs/peering/gateways.md",
             None => "docs/start/walkthrough.md",
         }
+    }
+
+    /// Returns the Markdown to run: the page, after the fixtures that start its clusters.
+    fn read_page(&self) -> Result<String, String> {
+        let fixtures: &[&str] = match self.gateways {
+            Some(_) => &["tests/data/pages/clusters.md", "tests/data/pages/peering.md"],
+            None => &[],
+        };
+        let read = |name: &str| {
+            let path = root().join(name);
+            std::fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))
+        };
+        fixtures.iter().copied().chain([self.page()]).map(read).collect()
     }
 }
 
@@ -63,8 +76,7 @@ fn run_walkthrough(page: &str, settings: &Settings) -> Result<(), String> {
 
 fn prepare(options: &Options) -> Result<Settings, String> {
     curl::require()?;
-    let page = root().join(options.page());
-    let page = std::fs::read_to_string(&page).map_err(|e| format!("{}: {e}", page.display()))?;
+    let page = options.read_page()?;
     let (page, envoy) = match options.gateways {
         Some(Proxy::Envoy) => (envoy::replace_built_in_proxy(&page), Some(envoy::prepare()?)),
         _ => (page, None),

@@ -1,7 +1,8 @@
 //! Runs docs/start/walkthrough.md, both as written and with the first cluster migrated from Consul.
-//! The `with_acls` module runs the ACL guide in the same way.
+//! The `peering` and `with_acls` modules run the pages about peering in the same way.
 
 mod moved_in;
+mod peering;
 mod with_acls;
 
 use product_tests::binary::{self, Build};
@@ -9,9 +10,13 @@ use product_tests::project;
 use product_tests::random::Random;
 use product_tests::walkthrough::{self, Failure, Outcome, Settings};
 
+/// Reads a page or a fixture by its path in the repository.
+fn read(path: &str) -> String {
+    std::fs::read_to_string(project::path(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
+
 fn read_page() -> String {
-    std::fs::read_to_string(project::path("docs/start/walkthrough.md"))
-        .expect("the walkthrough should be readable")
+    read("docs/start/walkthrough.md")
 }
 
 fn run_page(

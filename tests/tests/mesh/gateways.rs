@@ -403,9 +403,35 @@ fn every_mix_of_proxies_calls_through_gateways() {
     peers.sidecars.iter().chain([&second]).for_each(RunningProxy::assert_no_rejections);
 }
 
+/// Returns the page about mesh gateways, after the commands that start and peer its clusters.
+fn read_mesh_gateway_page() -> String {
+    ["tests/data/pages/clusters.md", "tests/data/pages/peering.md", "docs/peering/gateways.md"]
+        .map(page::read)
+        .concat()
+}
+
 #[test]
-fn guide_runs_as_written() {
-    let walkthrough = page::read("docs/start/gateways.md");
-    let commands = page::run(walkthrough + &page::read("docs/guides/gateways.md"));
-    assert!(commands > 25, "only {commands} commands were run");
+fn mesh_gateway_page_runs_with_the_built_in_proxy() {
+    let commands = page::run(read_mesh_gateway_page());
+    assert!(commands > 20, "only {commands} commands were run");
+}
+
+#[test]
+fn mesh_gateway_page_runs_with_envoy() {
+    let text = mesh::envoy::replace_built_in_proxy(&read_mesh_gateway_page());
+    assert_eq!(text.matches("\nconsul connect envoy ").count(), 5);
+    page::run(text);
+}
+
+/// The replacement gateway runs Envoy, so that one run mixes both proxies and the ingress gateway's
+/// call reaches an Envoy by its host name.
+#[test]
+fn edge_gateway_page_continues_the_mesh_gateway_page() {
+    let text = read_mesh_gateway_page();
+    let (before, after) = text.split_at(text.find("## Add or replace a gateway").unwrap());
+    let after = mesh::envoy::replace_built_in_proxy(after);
+    assert_eq!(after.matches("\nconsul connect envoy ").count(), 1);
+    let edge = page::read("docs/mesh/edge-gateways.md");
+    let commands = page::run(format!("{before}{after}{edge}"));
+    assert!(commands > 27, "only {commands} commands were run");
 }

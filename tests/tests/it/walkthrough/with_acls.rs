@@ -1,9 +1,8 @@
-//! Runs docs/guides/peering-with-acls.md, and checks that the guide's policies are minimal.
+//! Runs docs/peering/acls.md, and checks that the guide's policies are minimal.
 
 use product_tests::binary::Build;
-use product_tests::project;
 
-use super::run_page;
+use super::{read, run_page};
 
 /// An ACL rule in the guide, and a command that must be denied if the rule is lowered from `write`
 /// to `read`.
@@ -66,8 +65,12 @@ impl RequiredRule {
 
 #[test]
 fn the_guide_runs_and_each_of_its_write_permissions_is_required() {
-    let path = project::path("docs/guides/peering-with-acls.md");
-    let mut page = std::fs::read_to_string(path).unwrap();
+    let guide = read("docs/peering/acls.md");
+    // The guide creates the ACL tokens for peering, and links to another page for the peering itself.
+    let (before, after) = guide.split_at(guide.find("## Run the destination service").unwrap());
+    let mut page = read("tests/data/pages/acl-clusters.md") + before;
+    page.push_str(&read("tests/data/pages/acl-peering.md"));
+    page.push_str(after);
     page.extend(
         REQUIRED_RULES.iter().enumerate().map(|(number, rule)| rule.render_section(number)),
     );

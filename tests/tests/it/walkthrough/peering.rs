@@ -1,0 +1,34 @@
+//! Runs the pages that create, use and diagnose a peering, each after the fixtures that it assumes.
+
+use product_tests::binary::Build;
+
+use super::{read, run_page};
+
+const CLUSTERS: &str = "tests/data/pages/clusters.md";
+const PEERING: &str = "tests/data/pages/peering.md";
+
+/// Asserts that every command of the page at `path` runs, and produces the output shown.
+fn assert_runs(fixtures: &[&str], path: &str) {
+    let mut text: String = fixtures.iter().copied().map(read).collect();
+    text.push_str(&read(path));
+    assert!(!text.contains("<!-- not run -->\n```sh"), "{path} skips a command");
+    let (outcome, transcript) = run_page(text, Build::Plain, &[]);
+    if let Err(failure) = outcome {
+        panic!("{transcript}\n{path} {failure}");
+    }
+}
+
+#[test]
+fn page_on_creating_a_peering_runs_as_written() {
+    assert_runs(&[CLUSTERS], "docs/peering/create.md");
+}
+
+#[test]
+fn page_on_exports_runs_as_written() {
+    assert_runs(&[CLUSTERS, PEERING], "docs/peering/export.md");
+}
+
+#[test]
+fn page_on_diagnosing_a_peering_runs_as_written() {
+    assert_runs(&[CLUSTERS, PEERING], "docs/diagnosis/peering.md");
+}
