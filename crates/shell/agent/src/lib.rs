@@ -9,6 +9,7 @@
 //!   (anti-entropy).
 //! - [`watches`] runs the configured watches.
 //! - `gossip` joins the LAN pool, which also carries user events and keyring operations.
+//! - `identity` obtains and renews the agent's certificate, and `tls` holds what is in use.
 //! - `net` binds the sockets, serves DNS and gRPC, and enforces connection and rate limits.
 //! - `ads` admits Envoy's streams, which the `proxy-config` crate serves.
 //! - `dataplane` serves the other gRPC calls of workloads without an agent.
@@ -23,8 +24,6 @@
 mod ads;
 mod agent;
 mod agent_tokens;
-mod auto_config;
-mod auto_encrypt;
 mod backups;
 mod call_trace;
 mod cluster_catalog;
@@ -35,6 +34,7 @@ mod error;
 mod events;
 mod fire_event;
 mod gossip;
+mod identity;
 mod logging;
 mod net;
 mod node_partitions;

@@ -1,5 +1,4 @@
 //! The certificates that the agent has loaded, and its TLS configuration for RPC.
 
 pub(crate) mod loaded;
-pub(crate) mod managed;
 pub(crate) mod rpc;

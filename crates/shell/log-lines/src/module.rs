@@ -5,6 +5,7 @@ const LOGGER_NAMES: &[(&str, &str)] = &[
     ("agent::net::dns", "agent.dns"),
     ("agent::net::grpc", "agent.grpc-api"),
     ("agent::tls", "agent.tlsutil"),
+    ("agent::identity::agent_ca", "agent.tlsutil"),
     ("agent", "agent"),
     ("checks", "agent"),
     ("proxy_config", "agent"),

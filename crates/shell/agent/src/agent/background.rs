@@ -6,12 +6,12 @@ use model::{ConfigEntry, member::MemberStatus};
 
 use super::{Agent, coordinate, event_delivery::deliver_events, proxy_reports};
 use crate::{
-    auto_encrypt::{requester::Requester, signer},
     configuration::{auto_reload::FileWatcher, bootstrap_entries},
+    identity::{agent_ca::ManagedFiles, connect_roots, request::agent_id, requester::Requester},
     node_partitions::FormerPartitions,
     storage::last_seen,
     system::wall_clock,
-    tls::{loaded, managed::ManagedFiles},
+    tls::loaded,
 };
 
 fn spawn<F: Future<Output = ()> + Send + 'static>(agent: &Agent, task: impl FnOnce(Agent) -> F) {
@@ -92,12 +92,12 @@ pub(super) fn spawn_auto_encrypt(agent: &Agent) {
         let rpc_tls = node.rpc_tls.clone();
         if let Some(server) = agent.server().filter(|_| config.tls.auto_encrypt.issues_certificates)
         {
-            let follow = Box::pin(signer::follow_roots(server, rpc_tls));
+            let follow = Box::pin(connect_roots::follow_roots(server, rpc_tls));
             agent.stopping().run_until_cancelled(follow).await;
         } else if config.tls.auto_encrypt.tls {
             let requester = Requester {
                 settings: config.tls.auto_encrypt.clone(),
-                id: crate::auto_config::agent_id(config),
+                id: agent_id(config),
                 auto_config: config
                     .auto_config
                     .client

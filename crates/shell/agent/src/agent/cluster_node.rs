@@ -14,13 +14,14 @@ use super::followed_cluster;
 use super::options::{client_options, server_options};
 use crate::{
     AgentTokens, LanPool, StartError, WanPool,
-    auto_encrypt::signer::{Signer, trust_stored_roots},
+    identity::{
+        agent_ca::{self, ManagedFiles},
+        connect_roots::trust_stored_roots,
+        enrollment::Enrollment,
+    },
     net::{listeners::ClusterSockets, rpc::RpcListener},
     storage::cluster_secret::SecretFile,
-    tls::{
-        managed::{self, ManagedFiles},
-        rpc::RpcTls,
-    },
+    tls::rpc::RpcTls,
 };
 
 /// The components that connect an agent to its cluster.
@@ -56,7 +57,7 @@ impl ClusterNode {
     ) -> Result<Self, StartError> {
         let ClusterSockets { rpc: rpc_socket, gossip_udp, gossip_tcp, wan, is_isolated } = sockets;
         let followed = followed_cluster::load(config)?;
-        let agent_ca = managed::link(config)?;
+        let agent_ca = agent_ca::link(config)?;
         let pool = LanPool::start(config, node_id, gossip_udp, gossip_tcp, is_isolated, metrics)?;
         let wan_pool = WanPool::start(config, node_id, wan, pool.serf());
         let gossip = Arc::new(pool.clone());
@@ -111,8 +112,8 @@ impl ClusterNode {
         if config.tls.auto_encrypt.issues_certificates {
             trust_stored_roots(&server, &rpc_tls);
         }
-        let signer = Signer::new(&server, pool.serf().clone(), config);
-        let handler = ReportService { next: Arc::new(signer), state: Arc::clone(&doctor) };
+        let enrollment = Enrollment::new(&server, pool.serf().clone(), config);
+        let handler = ReportService { next: Arc::new(enrollment), state: Arc::clone(&doctor) };
         // The largest write that the configuration permits must fit.
         let write_bytes = server.options().max_value_bytes.min(rpc::MAX_REQUEST_BYTES);
         let budget = Budget::new(MAX_UNAUTHORIZED_BYTES.max(2 * write_bytes));

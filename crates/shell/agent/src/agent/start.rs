@@ -30,6 +30,7 @@ use crate::{
     configuration::auto_reload::FileWatcher,
     cutover::coordinator::Coordinator,
     dataplane::Dataplane,
+    identity::{agent_ca::ManagedFiles, auto_config},
     local::{Local, LocalError},
     net::{
         dns::{self, DnsContext, DnsSockets},
@@ -43,7 +44,7 @@ use crate::{
         data_dir::{DataDir, explain_bind_error},
         last_seen, node_id,
     },
-    tls::{loaded::Certificates, managed::ManagedFiles, rpc::RpcTls},
+    tls::{loaded::Certificates, rpc::RpcTls},
     xds_access::XdsAccess,
 };
 
@@ -69,7 +70,7 @@ impl Agent {
         config: AgentConfig,
     ) -> BoxFuture<'static, Result<(Self, ApiListeners), StartError>> {
         Box::pin(async move {
-            let config = Box::pin(crate::auto_config::complete(&args, config)).await?;
+            let config = Box::pin(auto_config::complete(&args, config)).await?;
             // Create the watcher before reading the TLS files, so that no change to them is missed.
             let watcher = config.auto_reload.then(|| FileWatcher::new(&args, &config.tls));
             let definitions = FileDefinitions::read(&config)?;

@@ -1,4 +1,4 @@
-//! The TLS configuration for RPC, combined from the operator's files and from `auto_encrypt`.
+//! The TLS configuration for RPC, combined from the operator's files and from [`crate::identity`].
 
 use std::sync::Arc;
 
@@ -18,37 +18,58 @@ pub(crate) struct RpcTls {
 struct Inputs {
     /// The settings from the configuration; `connect_roots` comes from the cluster.
     settings: RpcSettings,
-    /// `auto_encrypt.tls` at startup.
-    needs_auto_identity: bool,
-    auto_identity: Option<OperatorIdentity>,
-    /// Set if `agent_ca` owns the CAs and the certificate, whose files may be older.
-    is_managed: bool,
+    certificate_source: CertificateSource,
+    ca_source: CaSource,
+}
+
+/// The origin of the agent's certificate. It is fixed at startup.
+#[derive(Clone, Debug)]
+enum CertificateSource {
+    /// The operator's files, which a reload reads again.
+    Files,
+    /// A server issues its own certificate. A reload ignores the file, which may be older.
+    AgentCa,
+    /// A client agent requests its certificate from the servers. `None` until they have responded.
+    Requested(Option<OperatorIdentity>),
+}
+
+/// The origin of the CAs that verify other agents. It is fixed at startup.
+#[derive(Clone, Copy, Debug)]
+enum CaSource {
+    /// The operator's files, which a reload reads again.
+    Files,
+    /// The cluster's agent CA. A reload ignores the file, which may be older.
+    AgentCa,
 }
 
 impl Inputs {
-    /// Builds the configuration, or returns `None` while `auto_encrypt` has no certificate.
+    /// Builds the configuration, or returns `None` while a requested certificate is missing.
     fn build(&self) -> Result<Option<RpcTlsConfig>, RpcTlsError> {
         let mut settings = self.settings.clone();
-        if self.needs_auto_identity {
-            settings.identity.clone_from(&self.auto_identity);
+        if let CertificateSource::Requested(identity) = &self.certificate_source {
+            settings.identity.clone_from(identity);
         }
         let config = RpcTlsConfig::new(&settings)?;
-        Ok((!self.needs_auto_identity || self.auto_identity.is_some()).then_some(config))
+        let is_waiting = matches!(self.certificate_source, CertificateSource::Requested(None));
+        Ok((!is_waiting).then_some(config))
     }
 
     /// Applies the reloadable settings.
     fn load(&mut self, config: &AgentConfig, files: &TlsFiles) {
         let settings = &mut self.settings;
         let section = files.internal_rpc.clone();
-        if !self.is_managed {
+        if !matches!(self.certificate_source, CertificateSource::AgentCa) {
             settings.identity = section.identity;
+        }
+        if matches!(self.ca_source, CaSource::Files) {
             settings.authority = section.client_ca;
         }
         settings.tls13_only = section.tls13_only;
         settings.cipher_suites = section.cipher_suites;
         // A client agent accepts no RPC connections.
         settings.verify_incoming = config.tls.internal_rpc.verify_incoming && config.server;
-        settings.dial_with_tls = config.tls.verify_outgoing || self.needs_auto_identity;
+        settings.dial_with_tls = config.tls.verify_outgoing
+            || matches!(self.certificate_source, CertificateSource::Requested(_));
         settings.verify_server_hostname = config.tls.verify_server_hostname;
     }
 }
@@ -63,13 +84,19 @@ impl RpcTls {
         let settings = RpcSettings {
             server_name: server_name(config),
             allow_auto_encrypt: config.tls.auto_encrypt.issues_certificates,
+            // Every source starts from the files.
+            identity: files.internal_rpc.identity.clone(),
+            authority: files.internal_rpc.client_ca.clone(),
             ..RpcSettings::default()
         };
-        let needs_auto_identity = config.tls.auto_encrypt.tls;
-        let mut inputs =
-            Inputs { settings, needs_auto_identity, auto_identity: None, is_managed: false };
+        let ca_source = if config.agent_ca.is_some() { CaSource::AgentCa } else { CaSource::Files };
+        let certificate_source = match ca_source {
+            _ if config.tls.auto_encrypt.tls => CertificateSource::Requested(None),
+            CaSource::AgentCa => CertificateSource::AgentCa,
+            CaSource::Files => CertificateSource::Files,
+        };
+        let mut inputs = Inputs { settings, certificate_source, ca_source };
         inputs.load(config, files);
-        inputs.is_managed = config.agent_ca.is_some();
         let handle = inputs.build()?.map_or_else(rpc::Tls::awaiting_certificate, rpc::Tls::new);
         Ok(Self { handle, inputs: Arc::new(Mutex::new(inputs)) })
     }
@@ -81,8 +108,12 @@ impl RpcTls {
 
     /// Returns the operator's CAs and the agent's current certificate.
     pub(crate) fn credentials(&self) -> (Option<pki::ClientCaBundle>, Option<OperatorIdentity>) {
-        let Inputs { settings, auto_identity, .. } = &*self.inputs.lock();
-        (settings.authority.clone(), auto_identity.clone().or_else(|| settings.identity.clone()))
+        let Inputs { settings, certificate_source, .. } = &*self.inputs.lock();
+        let identity = match certificate_source {
+            CertificateSource::Requested(Some(identity)) => Some(identity.clone()),
+            _ => settings.identity.clone(),
+        };
+        (settings.authority.clone(), identity)
     }
 
     /// Checks that [`Self::reload`] would succeed.
@@ -104,7 +135,7 @@ impl RpcTls {
         Ok(())
     }
 
-    pub(crate) fn set_managed(
+    pub(crate) fn set_agent_ca_credentials(
         &self,
         authority: pki::ClientCaBundle,
         identity: Option<OperatorIdentity>,
@@ -115,8 +146,13 @@ impl RpcTls {
         })
     }
 
-    pub(crate) fn set_auto_identity(&self, identity: OperatorIdentity) -> Result<(), RpcTlsError> {
-        self.update(|inputs| inputs.auto_identity = Some(identity))
+    pub(crate) fn set_requested_certificate(
+        &self,
+        identity: OperatorIdentity,
+    ) -> Result<(), RpcTlsError> {
+        self.update(|inputs| {
+            inputs.certificate_source = CertificateSource::Requested(Some(identity))
+        })
     }
 
     /// Returns a configuration that presents no certificate, so that a request for a new one also

@@ -1,27 +1,33 @@
-//! The server's half of `auto_encrypt`: it has CSRs signed, and trusts the resulting certificates.
+//! The RPC methods that a server offers to agents without a certificate: `auto_encrypt`,
+//! `auto_config` and joining with a token.
 
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use model::Caller;
+use model::{Caller, error_phrase::AUTO_ENCRYPT_SETTING};
 use pki::LeafCsr;
 use rpc::{AUTO_CONFIG_METHOD, AUTO_ENCRYPT_METHOD, Body, Handler, JOIN_METHOD, Peer, Rejection};
 use server::{AutoConfigure, ClusterClient, Server, SignLeaf};
-use state::{msgpack, query::CaRootsGet};
+use state::msgpack;
 
-use super::{MAX_REQUEST_BYTES, SignRequest, SignResponse, join::JoinService};
-use crate::tls::rpc::RpcTls;
+use super::{
+    auto_encrypt::{SignRequest, SignResponse},
+    join::JoinService,
+};
+
+/// Size limit of a request, which is read before its sender is authorized.
+const MAX_REQUEST_BYTES: usize = 64 << 10;
 
 /// An RPC handler that serves the methods that need no certificate, and passes others on.
-pub(crate) struct Signer {
+pub(crate) struct Enrollment {
     next: Arc<dyn Handler>,
     cluster: ClusterClient,
     joins: JoinService,
     /// `auto_encrypt.allow_tls`.
-    is_enabled: bool,
+    allows_auto_encrypt: bool,
 }
 
-impl Handler for Signer {
+impl Handler for Enrollment {
     fn handle(
         self: Arc<Self>,
         peer: Arc<Peer>,
@@ -41,13 +47,13 @@ impl Handler for Signer {
     }
 }
 
-impl Signer {
+impl Enrollment {
     pub(crate) fn new(server: &Server, serf: serf::Serf, config: &config::AgentConfig) -> Self {
         Self {
             next: server.rpc_handler(),
             cluster: server.cluster(),
             joins: JoinService::new(server.cluster(), serf, config),
-            is_enabled: config.tls.auto_encrypt.allow_tls,
+            allows_auto_encrypt: config.tls.auto_encrypt.allow_tls,
         }
     }
 
@@ -67,8 +73,8 @@ impl Signer {
     }
 
     async fn sign(&self, request: Body) -> Result<Body, Rejection> {
-        if !self.is_enabled {
-            return Err(Rejection::forbidden("set auto_encrypt.allow_tls on the servers"));
+        if !self.allows_auto_encrypt {
+            return Err(Rejection::forbidden(format!("set {AUTO_ENCRYPT_SETTING} on the servers")));
         }
         let request = request.bytes_up_to(MAX_REQUEST_BYTES).await?;
         // The decoder's message could quote the token.
@@ -84,38 +90,15 @@ impl Signer {
     }
 }
 
-/// Trusts the roots in the local store. [`follow_roots`] reports a failure to read them.
-pub(crate) fn trust_stored_roots(server: &Server, tls: &RpcTls) {
-    let Ok(stored) = server.cached_result(&CaRootsGet) else { return };
-    let roots = stored.value().iter().flat_map(|it| &it.roots).map(|it| it.root_cert.clone());
-    if let Err(error) = tls.set_connect_roots(roots.collect()) {
-        tracing::error!("auto_encrypt: failed to trust the CA roots: {error}");
-    }
-}
+#[test]
+fn joining_keeps_its_released_format() {
+    use model::join::{JoinRequest, JoinResponse};
+    use server::AutoConfigured;
 
-/// Keeps the RPC listener's trust in step with the roots of the Connect CA. Never returns.
-///
-/// It reads the local store, so that client agents can connect while there is no leader.
-pub(crate) async fn follow_roots(server: &Server, tls: RpcTls) {
-    let mut consul_roots = server.standby().consul_roots();
-    while !server.standby().is_serving() {
-        let roots = consul_roots.borrow_and_update().clone();
-        if let Err(error) = tls.set_connect_roots(roots) {
-            tracing::error!("auto_encrypt: failed to trust Consul's CA roots: {error}");
-        }
-        tokio::select! {
-            () = server.standby().serving() => {}
-            _ = consul_roots.changed() => {}
-        }
-    }
-    loop {
-        let stored = match server.cached_result(&CaRootsGet) {
-            Ok(stored) => stored,
-            Err(error) => {
-                return tracing::error!("auto_encrypt: failed to read the CA roots: {error}");
-            }
-        };
-        trust_stored_roots(server, &tls);
-        stored.changed().await;
-    }
+    use crate::test_recordings::check_message;
+
+    check_message::<JoinRequest>(rpc::JOIN_METHOD, "request");
+    check_message::<JoinResponse>(rpc::JOIN_METHOD, "response");
+    check_message::<AutoConfigure>(rpc::AUTO_CONFIG_METHOD, "request");
+    check_message::<Result<AutoConfigured, String>>(rpc::AUTO_CONFIG_METHOD, "response");
 }

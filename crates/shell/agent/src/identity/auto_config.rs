@@ -5,24 +5,19 @@
 //! requester of `auto_encrypt` renews the certificate with the agent token, and presents the intro
 //! token again only if the servers no longer accept the certificate or that token.
 
-use std::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::Arc};
 
-use config::{AgentArgs, AgentConfig, AutoConfigClient, AutoEncrypt};
+use config::{AgentArgs, AgentConfig, AutoConfigClient};
 use model::Secret;
 use pki::AgentId;
 use rand::seq::SliceRandom;
-use rpc::{AUTO_CONFIG_METHOD, Lane};
-use serde::{Serialize, de::DeserializeOwned};
+use rpc::AUTO_CONFIG_METHOD;
 use server::{AutoConfigure, AutoConfigured};
-use state::msgpack;
 use throttle::Backoff;
 use tls_files::TlsFiles;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
+use super::request::{agent_id, call_once, generate_csr};
 use crate::{
     StartError,
     configuration::load::load,
@@ -32,7 +27,6 @@ use crate::{
 };
 
 const BACKOFF: Backoff = Backoff::from_millis(250, 30_000);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const TOKEN_VARIABLE: &str = "CONSUL_INTRO_TOKEN";
 const NO_TOKEN: &str = "there is no intro token; set auto_config.intro_token, \
                         auto_config.intro_token_file or CONSUL_INTRO_TOKEN";
@@ -103,7 +97,7 @@ fn read_intro_token(client: &AutoConfigClient) -> Result<Secret<String>, String>
 }
 
 /// Presents the intro token to `server`.
-pub(crate) async fn introduce(
+pub(super) async fn introduce(
     rpc: rpc::Client,
     server: SocketAddr,
     client: &AutoConfigClient,
@@ -117,41 +111,4 @@ pub(crate) async fn introduce(
         csr_pem: csr_pem.to_owned(),
     };
     call_once(rpc, server, AUTO_CONFIG_METHOD, request).await
-}
-
-/// Makes one call, and closes the connection.
-pub(crate) async fn call_once<T: DeserializeOwned>(
-    rpc: rpc::Client,
-    server: SocketAddr,
-    method: &'static str,
-    request: impl Serialize,
-) -> Result<T, String> {
-    let request = msgpack::write(Vec::new(), &request).map_err(|error| error.to_string())?;
-    let call = rpc.call(server, Lane::Request, method, request.into());
-    let response = timeout(REQUEST_TIMEOUT, call).await;
-    rpc.shutdown().await;
-    let response = response.map_err(|_| format!("the server at {server} did not respond"))?;
-    // The decoder's message could quote a secret.
-    msgpack::read::<Result<T, String>>(&response.map_err(|error| error.to_string())?)
-        .map_err(|_| format!("malformed response from {server}"))?
-}
-
-pub(crate) fn agent_id(config: &AgentConfig) -> AgentId {
-    AgentId {
-        partition: config.node.partition.as_str().into(),
-        datacenter: config.node.datacenter.as_str().into(),
-        node: config.node.name.as_str().into(),
-    }
-}
-
-/// Returns a CSR for the agent's certificate, and its private key.
-pub(crate) fn generate_csr(
-    id: &AgentId,
-    settings: &AutoEncrypt,
-) -> Result<(String, Secret<String>), String> {
-    let names = [&["localhost".to_owned()], settings.dns_san.as_slice()].concat();
-    let loopback: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
-    let addresses = [&loopback, settings.ip_san.as_slice()].concat();
-    let csr = id.generate_csr(&names, &addresses).map_err(|error| error.to_string())?;
-    Ok((csr.csr_pem, csr.private_key))
 }

@@ -7,6 +7,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use config::{AgentArgs, AutoConfigClient, AutoEncrypt};
 use model::{
     Secret,
+    error_phrase::names_missing_permission,
     member::{MemberStatus, Members},
 };
 use parking_lot::Mutex;
@@ -21,13 +22,12 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{ROOTS_RETRY_DELAY, SignRequest, read_roots};
+use super::{
+    auto_encrypt::{ROOTS_RETRY_DELAY, SignRequest, read_roots},
+    request::{call_once, generate_csr},
+};
 use crate::{
-    AgentTokens,
-    auto_config::{call_once, generate_csr},
-    storage::auto_config::ResponseFile,
-    system::wall_clock::now,
-    tls::rpc::RpcTls,
+    AgentTokens, storage::auto_config::ResponseFile, system::wall_clock::now, tls::rpc::RpcTls,
 };
 
 const BACKOFF: Backoff = Backoff::from_millis(250, 10_000);
@@ -61,7 +61,7 @@ pub(crate) struct Requester {
 
 /// Explains a denial in a partition, which the server's text does not mention.
 fn partition_advice(partition: &str, error: &str) -> String {
-    if matches!(partition, "" | model::tenancy::DEFAULT) || !error.contains("lacks permission") {
+    if matches!(partition, "" | model::tenancy::DEFAULT) || !names_missing_permission(error) {
         return String::new();
     }
     format!(
@@ -157,7 +157,7 @@ impl Requester {
             .and_then(|chain| chain.with_key(key.expose().as_bytes()))
             .map_err(|error| error.to_string())?;
         self.listener_certificate.replace_with_agent_identity(&identity);
-        self.rpc_tls.set_auto_identity(identity).map_err(|error| error.to_string())
+        self.rpc_tls.set_requested_certificate(identity).map_err(|error| error.to_string())
     }
 
     /// Returns when, after `delay`, a server of this agent's cluster rejects the certificate.

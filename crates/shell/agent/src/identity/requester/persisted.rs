@@ -14,8 +14,10 @@ use tokio::{
 
 use super::{MIN_RENEWAL_INTERVAL, Requester};
 use crate::{
-    auto_config::introduce, auto_encrypt::read_roots, configuration::load::load,
-    storage::auto_config::ResponseFile, system::wall_clock::now,
+    configuration::load::load,
+    identity::{auto_config::introduce, auto_encrypt::read_roots},
+    storage::auto_config::ResponseFile,
+    system::wall_clock::now,
 };
 
 impl Requester {

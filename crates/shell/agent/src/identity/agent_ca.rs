@@ -22,8 +22,12 @@ use server::{AgentCaLink, ClusterClient, ReadOptions, Server};
 use state::query::TrustedCasGet;
 use tokio::time::{sleep, timeout};
 
-use super::rpc::{RpcTls, server_name};
-use crate::{StartError, storage::small_file, system::wall_clock::now};
+use crate::{
+    StartError,
+    storage::small_file,
+    system::wall_clock::now,
+    tls::rpc::{RpcTls, server_name},
+};
 
 /// Limit for one wait, because the wall clock may jump, and so that a failed write is retried.
 const MAX_WAIT: Duration = Duration::from_secs(10);
@@ -174,7 +178,7 @@ impl ManagedFiles {
         let pem = issued.as_ref().or(self.identity.as_ref()).map(|it| it.expose().as_bytes());
         let identity = pem.map(|pem| OperatorChain::from_pem(pem)?.with_key(pem)).transpose();
         let identity = identity.map_err(|it| it.to_string())?;
-        self.tls.set_managed(authority, identity).map_err(|it| it.to_string())?;
+        self.tls.set_agent_ca_credentials(authority, identity).map_err(|it| it.to_string())?;
         if !trusted.pem.contains(&self.trusted.pem) {
             self.tls.handle().retire_connections();
         }
