@@ -22,6 +22,7 @@ mod purity;
 mod sleeps;
 mod spawns;
 mod test_inputs;
+mod text_branches;
 mod threat_model;
 mod traps;
 mod vocabulary;
@@ -64,6 +65,7 @@ pub(crate) fn run() -> Result<(), String> {
     findings.extend(sleeps::check(&files));
     findings.extend(spawns::check(&files));
     findings.extend(test_inputs::check(&files));
+    findings.extend(text_branches::check(&files, text_branches::BOUNDARIES));
     findings.extend(cycles::check(&files));
     findings.extend(paths::check(&files));
     findings.extend(links::check(&files, |path| root.join(path).exists()));

@@ -36,6 +36,7 @@ mod caller;
 
 pub mod byte_size;
 pub mod elapsed;
+pub mod error_phrase;
 pub mod name;
 pub mod partitions;
 pub mod release;

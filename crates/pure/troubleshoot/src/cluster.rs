@@ -14,6 +14,7 @@ pub mod clients;
 mod clock;
 pub mod dataplanes;
 mod default_intention;
+mod error_cause;
 pub mod failures;
 mod network;
 pub mod node;

@@ -28,7 +28,7 @@ fn evaluate(quota: &QuotaStatus, totals: &[LimitUsage], at_peer: bool) -> Vec<pe
     let mut limits = quota.limit_usage();
     limits.extend_from_slice(totals);
     if let Some(rejected) = quota.rejected.clone() {
-        // Raising only the limit that was reached first could run into the next one.
+        // Report every limit that the rejected data would exceed, so that one change is enough.
         limits.retain(|it| {
             let missing = rejected.missing.of(it.kind);
             missing > it.limit.saturating_sub(it.used)

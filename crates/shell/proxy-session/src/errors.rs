@@ -2,6 +2,8 @@
 
 use std::io;
 
+use model::error_phrase::names_missing_permission;
+
 use tokio::task::JoinError;
 
 /// An error that ends a session.
@@ -65,7 +67,7 @@ impl LastError {
 fn suggested_fix(error: &ApiError) -> &'static str {
     match error {
         // Only the text distinguishes a missing permission from an unknown token.
-        ApiError::Status { body, .. } if body.contains("lacks permission") => {
+        ApiError::Status { body, .. } if names_missing_permission(body) => {
             "grant that permission, or use a token from `consul acl token create \
              -service-identity SERVICE` with -token-file"
         }

@@ -42,9 +42,13 @@ const MAX_ANONYMOUS_STREAMS: u32 = 2;
 /// Limit for the partly received requests of all other servers together.
 const MAX_SERVER_BYTES: usize = 4 * MAX_REQUEST_BYTES;
 
-const CERTIFICATE_REQUIRED: &str = "the server requires TLS with an agent certificate \
-    (verify_incoming); set verify_outgoing, ca_file, cert_file and key_file in tls.internal_rpc on \
-    the agent, or use auto_encrypt";
+fn certificate_required() -> String {
+    format!(
+        "the server {} with an agent certificate (verify_incoming); set verify_outgoing, ca_file, \
+         cert_file and key_file in tls.internal_rpc on the agent, or use auto_encrypt",
+        model::error_phrase::REQUIRES_TLS
+    )
+}
 
 /// Limits on incoming connections. Zero disables a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -259,7 +263,7 @@ impl Shared {
         }
         let greeting: Greeting = handshake::read(&mut io).await?;
         let decision = match role {
-            RpcRole::Anonymous if !may_be_anonymous => Err(CERTIFICATE_REQUIRED.to_owned()),
+            RpcRole::Anonymous if !may_be_anonymous => Err(certificate_required()),
             RpcRole::Anonymous | RpcRole::Client if greeting.hello.is_server => Err(format!(
                 "the agent claims to be a server, but has no server certificate; issue one with \
                  `{}`",
@@ -294,7 +298,7 @@ impl Shared {
         role: RpcRole,
     ) -> io::Result<Handshake> {
         if role == RpcRole::Anonymous && protocol != ConsulProtocol::Enrollment {
-            return Err(io::Error::other(CERTIFICATE_REQUIRED));
+            return Err(io::Error::other(certificate_required()));
         }
         // The port opens before the rest of the agent has started.
         let mut handlers = self.consul_handler.subscribe();
@@ -374,7 +378,7 @@ impl Shared {
                     && ![AUTO_ENCRYPT_METHOD, AUTO_CONFIG_METHOD, JOIN_METHOD]
                         .contains(&method(&request))
                 {
-                    let rejection = Rejection::forbidden(CERTIFICATE_REQUIRED);
+                    let rejection = Rejection::forbidden(certificate_required());
                     let _ = respond.send_response(rejection.to_response(), true);
                     continue;
                 }

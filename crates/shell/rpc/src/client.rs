@@ -33,7 +33,7 @@ use crate::{
     keep_alive::{KeepAlive, SILENCE_TIMEOUT},
     log_limiter::LogLimiter,
     tls::{DRAIN_TIMEOUT, Tls},
-    trust::{ClusterInfo, Trust},
+    trust::{ClusterInfo, Trust, UntrustedServer},
 };
 
 /// Size limit for the response of [`Client::call_unproven`].
@@ -276,7 +276,7 @@ impl Client {
         let connected = entry.sender.await.map_err(|_| not_sent("the agent is shutting down"))?;
         let connection = connected.map_err(|reason| not_sent(&reason))?;
         if audience == Audience::Trusted {
-            self.pool.check(&connection).map_err(not_sent)?;
+            self.pool.check(&connection).map_err(|reason| not_sent(&reason.to_string()))?;
         }
         Ok(connection)
     }
@@ -317,7 +317,7 @@ impl Entry {
 }
 
 impl Pool {
-    fn check(&self, connection: &Connection) -> Result<(), &'static str> {
+    fn check(&self, connection: &Connection) -> Result<(), UntrustedServer> {
         self.trust.check(&connection.server.evidence, connection.server.cluster.as_ref())
     }
 

@@ -79,10 +79,10 @@ impl Peer {
         }
         if self.hello.is_server {
             // Not `Forbidden`: the cluster secret may be on its way to the caller.
-            return Err(Rejection::unavailable(
-                "the calling server is not admitted to this cluster; `consul doctor` shows how to \
-                 approve it",
-            ));
+            return Err(Rejection::unavailable(format!(
+                "the calling server is {} to this cluster; `consul doctor` shows how to approve it",
+                model::error_phrase::NOT_ADMITTED
+            )));
         }
         Err(Rejection::forbidden(format!("only servers may call the RPC method {method}")))
     }

@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use model::error_phrase::HANDSHAKE_FAILED;
 use parking_lot::RwLock;
 use pki::RpcTlsConfig;
 use rustls::{AlertDescription, CertificateError, Error};
@@ -151,7 +152,7 @@ pub(crate) fn describe_setup_error(error: &io::Error) -> String {
         }
         _ => "check ca_file and cert_file in tls.internal_rpc on both agents",
     };
-    format!("TLS handshake failed: {cause}; {fix}")
+    format!("{HANDSHAKE_FAILED}: {cause}; {fix}")
 }
 
 #[test]

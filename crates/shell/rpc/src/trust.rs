@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use model::Secret;
+use model::error_phrase::{NO_CLUSTER, NOT_ADMITTED, OTHER_CLUSTER};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
@@ -103,19 +104,29 @@ impl Trust {
         &self,
         evidence: &Evidence,
         stated: Option<&ClusterInfo>,
-    ) -> Result<(), &'static str> {
+    ) -> Result<(), UntrustedServer> {
         if !self.admits(evidence) {
-            return Err(
-                "it is not admitted to this cluster; `consul doctor` shows how to approve it",
-            );
+            return Err(UntrustedServer::NotAdmitted);
         }
         match self.0.state.read().followed.as_ref().zip(stated) {
-            Some((_, ClusterInfo { id: None, .. })) => Err("it has not joined a cluster yet"),
-            Some((own, stated)) if own.id != stated.id => Err(
-                "it belongs to another cluster than this agent; if the agent's servers are gone \
-                 for good, run `consul join` on the agent with the address of a new server",
-            ),
+            Some((_, ClusterInfo { id: None, .. })) => Err(UntrustedServer::NoCluster),
+            Some((own, stated)) if own.id != stated.id => Err(UntrustedServer::OtherCluster),
             _ => Ok(()),
         }
     }
+}
+
+/// The reason that no call goes to a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum UntrustedServer {
+    #[error("it is {} to this cluster; `consul doctor` shows how to approve it", NOT_ADMITTED)]
+    NotAdmitted,
+    #[error("it has {} yet", NO_CLUSTER)]
+    NoCluster,
+    #[error(
+        "it belongs to {} than this agent; if the agent's servers are gone for good, run \
+         `consul join` on the agent with the address of a new server",
+        OTHER_CLUSTER
+    )]
+    OtherCluster,
 }

@@ -1,5 +1,7 @@
 //! Errors of decoding packets and streams.
 
+use model::error_phrase::{NO_LOCAL_GOSSIP_KEY, NO_REMOTE_GOSSIP_KEY, UNKNOWN_GOSSIP_KEY};
+
 /// Undecodable input. The messages about encryption match Consul's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
@@ -13,10 +15,10 @@ pub enum DecodeError {
     Checksum,
     #[error("the gossip message has the label of another pool")]
     Label,
-    #[error("No installed keys could decrypt the message")]
+    #[error("{} could decrypt the message", UNKNOWN_GOSSIP_KEY)]
     WrongKey,
-    #[error("Remote state is encrypted and encryption is not configured")]
+    #[error("Remote state is encrypted and {}", NO_LOCAL_GOSSIP_KEY)]
     Encrypted,
-    #[error("Encryption is configured but remote state is not encrypted")]
+    #[error("Encryption is configured but remote {}", NO_REMOTE_GOSSIP_KEY)]
     NotEncrypted,
 }

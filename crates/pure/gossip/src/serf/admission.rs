@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use model::{
     NodeName, Str,
+    error_phrase::{NODE_ID_IN_USE, NODE_NAME_IN_USE, WRONG_DATACENTER},
     member::{Member, MemberStatus, tag},
 };
 
@@ -26,7 +27,7 @@ pub struct Holder {
 /// A reason to keep a member out of the pool.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
-    #[error("Member '{name}' part of wrong datacenter '{datacenter}'")]
+    #[error("Member '{name}' {} '{datacenter}'", WRONG_DATACENTER)]
     WrongDatacenter { name: Str, datacenter: Str },
     #[error(
         "a WAN pool admits only the WAN ports of Proconsul servers; use ports.serf_wan with -wan, \
@@ -34,13 +35,15 @@ pub enum Rejection {
     )]
     WrongPool,
     #[error(
-        "node ID {id} is in use by \"{}\" at {}: was its data directory copied?",
+        "{}{id} is in use by \"{}\" at {}: was its data directory copied?",
+        NODE_ID_IN_USE,
         .holder.name,
         .holder.address.ip()
     )]
     IdInUse { id: Str, holder: Holder },
     #[error(
-        "node name \"{}\" is in use at {}: set another node_name, or stop that agent first",
+        "{}{}\" is in use at {}: set another node_name, or stop that agent first",
+        NODE_NAME_IN_USE,
         .0.name,
         .0.address
     )]

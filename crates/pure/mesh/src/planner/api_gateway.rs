@@ -17,6 +17,7 @@ use model::{
         ApiGateway, ApiGatewayListener, Entries, EntryKind, HttpRoute,
         permissions::required_to_read,
     },
+    error_phrase::NEEDS_MESH_PERMISSION,
     mesh::config_graph::{GatewayRoute, RouteChecker, RouteVerdict, gateway_routes},
 };
 
@@ -40,8 +41,10 @@ pub(super) fn plan(builder: &mut Builder<'_>, proxy: &LocalProxy) {
     // The plan reveals the routes, whose header values may be credentials.
     let required = required_to_read(&builder.plan.tenancy, HttpRoute::KIND, &Str::default());
     let missing = builder.reader.missing_permission(&required);
-    let reason = "the gateway's token needs mesh:read; give it the policy builtin/api-gateway";
-    add_listeners(builder, proxy, missing.map(|_| reason));
+    let reason = format!(
+        "the gateway's {NEEDS_MESH_PERMISSION}read; give it the policy builtin/api-gateway"
+    );
+    add_listeners(builder, proxy, missing.map(|_| reason.as_str()));
 }
 
 /// Plans only closed listeners, so that the built-in proxy's HTTP stream carries no private key.

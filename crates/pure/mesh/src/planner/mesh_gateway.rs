@@ -18,6 +18,7 @@ use model::{
         Permission, Resource,
     },
     connect::peered_sni,
+    error_phrase::NO_LISTENER_PERMISSION,
     mesh::discovery_chain::{Chain, Overrides, ServiceId},
     mesh::traffic::FlowEnd,
     peering::PeerRoute,
@@ -47,11 +48,10 @@ struct Passthrough {
 pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service, .. }: &LocalProxy) {
     if !allows(builder, Resource::Mesh, Read) {
         // Without a listener, the gateway's check fails and peers avoid it.
-        return builder.warn(
-            "the gateway opens no listener: its token needs mesh:read, and mesh:write to serve \
-             HTTP services"
-                .to_owned(),
-        );
+        return builder.warn(format!(
+            "the gateway opens {NO_LISTENER_PERMISSION} mesh:read, and mesh:write to serve HTTP \
+             services"
+        ));
     }
 
     // Add the clusters once. The listeners of all bind addresses share them.

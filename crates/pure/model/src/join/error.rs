@@ -2,9 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::JoinRole;
 use crate::{Str, Timestamp};
-
-const CREATE: &str = "create another on the first server with `consul cluster token create`";
 
 /// The holder of a node name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -21,17 +20,17 @@ pub enum NameOwner {
     FormerNode,
 }
 
-/// A rejection, with its cause and its remedy. Only `Unavailable` is worth a retry.
+/// A rejection. [`Self::describe`] words it for the operator. Only `Unavailable` is worth a retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum JoinError {
     /// The ID or the secret is wrong. A caller without the secret learns nothing else.
-    #[error("the cluster does not know this join token, which may have expired; {}", CREATE)]
+    #[error("the cluster does not know this join token, which may have expired")]
     UnknownToken,
-    #[error("the join token expired at {at}; {}", CREATE)]
+    #[error("the join token expired at {at}")]
     Expired { at: Timestamp },
-    #[error("the join token was revoked; {}", CREATE)]
+    #[error("the join token was revoked")]
     Revoked,
-    #[error("the join token is used up ({uses} of {uses} uses); {}", CREATE)]
+    #[error("the join token is used up ({uses} of {uses} uses)")]
     Used { uses: u32 },
     #[error(
         "the node name {node:?} is in use by {owner}; choose another with -node, or, if that host \
@@ -72,11 +71,21 @@ pub enum JoinError {
 }
 
 impl JoinError {
-    /// Returns `true` if the remedy is another token like the one that was given.
-    pub const fn needs_new_token(&self) -> bool {
-        matches!(
+    /// Returns the cause and the remedy for a host whose token has `role`. The servers cannot name
+    /// the role themselves, because they do not know it for an unknown token.
+    pub fn describe(&self, role: JoinRole) -> String {
+        if !matches!(
             self,
             Self::UnknownToken | Self::Expired { .. } | Self::Revoked | Self::Used { .. }
+        ) {
+            return self.to_string();
+        }
+        let flags = match role {
+            JoinRole::Server => "-role server",
+            JoinRole::Client => "[-service SERVICE]...",
+        };
+        format!(
+            "{self}; create another on the first server with `consul cluster token create {flags}`"
         )
     }
 }

@@ -129,6 +129,18 @@ impl JoinTokenStatus {
 }
 
 impl JoinTokenInfo {
+    /// The description that marks the tokens of `consul cluster init`. It is a stored format: a
+    /// token has no other field that records its origin.
+    pub const INIT_MARKER: &str = "Created by consul cluster init";
+
+    /// Returns the value of `cluster init -servers`, if that command created this token for the
+    /// remaining servers.
+    pub fn planned_servers(&self) -> Option<u32> {
+        let is_for_first_servers =
+            self.role == JoinRole::Server && &*self.description == Self::INIT_MARKER;
+        is_for_first_servers.then(|| self.uses.saturating_add(1))
+    }
+
     /// Returns `true` for the form of a token's ID, which no secret has.
     pub fn is_id(text: &str) -> bool {
         text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_hexdigit())

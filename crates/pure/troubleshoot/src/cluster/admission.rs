@@ -1,6 +1,11 @@
 //! The errors that keep an agent from joining its cluster, or from getting a certificate.
 
-use super::{ClusterReport, one_line, quorum::NO_SERVERS};
+use super::{
+    ClusterReport,
+    error_cause::{ConnectionCause, JoinCause, is_network_error},
+    one_line,
+    quorum::NO_SERVERS,
+};
 use crate::report::Finding;
 
 const WRONG_KEY: &str =
@@ -10,63 +15,6 @@ const PORT_BLOCKED: &str = "Unless the server is still starting, the RPC port (p
                             is blocked. Allow TCP connections to it in the firewalls on the way.";
 const NO_CERTIFICATE: &str = "It has no certificate from auto_encrypt yet, which needs a leader. It \
                               retries within 15 s; if this lasts, read its log.";
-/// Parts of the errors of a connection that reached no server, in lowercase.
-const NETWORK_ERRORS: [&str; 5] =
-    ["refused", "no response", "timed out", "unreachable", "no route"];
-/// Parts of the errors of an RPC connection, each with its remedy. The first match applies.
-const CONNECTION_REMEDIES: [(&str, &str); 11] = [
-    (
-        "CertificateExpired",
-        "The agent's certificate has expired. Replace it, and run consul reload.",
-    ),
-    (
-        "not valid for name",
-        "The server's certificate lacks the name server.DATACENTER.consul. Create one with consul \
-         tls cert create -server -dc DATACENTER, and run consul reload on the server.",
-    ),
-    ("certificate expired", "The server's certificate has expired. Renew it, or fix the clock."),
-    (
-        "invalid peer certificate",
-        "The agent does not trust the server's certificate. Its tls.internal_rpc.ca_file must \
-         hold the CA that signed it.",
-    ),
-    (
-        "received fatal alert",
-        "The server rejects the agent's certificate. It must be valid, and signed by a CA in the \
-         server's tls.internal_rpc.ca_file.",
-    ),
-    (
-        "requires TLS",
-        "The servers require TLS. Set verify_outgoing, ca_file, cert_file and key_file in the \
-         agent's tls.internal_rpc, or use auto_encrypt.",
-    ),
-    ("TLS", "The TLS handshake fails. Make the tls.internal_rpc settings of both agents agree."),
-    (
-        "another cluster",
-        "The agent follows another cluster. If that one is gone for good, run consul join on the \
-         agent with the address of a server.",
-    ),
-    ("not joined a cluster", "The servers have not formed a cluster. Run consul doctor on one."),
-    ("not admitted", "The server is not admitted. Run consul doctor on the leader."),
-    ("Too many open files", "The agent is out of file descriptors. Raise its limit."),
-];
-/// Parts of errors, each with a cause that names no node, address or token.
-const CAUSES: [(&str, &str); 10] = [
-    ("No installed keys", "it has another gossip key"),
-    ("encryption is not configured", "only one side has a gossip key"),
-    ("state is not encrypted", "only one side has a gossip key"),
-    ("node name \"", "its node name is in use; set another node_name"),
-    ("node ID ", "its node ID is in use; if its data directory is a copy, delete node-id there"),
-    ("wrong datacenter", "it names another datacenter; correct datacenter or retry_join"),
-    (
-        "Permission denied",
-        "its agent token lacks node:write on its node in this datacenter and partition; if it sets \
-         partition, create that partition, and create the token with -partition",
-    ),
-    ("ACL not found", "its agent token does not exist; set a valid one as acl.tokens.agent"),
-    ("auto_encrypt.allow_tls", "the servers do not set auto_encrypt.allow_tls"),
-    ("TLS handshake failed", "the TLS handshake fails; compare the tls.internal_rpc settings"),
-];
 
 /// The errors of an agent's last attempts. `None` after a success, or without an attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -79,15 +27,7 @@ pub struct AdmissionErrors {
 
 /// Returns the remedy for a failed RPC connection to a server that is known to run.
 pub(super) fn connection_remedy(error: &str) -> &'static str {
-    known_remedy(error).unwrap_or(PORT_BLOCKED)
-}
-
-fn known_remedy(error: &str) -> Option<&'static str> {
-    CONNECTION_REMEDIES.iter().find(|(part, _)| error.contains(part)).map(|(_, remedy)| *remedy)
-}
-
-fn known_cause(error: &str) -> Option<&'static str> {
-    CAUSES.iter().find(|(part, _)| error.contains(part)).map(|(_, cause)| *cause)
+    ConnectionCause::of(error).map_or(PORT_BLOCKED, ConnectionCause::remedy)
 }
 
 impl AdmissionErrors {
@@ -99,12 +39,16 @@ impl AdmissionErrors {
     pub fn disconnected(&self, name: &str) -> Option<Finding> {
         let error = self.connection.as_ref()?;
         // The error of auto_encrypt may be a server's response, or precede that server's start.
-        let is_unreachable = NETWORK_ERRORS.iter().any(|part| error.to_lowercase().contains(part));
-        let fallback = if is_unreachable { PORT_BLOCKED } else { NO_CERTIFICATE };
+        let fallback = if is_network_error(error) { PORT_BLOCKED } else { NO_CERTIFICATE };
         let remedy = match self.auto_encrypt.as_deref() {
-            Some(error) => match known_cause(error).filter(|_| !error.contains("TLS handshake")) {
-                Some(cause) => format!("It gets no certificate from auto_encrypt: {cause}."),
-                None => known_remedy(error).unwrap_or(fallback).to_owned(),
+            Some(error) => match JoinCause::of(error) {
+                // The connection's cause says which certificate is at fault.
+                Some(JoinCause::Handshake) | None => {
+                    ConnectionCause::of(error).map_or(fallback, ConnectionCause::remedy).to_owned()
+                }
+                Some(cause) => {
+                    format!("It gets no certificate from auto_encrypt: {}.", cause.describe())
+                }
             },
             None => connection_remedy(error).to_owned(),
         };
@@ -126,11 +70,11 @@ impl AdmissionErrors {
         let mut lines = Vec::new();
         for (step, error) in [("join", &self.join), ("auto_encrypt request", &self.auto_encrypt)] {
             let Some(error) = error else { continue };
-            let cause = match (may_read, known_cause(error)) {
+            let cause = match (may_read, JoinCause::of(error)) {
                 (true, _) => {
                     format!(": {}", one_line(error))
                 }
-                (false, Some(cause)) => format!(": {cause}"),
+                (false, Some(cause)) => format!(": {}", cause.describe()),
                 (false, None) => ".".to_owned(),
             };
             lines.push(format!("Its last {step} failed{cause}"));
@@ -147,11 +91,12 @@ impl AdmissionErrors {
         } else if [&self.join, &self.auto_encrypt]
             .into_iter()
             .flatten()
-            .any(|it| known_cause(it).is_some())
+            .any(|error| JoinCause::of(error).is_some())
         {
             finding.details.clear();
         }
-        if self.join.as_deref().and_then(known_cause).is_some_and(|it| it.ends_with("gossip key")) {
+        let join_cause = self.join.as_deref().and_then(JoinCause::of);
+        if matches!(join_cause, Some(JoinCause::OtherGossipKey | JoinCause::OneSidedGossipKey)) {
             lines.push(WRONG_KEY.to_owned());
         }
         if !may_read && !self.is_empty() {

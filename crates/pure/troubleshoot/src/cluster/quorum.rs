@@ -6,6 +6,7 @@ use super::{
     ClusterFacts, ServerSummary,
     admission::connection_remedy,
     agents::{Outcome, Probe, RaftProblem, RaftServer, RaftView},
+    error_cause::RejectedCertificate,
     format_span, list_names, network,
 };
 use crate::report::{Finding, Status};
@@ -251,8 +252,7 @@ fn response_finding(agent: &str, probe: &Probe, is_heard: bool) -> Option<Findin
         }
         Outcome::Unreachable(cause) if fails_handshake(probe) => {
             let summary = format!("the TLS handshake of {agent} with server {name} fails");
-            // The side that cannot verify the other's certificate sends the alert.
-            let is_rejected = cause.contains("received fatal alert");
+            let is_rejected = RejectedCertificate::of(cause) == Some(RejectedCertificate::Own);
             let (owner, verifier) = if is_rejected { (agent, &**name) } else { (&**name, agent) };
             Finding::broken("server.unreachable", summary).detail(format!("Cause: {cause}")).detail(
                 format!(
@@ -317,8 +317,7 @@ fn outsider_finding(probe: &Probe, leader: &str) -> Finding {
 
 /// Returns `true` for a server that runs, but disagrees with the asking agent about TLS.
 fn fails_handshake(probe: &Probe) -> bool {
-    let signs = ["received fatal alert", "invalid peer certificate"];
-    matches!(&probe.outcome, Outcome::Unreachable(cause) if signs.iter().any(|it| cause.contains(it)))
+    matches!(&probe.outcome, Outcome::Unreachable(cause) if RejectedCertificate::of(cause).is_some())
 }
 
 /// Reports that the agent sees no leader. Never suggests recovery, which would split a cluster

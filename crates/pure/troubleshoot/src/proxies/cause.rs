@@ -4,6 +4,7 @@
 
 use model::{
     ServiceKind, Tenancy,
+    error_phrase::{ENVOY_REJECTED, NEEDS_MESH_PERMISSION, NO_LISTENER_PERMISSION},
     mesh::proxy_status::{ConfigState, ProxyStatus, StreamDenial},
     tenancy::DEFAULT,
 };
@@ -76,11 +77,12 @@ impl Cause {
             (ConfigState::Rejected, _) => {
                 // The last rejection may concern another resource than the one at fault.
                 let last = status.last_rejection.as_ref().map(|it| &it.message);
-                let problem = problem.filter(|it| it.starts_with("Envoy rejected"));
+                let problem = problem.filter(|it| it.starts_with(ENVOY_REJECTED));
                 problem.or(last).map(|it| Self::of_rejection(it))
             }
             _ => (lacks_listener_permission(status)
-                || status.connected && problem.is_some_and(|it| it.contains("token needs mesh:")))
+                || status.connected
+                    && problem.is_some_and(|it| it.contains(NEEDS_MESH_PERMISSION)))
             .then_some(Self::MeshPermission),
         }
     }
@@ -172,7 +174,7 @@ impl Cause {
 
 /// Returns `true` for a running mesh gateway that has no listener because of its token.
 pub(super) fn lacks_listener_permission(status: &ProxyStatus) -> bool {
-    status.connected && status.warnings.iter().any(|it| it.contains("no listener: its token needs"))
+    status.connected && status.warnings.iter().any(|it| it.contains(NO_LISTENER_PERMISSION))
 }
 
 /// Returns the commands that create a token for a sidecar of `service`, or for the gateway of that

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use config::JoinConfig;
 use futures_util::{StreamExt, stream};
+use model::error_phrase::WRONG_DATACENTER;
 use serf::{JoinError, Serf};
 use server::JoinOutcome;
 
@@ -14,7 +15,6 @@ use super::{
 
 const MAX_FORMER_MEMBERS: usize = 32;
 /// Part of the rejection by an agent of another datacenter, which arrives only as text.
-const WRONG_DATACENTER: &str = "part of wrong datacenter";
 
 pub(super) async fn run(
     serf: &Serf,

@@ -52,7 +52,7 @@ pub(super) async fn dial(
 }
 
 /// Hint appended when the agent's address refuses the connection.
-const NO_AGENT_HINT: &str =
+pub(crate) const NO_AGENT_HINT: &str =
     "; no agent is listening at this address: start one (`consul agent -dev`), or set -http-addr";
 
 /// Connects to the first reachable address of `host`. If all addresses fail, returns the first

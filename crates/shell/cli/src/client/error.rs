@@ -72,6 +72,8 @@ pub(crate) enum ApiErrorKind<'a> {
     UnknownField,
     /// The peer rejected a peering token's secret, which was used or replaced.
     PeeringTokenRejected,
+    /// A peering token was used in the cluster that generated it.
+    PeeringWithItself,
 }
 
 impl ClientError {
@@ -87,6 +89,9 @@ impl ClientError {
         }
         if body.starts_with("a new peering token must be generated") {
             return Some(ApiErrorKind::PeeringTokenRejected);
+        }
+        if body.contains(model::error_phrase::SAME_CLUSTER) {
+            return Some(ApiErrorKind::PeeringWithItself);
         }
         let (_, rest) = body.split_once("exported-services Name must be \"")?;
         rest.split_once('"').map(|(partition, _)| ApiErrorKind::WrongExportsName { partition })

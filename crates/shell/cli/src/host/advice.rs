@@ -2,11 +2,16 @@
 
 use std::path::Path;
 
+use model::error_phrase::ANONYMOUS_LACKS_PERMISSION;
 use syntax::shell::quoted;
 
 use super::{Host, SavedTokens, has_packaged_units};
+use crate::client::NO_AGENT_HINT;
 use crate::environment::Environment;
 use crate::report::Failure;
+
+const STOPPED_AGENT_HINT: &str = "; no agent is listening at this address: repeat this host's \
+                                  `consul cluster init` or `join` to start it, or set -http-addr";
 
 fn is_set_up(environment: &Environment) -> bool {
     let has_secrets = |config: &Path| config.join("cluster-secrets.hcl").try_exists();
@@ -18,14 +23,13 @@ fn is_set_up(environment: &Environment) -> bool {
 
 /// Adapts the remedy in any command's error to this host.
 pub(crate) fn with_advice(failure: Failure, environment: &Environment) -> Failure {
-    const START: &str = "start one (`consul agent -dev`)";
     let text = failure.to_string();
-    if text.contains("anonymous token lacks permission")
+    if text.contains(ANONYMOUS_LACKS_PERMISSION)
         && let Some(advice) = token_advice(environment, None)
     {
         failure.append(&format!("\n{advice}"))
-    } else if text.contains(START) && is_set_up(environment) {
-        failure.replace(START, "repeat this host's `consul cluster init` or `join` to start it")
+    } else if text.contains(NO_AGENT_HINT) && is_set_up(environment) {
+        failure.replace(NO_AGENT_HINT, STOPPED_AGENT_HINT)
     } else {
         failure
     }

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use checks::Outcome;
 use mesh::plan::{Forwarding, Plan, ProxyKind};
 use model::Str;
+use model::error_phrase::ENVOY_REJECTED;
 use xds::{Fallback, RejectedResource, Rejection, ResourceType};
 
 /// The resources that inbound calls need.
@@ -44,7 +45,8 @@ impl InboundResources {
     }
 
     /// Returns the outcome of the configuration check, or `None` while it depends on which resource
-    /// is at fault. With `has_served`, Envoy has a previous version of what inbound calls need.
+    /// is at fault. `has_served` means that Envoy accepted an earlier configuration, whose clusters,
+    /// routes and secrets still serve inbound calls if their updates are rejected.
     pub(super) fn evaluate<'s>(
         &self,
         rejected: impl Iterator<Item = RejectedResource<'s>>,
@@ -62,7 +64,7 @@ impl InboundResources {
             None => "the calls that need it fail or follow its previous version",
         };
         let output =
-            format!("Envoy rejected the {kind:?} {:?}, so {consequence}: {message}", worst.name);
+            format!("{ENVOY_REJECTED} the {kind:?} {:?}, so {consequence}: {message}", worst.name);
         Some(if self.is_critical(&worst, has_served) {
             Outcome::critical(output)
         } else {

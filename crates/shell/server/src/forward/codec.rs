@@ -4,6 +4,7 @@
 //! non-generic functions or boxed futures; otherwise each calling crate may compile its own copy.
 
 use bytes::Bytes;
+use model::error_phrase::UNDECODABLE_REQUEST;
 use rpc::{Body, Rejection};
 use serde::{Serialize, de::DeserializeOwned};
 use state::msgpack;
@@ -24,7 +25,7 @@ pub(crate) fn encode(message: &impl Serialize) -> Result<Bytes, RpcError> {
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RpcError> {
     msgpack::read(bytes).map_err(|error| {
         RpcError::InvalidRequest(format!(
-            "failed to decode an RPC message: {}; upgrade the servers before the client agents",
+            "{UNDECODABLE_REQUEST}: {}; upgrade the servers before the client agents",
             msgpack::describe_error(&error)
         ))
     })

@@ -12,7 +12,7 @@ use std::{
 };
 
 use metrics::Metrics;
-use model::{Caller, Timestamp};
+use model::{Caller, Timestamp, error_phrase::UNDECODABLE_REQUEST};
 use parking_lot::Mutex;
 use raft::rt::{self, channel::Semaphore};
 use rpc::Lane;
@@ -338,7 +338,7 @@ impl Upstream {
 fn explain_unsupported(failure: Failure, subject: &Subject) -> Failure {
     match (&failure, subject) {
         (Failure::Failed(RpcError::InvalidRequest(text)), Subject::Query(query))
-            if text.contains("failed to decode an RPC message") =>
+            if text.contains(UNDECODABLE_REQUEST) =>
         {
             query.unsupported_error().map_or(failure, Failure::Failed)
         }

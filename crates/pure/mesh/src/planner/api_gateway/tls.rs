@@ -6,6 +6,7 @@ use model::{
         ApiGatewayListener, ApiGatewayTls, Entries, MeshDirectionalTls, ResourceReference,
         permissions::required_to_read,
     },
+    error_phrase::NEEDS_MESH_PERMISSION,
     mesh::discovery_chain::ServiceId,
 };
 
@@ -67,7 +68,9 @@ fn read_certificate(
     // The private key reaches only a token that could read the entry itself.
     let required = required_to_read(&id.tenancy, kind, &reference.name);
     if builder.reader.missing_permission(&required).is_some() {
-        return Err(format!("the gateway's token needs mesh:read in the partition of {subject}"));
+        return Err(format!(
+            "the gateway's {NEEDS_MESH_PERMISSION}read in the partition of {subject}"
+        ));
     }
     let source = match builder.reader.entry(&id.tenancy, kind, &reference.name) {
         Some(ConfigEntry::InlineCertificate(entry)) => CertificateSource::Inline {

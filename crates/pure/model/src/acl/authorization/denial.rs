@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::{Access, Names, Permission, Resource};
+use crate::error_phrase::{ANONYMOUS_LACKS_PERMISSION, LACKS_PERMISSION};
 
 /// Accessor ID of the anonymous token.
 pub const ANONYMOUS: &str = "00000000-0000-0000-0000-000000000002";
@@ -22,10 +23,10 @@ impl MissingPermission {
         let Self::Permission(permission) = self else { return "Permission denied".to_owned() };
         match accessor {
             ANONYMOUS => format!(
-                "Permission denied: anonymous token lacks permission {permission}. The anonymous token is used implicitly when a request does not specify a token."
+                "Permission denied: {ANONYMOUS_LACKS_PERMISSION} {permission}. The anonymous token is used implicitly when a request does not specify a token."
             ),
             _ => format!(
-                "Permission denied: token with AccessorID '{accessor}' lacks permission {permission}"
+                "Permission denied: token with AccessorID '{accessor}' {LACKS_PERMISSION} {permission}"
             ),
         }
     }

@@ -3,14 +3,15 @@
 //! Each is created once. A repeated command prints it while it is active, and never replaces it:
 //! restarting a server must not undo an expiry or a revocation.
 
-use model::join::{CreatedJoinToken, JoinRole, JoinToken, JoinTokenSpec, JoinTokenStatus};
+use model::join::{
+    CreatedJoinToken, JoinRole, JoinToken, JoinTokenInfo, JoinTokenSpec, JoinTokenStatus,
+};
 use serde_json::{Value, json};
 
 use super::setup::Setup;
 use crate::client::Client;
 use crate::report::{Failure, ResultExt};
 
-pub(super) const DESCRIPTION: &str = "Created by consul cluster init";
 const CLIENT_USES: u32 = 10;
 const CONTEXT: &str = "Error creating a join token";
 
@@ -35,7 +36,7 @@ pub(super) async fn offer(
         client.get("/v1/cluster/join-tokens").fetch().await.context(CONTEXT)?;
     active.retain(|token| {
         token["Status"] == JoinTokenStatus::Active.as_str()
-            && token["Description"] == DESCRIPTION
+            && token["Description"] == JoinTokenInfo::INIT_MARKER
             && token["Role"] == json!(role)
     });
     let mut ids = active.iter().filter_map(|token| token["ID"].as_str());
@@ -50,7 +51,7 @@ pub(super) async fn offer(
         }
         let spec = JoinTokenSpec {
             role,
-            description: DESCRIPTION.into(),
+            description: JoinTokenInfo::INIT_MARKER.into(),
             uses: Some(uses),
             services: setup.record.services.iter().map(|name| name.as_str().into()).collect(),
             // A server has full control in any case.

@@ -12,11 +12,11 @@ use syntax::shell::quoted;
 use troubleshoot::report::Finding;
 
 use super::local_agent::{LocalAgent, missing_servers};
+use super::network;
 use super::pinned_client::PinnedClient;
 use super::record::{Identity, Record, SetupFile, UsedToken};
 use super::settings::{self, Generated};
 use super::setup::{Setup, SetupFlags, failpoint};
-use super::{first_tokens, network};
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -248,8 +248,8 @@ impl Join {
         }
         record.pending.extend(files(&accepted)?);
         let info = accepted.token;
-        if info.role == JoinRole::Server && &*info.description == first_tokens::DESCRIPTION {
-            record.servers = info.uses.saturating_add(1);
+        if let Some(servers) = info.planned_servers() {
+            record.servers = servers;
         }
         record.services = info.services.iter().map(ToString::to_string).collect();
         record.gateway = self.shared.gateway("");

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::Timestamp;
-use model::join::{JoinAccepted, JoinError, JoinRequest, JoinResponse, JoinRole, JoinToken};
+use model::join::{JoinAccepted, JoinError, JoinRequest, JoinResponse, JoinToken};
 use parking_lot::Mutex;
 use state::msgpack;
 use tokio::net::TcpStream;
@@ -126,20 +126,12 @@ impl PinnedClient {
         // The decoder's message could quote a secret.
         match msgpack::read::<JoinResponse>(&response) {
             Ok(Ok(accepted)) => Ok((accepted, source)),
-            Ok(Err(error)) if error.needs_new_token() => {
-                let flag = match self.token.role {
-                    JoinRole::Server => "-role server",
-                    JoinRole::Client => "[-service SERVICE]...",
-                };
-                // The servers do not know the role of an unknown token.
-                let text = error.to_string().replace("create`", &format!("create {flag}`"));
-                Err(RequestError::Final(Failure::new(format!("Cannot join: {text}"))))
-            }
             Ok(Err(error @ JoinError::Unavailable(_))) => {
                 Err(RequestError::Transient(error.to_string()))
             }
             Ok(Err(error)) => {
-                Err(RequestError::Final(Failure::new(format!("Cannot join: {error}"))))
+                let text = error.describe(self.token.role);
+                Err(RequestError::Final(Failure::new(format!("Cannot join: {text}"))))
             }
             Err(_) => Err(RequestError::Server(
                 "the response is malformed; install the servers' release on this host".to_owned(),

@@ -130,7 +130,7 @@ impl Subcommand for Establish {
             )));
         }
         if let Err(error) = &response
-            && error.to_string().contains("within the same cluster")
+            && error.api_error_kind() == Some(ApiErrorKind::PeeringWithItself)
         {
             return Err(Failure::new(format!(
                 "{context}: {error}\nThis cluster generated the token. Run the command in the \

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use model::{
     PeerName, PeeringState, PeeringToken, Secret, Str,
+    error_phrase::SAME_CLUSTER,
     peering::{Peering, RemoteInfo, StoredPeering, StreamStatus},
 };
 use serde::{Deserialize, Serialize};
@@ -108,7 +109,7 @@ async fn reject_self_peering_token(
         return Ok(());
     }
     Err(RpcError::InvalidRequest(format!(
-        "cannot create a peering within the same cluster {local_name:?}. Refer to the `exported-services` documentation if you want to export between partitions without peering"
+        "cannot create a peering {SAME_CLUSTER} {local_name:?}. Refer to the `exported-services` documentation if you want to export between partitions without peering"
     )))
 }
 

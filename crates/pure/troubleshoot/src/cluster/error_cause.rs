@@ -1,0 +1,200 @@
+//! The causes of an agent's errors. Agents report an error only as text, which is classified here,
+//! once. A phrase that is not a constant comes from rustls, the operating system or Consul's API.
+
+use model::error_phrase as phrase;
+
+/// The reason that an RPC connection to a server failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ConnectionCause {
+    OwnCertificateExpired,
+    ServerNameMissing,
+    ServerCertificateExpired,
+    ServerCertificateUntrusted,
+    OwnCertificateRejected,
+    TlsRequired,
+    OtherTlsError,
+    OtherCluster,
+    NoCluster,
+    NotAdmitted,
+    OutOfFileDescriptors,
+}
+
+/// The side whose certificate failed verification in a TLS handshake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RejectedCertificate {
+    Own,
+    Server,
+}
+
+/// The reason that an agent could not join the gossip pool, or got no certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum JoinCause {
+    OtherGossipKey,
+    OneSidedGossipKey,
+    NameInUse,
+    IdInUse,
+    WrongDatacenter,
+    MissingPermission,
+    UnknownToken,
+    AutoEncryptDisabled,
+    Handshake,
+}
+
+/// The side that cannot verify the other's certificate sends an alert.
+const ALERT_RECEIVED: &str = "received fatal alert";
+const INVALID_CERTIFICATE: &str = "invalid peer certificate";
+
+/// The first match applies, so specific phrases come before general ones.
+const CONNECTION_CAUSES: [(&str, ConnectionCause); 11] = [
+    ("CertificateExpired", ConnectionCause::OwnCertificateExpired),
+    ("not valid for name", ConnectionCause::ServerNameMissing),
+    ("certificate expired", ConnectionCause::ServerCertificateExpired),
+    (INVALID_CERTIFICATE, ConnectionCause::ServerCertificateUntrusted),
+    (ALERT_RECEIVED, ConnectionCause::OwnCertificateRejected),
+    (phrase::REQUIRES_TLS, ConnectionCause::TlsRequired),
+    ("TLS", ConnectionCause::OtherTlsError),
+    (phrase::OTHER_CLUSTER, ConnectionCause::OtherCluster),
+    (phrase::NO_CLUSTER, ConnectionCause::NoCluster),
+    (phrase::NOT_ADMITTED, ConnectionCause::NotAdmitted),
+    ("Too many open files", ConnectionCause::OutOfFileDescriptors),
+];
+const JOIN_CAUSES: [(&str, JoinCause); 10] = [
+    (phrase::UNKNOWN_GOSSIP_KEY, JoinCause::OtherGossipKey),
+    (phrase::NO_LOCAL_GOSSIP_KEY, JoinCause::OneSidedGossipKey),
+    (phrase::NO_REMOTE_GOSSIP_KEY, JoinCause::OneSidedGossipKey),
+    (phrase::NODE_NAME_IN_USE, JoinCause::NameInUse),
+    (phrase::NODE_ID_IN_USE, JoinCause::IdInUse),
+    (phrase::WRONG_DATACENTER, JoinCause::WrongDatacenter),
+    ("Permission denied", JoinCause::MissingPermission),
+    ("ACL not found", JoinCause::UnknownToken),
+    (phrase::AUTO_ENCRYPT_SETTING, JoinCause::AutoEncryptDisabled),
+    (phrase::HANDSHAKE_FAILED, JoinCause::Handshake),
+];
+/// Parts of the errors of a connection that reached no server, in lowercase.
+const NETWORK_ERRORS: [&str; 5] =
+    ["refused", "no response", "timed out", "unreachable", "no route"];
+
+fn classify<T: Copy>(error: &str, causes: &[(&str, T)]) -> Option<T> {
+    causes.iter().find(|(phrase, _)| error.contains(phrase)).map(|(_, cause)| *cause)
+}
+
+/// Returns `true` if the connection reached no server.
+pub(super) fn is_network_error(error: &str) -> bool {
+    let error = error.to_lowercase();
+    NETWORK_ERRORS.iter().any(|phrase| error.contains(phrase))
+}
+
+impl RejectedCertificate {
+    pub(super) fn of(error: &str) -> Option<Self> {
+        classify(error, &[(ALERT_RECEIVED, Self::Own), (INVALID_CERTIFICATE, Self::Server)])
+    }
+}
+
+impl ConnectionCause {
+    pub(super) fn of(error: &str) -> Option<Self> {
+        classify(error, &CONNECTION_CAUSES)
+    }
+
+    pub(super) const fn remedy(self) -> &'static str {
+        match self {
+            Self::OwnCertificateExpired => {
+                "The agent's certificate has expired. Replace it, and run consul reload."
+            }
+            Self::ServerNameMissing => {
+                "The server's certificate lacks the name server.DATACENTER.consul. Create one with \
+                 consul tls cert create -server -dc DATACENTER, and run consul reload on the server."
+            }
+            Self::ServerCertificateExpired => {
+                "The server's certificate has expired. Renew it, or fix the clock."
+            }
+            Self::ServerCertificateUntrusted => {
+                "The agent does not trust the server's certificate. Its tls.internal_rpc.ca_file \
+                 must hold the CA that signed it."
+            }
+            Self::OwnCertificateRejected => {
+                "The server rejects the agent's certificate. It must be valid, and signed by a CA \
+                 in the server's tls.internal_rpc.ca_file."
+            }
+            Self::TlsRequired => {
+                "The servers require TLS. Set verify_outgoing, ca_file, cert_file and key_file in \
+                 the agent's tls.internal_rpc, or use auto_encrypt."
+            }
+            Self::OtherTlsError => {
+                "The TLS handshake fails. Make the tls.internal_rpc settings of both agents agree."
+            }
+            Self::OtherCluster => {
+                "The agent follows another cluster. If that one is gone for good, run consul join \
+                 on the agent with the address of a server."
+            }
+            Self::NoCluster => "The servers have not formed a cluster. Run consul doctor on one.",
+            Self::NotAdmitted => "The server is not admitted. Run consul doctor on the leader.",
+            Self::OutOfFileDescriptors => "The agent is out of file descriptors. Raise its limit.",
+        }
+    }
+}
+
+impl JoinCause {
+    pub(super) fn of(error: &str) -> Option<Self> {
+        classify(error, &JOIN_CAUSES)
+    }
+
+    /// Describes the cause without naming a node, an address or a token.
+    pub(super) const fn describe(self) -> &'static str {
+        match self {
+            Self::OtherGossipKey => "it has another gossip key",
+            Self::OneSidedGossipKey => "only one side has a gossip key",
+            Self::NameInUse => "its node name is in use; set another node_name",
+            Self::IdInUse => {
+                "its node ID is in use; if its data directory is a copy, delete node-id there"
+            }
+            Self::WrongDatacenter => {
+                "it names another datacenter; correct datacenter or retry_join"
+            }
+            Self::MissingPermission => {
+                "its agent token lacks node:write on its node in this datacenter and partition; if \
+                 it sets partition, create that partition, and create the token with -partition"
+            }
+            Self::UnknownToken => {
+                "its agent token does not exist; set a valid one as acl.tokens.agent"
+            }
+            Self::AutoEncryptDisabled => "the servers do not set auto_encrypt.allow_tls",
+            Self::Handshake => "the TLS handshake fails; compare the tls.internal_rpc settings",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn classifies_the_errors_of_released_agents() {
+        for (error, cause) in [
+            ("No installed keys could decrypt the message", JoinCause::OtherGossipKey),
+            (
+                "Remote state is encrypted and encryption is not configured",
+                JoinCause::OneSidedGossipKey,
+            ),
+            (
+                "Encryption is configured but remote state is not encrypted",
+                JoinCause::OneSidedGossipKey,
+            ),
+            ("node name \"c1\" is in use at 10.0.0.4:8301", JoinCause::NameInUse),
+            ("node ID 7 is in use by \"c1\" at 10.0.0.4", JoinCause::IdInUse),
+            ("Member 's1' part of wrong datacenter 'dc2'", JoinCause::WrongDatacenter),
+            ("set auto_encrypt.allow_tls on the servers", JoinCause::AutoEncryptDisabled),
+            ("TLS handshake failed: received fatal alert: UnknownCA", JoinCause::Handshake),
+        ] {
+            assert_eq!(JoinCause::of(error), Some(cause), "{error}");
+        }
+        for (error, cause) in [
+            ("the server requires TLS with an agent certificate", ConnectionCause::TlsRequired),
+            ("it belongs to another cluster than this agent", ConnectionCause::OtherCluster),
+            ("it has not joined a cluster yet", ConnectionCause::NoCluster),
+            ("it is not admitted to this cluster", ConnectionCause::NotAdmitted),
+            ("received fatal alert: CertificateExpired", ConnectionCause::OwnCertificateExpired),
+        ] {
+            assert_eq!(ConnectionCause::of(error), Some(cause), "{error}");
+        }
+    }
+}
