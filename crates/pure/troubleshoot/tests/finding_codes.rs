@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 const REPORTING_CRATES: [&str; 4] =
     ["pure/troubleshoot", "shell/agent", "shell/cli", "shell/server"];
-const MANUAL_PAGES: [&str; 3] = ["monitoring.md", "proxy-status.md", "troubleshooting.md"];
+const MANUAL_PAGE: &str = "docs/reference/findings.md";
 
 fn declared() -> BTreeSet<String> {
     include_str!("finding_codes.txt").lines().map(str::to_owned).collect()
@@ -51,15 +51,28 @@ fn sources_report_exactly_the_declared_codes() {
     assert!(differences.is_empty(), "declare new codes, and keep released ones: {differences:?}");
 }
 
+/// Returns the code spans in the first column of the manual's tables.
+fn manual_entries() -> BTreeSet<String> {
+    let text = fs::read_to_string(project::path(MANUAL_PAGE)).unwrap();
+    let first_cells = text.lines().filter_map(|line| line.strip_prefix("| `")?.split('|').next());
+    first_cells.flat_map(|cell| cell.split('`').step_by(2)).map(str::to_owned).collect()
+}
+
 #[test]
 fn manual_lists_only_declared_codes() {
-    for page in MANUAL_PAGES {
-        let text = fs::read_to_string(project::path(format!("docs/operations/{page}"))).unwrap();
-        let first_cells =
-            text.lines().filter_map(|line| line.strip_prefix("| `")?.split('|').next());
-        let codes = first_cells.flat_map(|cell| cell.split('`')).filter(|text| is_code(text));
-        let listed: BTreeSet<String> = codes.map(str::to_owned).collect();
-        assert!(!listed.is_empty(), "{page} lists no codes");
-        assert_eq!(&listed - &declared(), BTreeSet::new(), "{page}");
-    }
+    let listed: BTreeSet<String> = manual_entries().into_iter().filter(|it| is_code(it)).collect();
+    assert!(!listed.is_empty(), "{MANUAL_PAGE} lists no codes");
+    assert_eq!(&listed - &declared(), BTreeSet::new(), "{MANUAL_PAGE}");
+}
+
+#[test]
+fn manual_lists_every_declared_code_or_its_group() {
+    let entries = manual_entries();
+    let mut missing = declared();
+    missing.retain(|code| {
+        let (hop, condition) = code.split_once('.').unwrap();
+        let spellings = [code.clone(), format!("{hop}.*"), format!("*.{condition}")];
+        !spellings.iter().any(|spelling| entries.contains(spelling))
+    });
+    assert!(missing.is_empty(), "add these codes to {MANUAL_PAGE}: {missing:?}");
 }
