@@ -17,7 +17,9 @@ const APPLICATION_PORT: u16 = 9001;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
     pub host: String,
+    /// The command without `sudo`, which only hosts with the package and systemd need.
     pub line: String,
+    pub uses_sudo: bool,
 }
 
 /// Returns the commands under a second-level heading of a page.
@@ -29,7 +31,12 @@ pub fn steps(page: &str, heading: &str) -> Vec<Step> {
     let mut steps = Vec::new();
     for line in blocks.flat_map(str::lines) {
         let (line, hosts) = line.split_once(" # ").unwrap_or_else(|| panic!("no host: {line}"));
-        let step = |host: &str| Step { host: host.to_owned(), line: line.trim().to_owned() };
+        let after_sudo = line.strip_prefix("sudo ");
+        let step = |host: &str| Step {
+            host: host.to_owned(),
+            line: after_sudo.unwrap_or(line).trim().to_owned(),
+            uses_sudo: after_sudo.is_some(),
+        };
         steps.extend(hosts.split(", ").map(step));
     }
     assert!(!steps.is_empty(), "{page} has no commands under {heading:?}");
@@ -38,7 +45,7 @@ pub fn steps(page: &str, heading: &str) -> Vec<Step> {
 
 /// Returns the commands from empty hosts to the first call.
 pub fn main_steps() -> Vec<Step> {
-    let headings = ["Start an application", "Create the clusters", "Connect the services"];
+    let headings = ["Create the clusters", "Start an application", "Connect the services"];
     headings.iter().flat_map(|heading| steps(PAGE, heading)).collect()
 }
 

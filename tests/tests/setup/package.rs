@@ -54,7 +54,7 @@ fn quick_start_works_with_the_package_under_systemd() {
 /// Runs the `consul` commands as a user of the host, with `sudo` where the quick start asks for it.
 fn on_hosts(mut steps: Vec<Step>) -> Vec<Step> {
     for step in steps.iter_mut().filter(|step| step.line.starts_with("consul ")) {
-        let sudo = if step.line.starts_with("consul cluster ") { "sudo " } else { "" };
+        let sudo = if step.uses_sudo { "sudo " } else { "" };
         step.line = format!("{ON_HOST} {sudo}{}", step.line);
     }
     steps
