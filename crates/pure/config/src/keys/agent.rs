@@ -188,7 +188,7 @@ pub(super) const KEYS: &[Key] = &[
     key("experiments", StringList, "Experimental features to enable.")
         .unimplemented("experimental features; remove the setting"),
     key("snapshot_agent.*", Any, "Settings of the Enterprise snapshot agent.")
-        .unimplemented("the snapshot agent; run `consul snapshot save` on a schedule"),
+        .unimplemented("the snapshot agent; set `backup.directory` for scheduled backups"),
     key("cloud.resource_id", String, "HashiCorp Cloud Platform resource ID.")
         .unimplemented("linking to HCP; use the built-in UI and metrics"),
     key("cloud.client_id", String, "HashiCorp Cloud Platform client ID.")

@@ -20,8 +20,9 @@ impl Subcommand for Retry {
         usage: &["[options] -name <peer name>"],
         about: &[
             "Retry the connection to a peer immediately. After a connection attempt fails, the \
-             server normally waits up to 64 seconds before it tries again. Run this command \
-             after you fix the cause of the failure to reconnect without waiting.",
+             server normally waits up to 8 seconds if the peer is unreachable, and up to 64 \
+             seconds if the peer rejects the connection. Run this command after you fix the \
+             cause of the failure to reconnect without waiting.",
             "$ consul peering retry -name cluster-01",
             "If the connection still fails, the command prints the reason and exits with an \
              error.",
