@@ -66,7 +66,7 @@ impl RequiredRule {
 #[test]
 fn the_guide_runs_and_each_of_its_write_permissions_is_required() {
     let guide = read("docs/peering/acls.md");
-    // The guide creates the ACL tokens for peering, and links to another page for the peering itself.
+    // The guide links to another page for the step that creates the peering.
     let (before, after) = guide.split_at(guide.find("## Run the destination service").unwrap());
     let mut page = read("tests/data/pages/acl-clusters.md") + before;
     page.push_str(&read("tests/data/pages/acl-peering.md"));
