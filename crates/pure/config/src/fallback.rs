@@ -11,7 +11,7 @@ use crate::settings::Settings;
 use crate::source::Source;
 use crate::warning::Warning;
 
-/// Replaces each such value, and returns a warning for it.
+/// Replaces each unusable value in `settings`, and returns a warning for it.
 pub(crate) fn apply(settings: &mut Settings) -> Vec<Warning> {
     let mut warnings = Vec::new();
     let mut replace = |settings: &mut Settings, key: &'static str, value: Value, reason: String| {

@@ -1,4 +1,4 @@
-//! The callers and proxies that a configuration denies without saying so.
+//! Finds the mesh calls and the proxies that an agent's configuration denies implicitly.
 
 use model::acl::DefaultPolicy;
 

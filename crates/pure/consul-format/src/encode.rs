@@ -55,7 +55,8 @@ pub fn check(check: &HealthCheck) -> GoValue {
     if check.definition.is_empty() {
         return encoded;
     }
-    // The check's own `Interval` and `Timeout` are text in Consul too.
+    // Convert only the definition's durations: Consul also stores the check's own `Interval` and
+    // `Timeout` as text.
     encoded.with("Definition", GoValue::of(&check.definition).with_durations(&CHECK_DURATIONS))
 }
 

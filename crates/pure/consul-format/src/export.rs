@@ -173,7 +173,8 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         | TableId::MeshGroups
         | TableId::MeshRegistrations
         | TableId::KindGroups => {}
-        // The progress of this cluster's own streams, joins and operations.
+        // These tables are not exported, because they track only this cluster's own streams, joins
+        // and operations.
         TableId::Imports
         | TableId::JoinTokens
         | TableId::JoinedHosts

@@ -89,7 +89,8 @@ pub(crate) struct Question<'a> {
 }
 
 impl Answerer<'_> {
-    /// Returns the records for a question. Those of a service end after the first that cannot fit.
+    /// Returns the records for a question. For a service, building stops after the first record
+    /// that cannot fit in the response.
     pub(crate) fn answer(&self, question: &Question<'_>) -> Draft {
         let mut draft = self.lookup_records(question);
         // Add a hint only for the original question, not for a CNAME target. The hint is sent as an

@@ -17,7 +17,7 @@ use crate::{DomainName, RecordType};
 /// is evicted.
 const MAX_QUESTIONS: usize = 12;
 
-/// The part that an instance has in the answers to a question.
+/// The way in which an instance can contribute to the answer to a question.
 pub(crate) enum Role {
     /// The instance is unhealthy, or lacks the requested port.
     Unusable,
@@ -151,7 +151,8 @@ impl Candidates {
     }
 }
 
-/// Finds the candidates of `members`, and classifies only the instances that differ in `previous`.
+/// Finds the candidates of `members`. Classifies only the instances that have changed since
+/// `previous`.
 pub(crate) fn find_candidates(
     members: &[MemberInstances],
     previous: &[MemberInstances<Candidates>],

@@ -40,7 +40,7 @@ pub struct InboundPolicy {
     /// Settings from the `mesh` config entry, which apply before intentions see a request.
     #[serde(default)]
     pub normalization: RequestNormalization,
-    /// `true` if an intention requires a JWT. An agent of 0.3 then denies every caller.
+    /// `true` if an intention requires a JWT. An agent of release 0.3 then denies every caller.
     #[serde(default)]
     pub requires_jwt: bool,
     /// `true` if `rules` carry their JWT requirements, which a server of 0.3 omits.

@@ -11,8 +11,8 @@ pub fn choose(
     random: u64,
     usable: impl Fn(&Endpoint) -> bool,
 ) -> Option<&Endpoint> {
-    // Fast path: most endpoints are usable. A second, independent choice among only those keeps
-    // the proportions.
+    // Fast path: pick among all healthy endpoints, because most are usable. If the pick is not, a
+    // second, independent pick among the usable ones still respects their weights.
     let picked = endpoints.pick(random)?;
     if usable(picked) {
         return Some(picked);
@@ -54,7 +54,8 @@ pub fn choose_nearest<'l>(
     random: u64,
     usable: impl Fn(&Endpoint) -> bool,
 ) -> Option<&'l Endpoint> {
-    // Fast path: one path through the tree finds an endpoint, and most endpoints are usable.
+    // Fast path: pick among all nearest endpoints, which needs no scan of the list. Most endpoints
+    // are usable, so this usually succeeds.
     if hash.is_none()
         && let Some(picked) = endpoints.pick_nearest(caller, random).filter(|it| usable(it))
     {

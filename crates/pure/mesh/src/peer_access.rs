@@ -151,7 +151,8 @@ impl PeerAccess {
             peer_rules(reader, entries, destination, peer)
         };
         let before = rules_with(stored);
-        // The new intention is subject only to the JWT requirement of its own entry.
+        // A new intention is subject only to the JWT requirement of its own entry, so it would
+        // exempt the caller from the requirement of a wildcard entry.
         let loses_jwt =
             wildcards.into_iter().flatten().any(requires_jwt) && !stored.is_some_and(requires_jwt);
         let service = QualifiedName { namespace: tenancy.namespace.clone(), name: name.clone() };
@@ -170,7 +171,7 @@ impl PeerAccess {
             }
             if is_change {
                 let change = allow(caller, peer, destination)?;
-                // Only legacy intentions have timestamps.
+                // The time does not matter, because only legacy intentions have timestamps.
                 let applied = change.apply(changed.as_ref().or(stored), Timestamp::default());
                 changed = applied.map_err(invalid)?;
             }
@@ -225,8 +226,9 @@ fn peer_rules<'e>(
     rules(&entries, destination)
 }
 
-/// Returns the rules that can decide a call from a service that matches `caller`: those for some of
-/// these services, and then the first for all of them, if any.
+/// Returns the rules that can decide a call from a service that matches the pattern `caller`. The
+/// list ends with the first rule that covers the whole pattern, if any, because no later one
+/// applies.
 fn deciding_rules<'r>(rules: &'r [Rule], caller: &QualifiedName) -> Vec<&'r Rule> {
     let mut deciding = Vec::new();
     for rule in rules {
@@ -247,7 +249,8 @@ fn needs_intention<'r>(rules: &'r [Rule], caller: &QualifiedName) -> Result<bool
     if let Some(&rule) = deciding.last().filter(|rule| covers(&source_of(rule), caller)) {
         return if rule.has_allow_action() { Ok(false) } else { Err(rule) };
     }
-    // The destination counts before the source, so `* => api` outranks `web => *`.
+    // A new intention would outrank the rules for the destination `*`, even those with a more
+    // specific source: `* => api` outranks `web => *`. None of those may be restrictive.
     let mut outranked = deciding.into_iter().filter(|rule| &*rule.destination == "*");
     outranked.find(|rule| !rule.allows()).map_or(Ok(true), Err)
 }

@@ -234,8 +234,8 @@ impl Cutover {
         if current.peers != *peers {
             return Err("Consul's Raft configuration has changed".into());
         }
-        // Neither this standby nor these servers hold an entry of a later term. The others must be
-        // too few to have committed one.
+        // Neither this standby nor the servers that responded hold an entry of a later term. The
+        // remaining servers must not be a majority, or they could have committed one.
         let is_witness = |peer| peer == self.address || consul.iter().any(|it| it.address == peer);
         if peers.iter().filter(|peer| !is_witness(**peer)).count() > peers.len() / 2 {
             return Err("too few of Consul's servers respond to rule out a later leader".into());

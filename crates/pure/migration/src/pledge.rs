@@ -31,8 +31,9 @@ pub fn may_pledge(
 /// Returns `true` if the cluster of a pledge was never formed. `has_moved` is set if withdrawing
 /// the pledge puts Consul's data back.
 pub fn is_void(local: &ServerReport, has_moved: bool, coordinator: &ServerReport) -> bool {
-    // An empty log may also have been deleted after the commit. Consul's data returns to its place
-    // only on a coordinator that did not commit.
+    // An empty log does not prove that the coordinator never committed, because the log may have
+    // been deleted since. Before Consul's data is put back here, also require that it is back on
+    // the coordinator, which happens only if the coordinator did not commit.
     let is_undone = matches!(coordinator.phase, ServerPhase::Standby | ServerPhase::Exported);
     !local.has_log
         && !coordinator.has_log

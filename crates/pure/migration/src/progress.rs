@@ -39,7 +39,8 @@ pub enum Step {
     Admit(ServerStatus),
     /// Wait for the described event.
     Wait(String),
-    /// The cause of a standstill and its fix. A server that is restarting causes one briefly.
+    /// The reason that the migration cannot advance, with the fix. This step also appears briefly
+    /// while a server restarts.
     Blocked(String),
     Done,
 }

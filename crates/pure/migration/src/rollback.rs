@@ -27,7 +27,8 @@ impl RollbackStep {
         let down = names(&select(servers, |state| *state == State::Unreachable));
         match (phase, next) {
             (Phase::Complete | Phase::Committed, _) => Self::Freeze,
-            // Consul's data is untouched. The local server is the first, and is restarted last.
+            // Consul's data is untouched, so restarting each standby as Consul is enough. Take them
+            // from the end of the list, so that the local server is restarted last.
             (Phase::Standby, _) | (Phase::Fenced, Step::Blocked(_) | Step::Prepare(_)) => {
                 let last = select(servers, |state| matches!(state, State::Standby(_))).pop();
                 Self::Restart(last.into_iter().collect())

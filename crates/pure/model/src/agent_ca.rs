@@ -154,7 +154,7 @@ pub struct ServerProgress {
     pub name: Str,
     /// `false` if the server is no longer in the Raft configuration.
     pub member: bool,
-    /// The reason why the server is not up to date, as a predicate of its name.
+    /// The reason why the server is not up to date, worded to follow its name in a sentence.
     pub pending: Option<String>,
 }
 

@@ -31,7 +31,8 @@ const MAX_UNREACHABLE_DELAY_MS: u64 = 8_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Backoff {
     failures: u32,
-    /// Counted apart, so that an outage does not lengthen the delays while the peer starts.
+    /// Number of attempts that found the peer unreachable. They are counted separately, so that an
+    /// outage does not lengthen the delays after the errors of a peer that is starting again.
     unreachable: u32,
 }
 

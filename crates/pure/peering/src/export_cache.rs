@@ -165,7 +165,8 @@ impl ExportJob {
     pub fn run(self) {
         let Slot { view, state } = &*self.slot;
         let index = lock(state).index;
-        // A stream that was behind the cache only has to be polled with a later store.
+        // Skip the update if the cache is newer than the job's store. The stream that queued the
+        // job then only has to be polled again with a later store.
         if index <= Some(self.store.index()) {
             let old = lock(state).contents.clone();
             let contents = view.update(old, &self.store, view.changed_keys(&self.store, index));

@@ -186,8 +186,8 @@ impl ImportWriter {
     pub fn next_step(&mut self, store: &Store, now: u64) -> Option<ImportStep> {
         loop {
             self.is_throttled &= !self.requests.is_empty();
-            // The quota precedes the results, so that the link never compares a rejected service
-            // with capacity that has since been used.
+            // Report a change of the quota before any import result, so that the link never
+            // compares a rejected service with capacity that has since been used.
             if let Some(quota) = self.quota.poll(store, &self.options, self.is_throttled) {
                 return Some(ImportStep::Notify(Event::QuotaChanged(quota)));
             }
@@ -277,7 +277,8 @@ impl ImportWriter {
     /// Prepares and returns the first unwritten command of the batch.
     fn next_command(&mut self, store: &Store) -> Option<Command> {
         let batch = self.batch.as_mut().filter(|batch| !batch.commands.is_empty())?;
-        // A retry repeats its number, so that the store can recognize a duplicate.
+        // Assign a sequence number only on the first attempt. A retry repeats the number, so that
+        // the store can recognize a duplicate.
         if self.failures == 0 {
             batch.number_next(&mut self.sequence);
         }
@@ -438,7 +439,8 @@ impl ImportWriter {
             self.notify(event);
         }
         if let Some(names) = self.digests.as_mut().and_then(|all| all.poll_diverged(store)) {
-            // The link must know this before it sends the ACKs, which the peer's proof follows.
+            // Report diverged services ahead of the results. Otherwise the link would send the ACKs
+            // first, and could accept the proof with which the peer responds.
             self.steps.push_front(ImportStep::Notify(Event::Diverged(names)));
         }
     }
@@ -489,7 +491,8 @@ impl ImportWriter {
     /// Handles a write that the store rejected because of a restore, a deleted peering or a newer
     /// stream.
     fn on_stale_epoch(&mut self, store: &Store) {
-        // This comes first, because a peering that the archive lacks was not deleted.
+        // Check for a restore first. Otherwise a peering that the restored archive lacks would be
+        // treated as deleted.
         if self.options.epoch < store.restored_at() {
             let message = "a snapshot was restored; resynchronizing";
             return self.end_stream(Code::FailedPrecondition, message.to_owned());

@@ -232,7 +232,8 @@ impl Link {
             self.timers.set_reading(self.importer.is_ready(), now);
             return Some(frame::request(ack));
         }
-        // The peer ignores a request that overtakes the service's NACK.
+        // Send resend requests after the pending ACKs and NACKs, because the peer ignores a request
+        // that arrives before the service's NACK.
         if let Some(resource_id) = self.resend_requests.pop_front() {
             return Some(frame::frame(Payload::Resend(Resend { resource_id })));
         }

@@ -145,7 +145,7 @@ pub enum ApplyError {
         "import rejected: unfinished updates would exceed {limit} bytes; if this persists, export smaller services"
     )]
     ImportStagingFull { limit: u64 },
-    /// Consul's agents retry a request whose error has these first words.
+    /// The message starts with "No cluster leader", because that makes Consul's agents retry.
     #[error(
         "No cluster leader: writes are frozen for a rollback to Consul; finish or cancel it with consul migrate rollback"
     )]

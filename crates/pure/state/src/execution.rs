@@ -146,7 +146,8 @@ impl Query for ExecuteRequest {
                 leader.with_live_state(&row).peering.state == PeeringState::Active
             })
         };
-        // A follower can apply an outage, which wakes blocked readers, before it has the status.
+        // Also check the recorded outage. A follower can apply an outage, which wakes blocked
+        // readers, before it learns from the leader that the peering is no longer active.
         reader.execute(self, &|scope| is_active(scope) && !reader.is_disconnected(scope))
     }
 

@@ -3,7 +3,8 @@
 use model::{Str, standby::Rollback};
 use serde::{Deserialize, Serialize};
 
-/// Belongs to the running cluster, so a restore keeps it and ignores the archive's.
+/// The state of a migration. It describes the running cluster, so a restore keeps it and ignores
+/// the one in the archive.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct MigrationState {
     pub(crate) former_servers: Vec<Str>,

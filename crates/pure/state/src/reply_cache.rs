@@ -36,8 +36,8 @@ pub(crate) struct CachedReply {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplyCache {
-    /// Replies ordered by log index, oldest first. Each command copies two nodes of the map, so the
-    /// replies are shared.
+    /// Replies ordered by log index, oldest first. They are in an `Arc` because each command copies
+    /// two nodes of the map, which would otherwise clone their replies.
     by_index: OrdMap<u64, Arc<CachedReply>>,
     index_of: OrdMap<RequestId, u64>,
     bytes: usize,

@@ -28,14 +28,16 @@ const SERVICE_KINDS: [&str; 7] = [
 /// The part of a service that a write acts on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extent {
-    /// Instances, their checks or their certificates. A spelling that is already registered needs
-    /// no other, so that a stored mixture cannot keep a failed check from being written.
+    /// Instances, their checks or their certificates. A write under a spelling that is already
+    /// registered needs no permission on the others, so that a failed check can still be written if
+    /// the store has several spellings.
     Instance,
     /// Configuration, which applies to the instances of every spelling.
     Service,
 }
 
-/// Returns the other spellings on which a write that needs `permission` also needs it.
+/// Returns the other stored spellings of the name in `permission`. A write needs the same
+/// permission on each of them.
 pub fn other_spellings(store: &Store, permission: &Permission, extent: Extent) -> BTreeSet<Str> {
     let mut found = BTreeSet::new();
     let Permission { resource, access: Access::Write, names: Names::One(name), tenancy } =
@@ -59,8 +61,9 @@ pub fn other_spellings(store: &Store, permission: &Permission, extent: Extent) -
             }
             let entry = |kind| store.config.get(&config_key(tenancy, kind, name));
             found.extend(SERVICE_KINDS.into_iter().filter_map(entry).map(|it| it.name().clone()));
-            // The lowercase spelling is exempt, or any service's owner could keep `web` from
-            // registering by writing an intention for `WEB`.
+            // Check the spellings in intentions only for a name that is not lowercase. Otherwise
+            // any service's owner could keep `web` from registering by writing an intention for
+            // `WEB`.
             if is_instance && *ServiceName::of(name).key() != **name {
                 found.extend(source_spellings(store, tenancy, name));
             }

@@ -6,7 +6,8 @@ use prost::{
     encoding::{DecodeContext, WireType, bytes, skip_field, string},
 };
 
-/// A custom build that lacks one of these would reject the resources for reporting.
+/// The extensions that reporting needs. A custom build of Envoy that lacks one of them would reject
+/// the resources for reporting.
 const NEEDED: [&str; 5] = [
     "envoy.access_loggers.open_telemetry",
     "envoy.access_loggers.extension_filters.cel",

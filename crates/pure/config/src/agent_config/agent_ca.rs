@@ -12,7 +12,8 @@ use crate::error::{ConfigError, TlsSettingError};
 use crate::read::{duration_at_least, is_enabled};
 use crate::settings::Settings;
 
-/// Certificates have a resolution of one second, and are renewed after half of their lifetime.
+/// Minimum `cert_ttl`. A certificate is renewed after half of its lifetime, and its validity has a
+/// resolution of one second, so the lifetime must be several seconds.
 const MIN_CERT_TTL: Duration = Duration::from_secs(4);
 const MIN_CA_TTL: Duration = Duration::from_secs(10);
 const MAX_TTL: Duration = Duration::from_secs(100 * 365 * 86_400);
@@ -39,7 +40,8 @@ impl AgentCaConfig {
         require(cert_ttl.max(ca_ttl) <= MAX_TTL, "cert_ttl and ca_ttl of at most 876000h")?;
         let data_dir = settings.text("data_dir").filter(|_| !settings.is_dev());
         require(data_dir.is_some(), "data_dir, without -dev")?;
-        // With fixed paths, the agent can never overwrite a file of the operator.
+        // Require the TLS settings to name fixed paths in the data directory, so that a renewal can
+        // never overwrite one of the operator's own files.
         let directory = Path::new(data_dir.unwrap_or_default()).join(DIRECTORY);
         let rpc = &tls.internal_rpc;
         let path = directory.join(CA_FILE);

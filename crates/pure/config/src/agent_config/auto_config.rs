@@ -14,7 +14,7 @@ use crate::warning::Warning;
 
 const RULES_PREFIX: &str = "auto_config.authorization.static.";
 
-/// The keys of the rules, with the corresponding fields of a `jwt` auth method.
+/// The keys under `authorization.static`, each with the corresponding field of a `jwt` auth method.
 const JWT_FIELDS: [(&str, &str); 13] = [
     ("bound_audiences", "BoundAudiences"),
     ("bound_issuer", "BoundIssuer"),
@@ -40,7 +40,8 @@ pub struct AutoConfig {
     pub rules: Option<IntroTokenRules>,
 }
 
-/// A client agent's settings. Both token sources may be absent, as the environment is a third.
+/// A client agent's settings. The intro token and its file may both be absent, because the token
+/// can also come from the environment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AutoConfigClient {
     pub intro_token: Option<Secret<String>>,
@@ -124,7 +125,8 @@ fn read_rules(settings: &Settings, tls: &TlsConfig) -> Result<IntroTokenRules, S
     let assertions = settings.strings(&format!("{RULES_PREFIX}claim_assertions"));
     let assertions = assertions.into_iter().map(str::to_owned).collect();
     IntroTokenRules::new(&Value::Object(fields.collect()), assertions).map_err(|cause| {
-        // Reversed, because `ListClaimMappings` contains `ClaimMappings`.
+        // Replace the field names in the error with configuration keys. Go in reverse order, so
+        // that `ListClaimMappings` is replaced before its substring `ClaimMappings`.
         let keys = JWT_FIELDS.iter().rev();
         let cause = keys.fold(cause, |text, (key, field)| text.replace(field, key));
         format!("authorization.static: {cause}")

@@ -31,7 +31,7 @@ pub struct RaftConfig {
     pub rejoin_age_max: Duration,
     /// `raft_max_apply_version`; `None` if unset or 0.
     pub max_apply_version: Option<u32>,
-    /// `disable_server_admission`: other servers need no proof, even with ACLs.
+    /// `disable_server_admission`: other servers are admitted without a credential, even with ACLs.
     pub admits_any_server: bool,
     /// `raft_snapshot_threshold` and `raft_snapshot_interval`, if either is set.
     pub snapshot_trigger: Option<(u64, Duration)>,

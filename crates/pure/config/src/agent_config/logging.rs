@@ -75,7 +75,7 @@ impl LogConfig {
 }
 
 /// Returns the facility's code from RFC 3164. An unknown name is only a warning, because earlier
-/// releases started with it.
+/// releases accepted it and an upgraded agent must still start.
 fn read_facility(settings: &Settings, warnings: &mut Vec<Warning>) -> u8 {
     const SYSTEM: &str = "KERN USER MAIL DAEMON AUTH SYSLOG LPR NEWS UUCP CRON AUTHPRIV FTP";
     const LOCAL0: u8 = 16;

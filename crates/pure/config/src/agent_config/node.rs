@@ -76,7 +76,8 @@ impl NodeConfig {
     }
 }
 
-/// An invalid locality is only a warning, because earlier releases started with it.
+/// Reads `locality`. An invalid one is only a warning, because earlier releases accepted it and an
+/// upgraded agent must still start.
 fn read_locality(settings: &Settings, warnings: &mut Vec<Warning>) -> Option<Locality> {
     let region = settings.text("locality.region").unwrap_or_default();
     let zone = settings.text("locality.zone").unwrap_or_default();

@@ -37,7 +37,8 @@ struct Exported<'s> {
 /// Writes the policies, roles and tokens.
 pub(super) fn write_grants(writer: &mut Writer<'_>) {
     for namespace in writer.tables.namespaces.below(&Key::of(&[DEFAULT, DEFAULT])) {
-        // They also restrict the tokens that are created later.
+        // A namespace's default policies and roles cannot be copied into the existing tokens
+        // instead, because they must also restrict the tokens that are created later.
         if ["PolicyDefaults", "RoleDefaults"]
             .iter()
             .any(|field| !namespace.acl_defaults(field).is_empty())
@@ -84,14 +85,15 @@ pub(super) fn write_grants(writer: &mut Writer<'_>) {
 fn write_policy(writer: &mut Writer<'_>, policy: &Policy) -> Effect {
     let name = named("policy", &policy.name);
     let Ok(rewritten) = Rules::rewrite_for_consul(&policy.rules) else {
-        // Its tokens are rejected here, but Consul may accept them.
+        // Proconsul rejects the tokens of a policy with invalid rules, but Consul may accept them.
         writer.refuse(format!("the invalid rules of {name}"));
         return Effect::default();
     };
     let mut exported = policy.clone();
     if let Some(rewritten) = rewritten {
         exported.rules = rewritten.text.into();
-        // A gateway's block only repeats a rule for other namespaces, which are reported anyway.
+        // Do not report the namespace block of a generated gateway policy. It only repeats a rule
+        // for the other namespaces, whose omission is reported separately.
         if rewritten.had_blocks && !ProposedToken::is_gateway_policy(policy) {
             writer.omit(format!(
                 "the namespace and partition blocks of {name} (its rules for \"default\" remain)"
@@ -118,7 +120,8 @@ fn load(rules: &str) -> Rules {
 }
 
 impl Effect {
-    /// Compares under both default policies, because that setting is not part of a snapshot.
+    /// Fails the export if the rules grant more in Consul than here. Checks both default policies,
+    /// because that setting is not part of a snapshot.
     fn refuse_if_wider(&self, writer: &mut Writer<'_>, name: &str) {
         if self.here == self.in_consul {
             return;
@@ -179,7 +182,8 @@ impl Exported<'_> {
                 .into();
             policy.create_index = writer.index;
             policy.modify_index = writer.index;
-            // A policy from an earlier export may have been edited since.
+            // The store may already have this replacement policy from an earlier export. Fail if it
+            // has been edited since, because it no longer matches the template.
             let stored =
                 writer.tables.acl_policies.below(&Key::of(&[DEFAULT, DEFAULT, &policy.id]));
             for stored in stored

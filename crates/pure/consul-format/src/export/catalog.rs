@@ -28,7 +28,8 @@ pub(super) fn write_nodes(writer: &mut Writer<'_>) {
             writer.omit("a node without a name");
             continue;
         }
-        // Consul's index rejects other IDs, and takes a repeated one for a renamed node.
+        // Keep a node ID only if it is a unique UUID. Consul's index rejects any other form, and
+        // Consul treats a repeated ID as a rename of the first node.
         let has_valid_id =
             is_uuid(&node.id) && node_ids.insert((peer.clone(), node.id.to_lowercase()));
         let mut request = registration(writer, node, peer, has_valid_id);
@@ -49,7 +50,7 @@ pub(super) fn write_nodes(writer: &mut Writer<'_>) {
                 && peer.is_empty()
                 && unverified.contains(&(node_key.clone(), id.clone()))
             {
-                // Consul would send the calls of peers to it.
+                // Omit an unverified gateway, because Consul would send the calls of peers to it.
                 writer.omit(format!(
                     "{}, which has shown no mesh permission",
                     named("mesh gateway", &service.id)
@@ -136,7 +137,8 @@ fn encode_service(writer: &mut Writer<'_>, original: &NodeService, peer: &str) -
         }
         writer.omit_unless(&[], "reserved or oversized Meta", &name);
     }
-    // An import loses nothing that Consul would have received from the peer itself.
+    // Report these fields only for local instances. Consul would not have received them from a peer
+    // either, so an imported instance loses nothing.
     if !std::mem::take(&mut service.ports).is_empty() && peer.is_empty() {
         writer.omit_unless(&[], "Ports", &name);
     }
@@ -207,7 +209,7 @@ pub(super) fn write_sessions(writer: &mut Writer<'_>) {
                 named("node", &session.node)
             ));
         }
-        // Unnamed checks were omitted with their node's records.
+        // Drop the references to checks without an ID, because such checks are not exported.
         kept.service_checks.retain(|check| !check.id.is_empty());
         kept.node_checks.retain(|id| !id.is_empty());
         kept.checks.retain(|id| !id.is_empty());
@@ -228,7 +230,7 @@ pub(super) fn write_prepared_queries(writer: &mut Writer<'_>) {
         if !writer.keeps("prepared queries", &query.partition, DEFAULT) {
             continue;
         }
-        // The ID of an unnamed query is a credential.
+        // Name an unnamed query by its service, because its ID is a credential.
         let name = if query.name.is_empty() {
             named("prepared query for", &service.service)
         } else {

@@ -106,7 +106,8 @@ fn convert(writer: &mut Writer<'_>, entry: &ConfigEntry, groups: &CachedEntries)
         writer.refuse(format!("{name} for all namespaces"));
     }
     if !writer.keeps("config entries", tenancy.partition(), tenancy.namespace()) {
-        // Its requests would fall through to the gateway's other routes.
+        // A route that requires a JWT cannot be omitted, because its requests would then match the
+        // gateway's other routes, which may require none.
         if entry.has_gateway_jwt_providers()
             && kind == "http-route"
             && is_default(tenancy.partition())
@@ -133,7 +134,8 @@ fn convert(writer: &mut Writer<'_>, entry: &ConfigEntry, groups: &CachedEntries)
         _ => json!(entry),
     };
     if let Some(Json::Object(config)) = json.get_mut("Config") {
-        // Consul decodes the settings of `proxy-defaults` while it restores, and exits on these.
+        // Omit malformed settings of `proxy-defaults`, because Consul decodes them during a restore
+        // and exits if that fails.
         config.retain(|key, value| {
             let is_malformed = has_null_item(value)
                 || (key.eq_ignore_ascii_case("protocol")
@@ -163,7 +165,8 @@ impl Pruner<'_, '_> {
     fn retain(&mut self, path: &str, value: &mut Json) -> bool {
         let field = path.trim_start_matches('.');
         if self.lacks(PROTECTIVE_FIELDS, path) {
-            // An empty JWT policy closes the rules that it applies to.
+            // Even an empty JWT policy is protective, because it denies the requests that it
+            // covers.
             if is_set(value) || (path.ends_with(".JWT") && value.is_object()) {
                 self.writer.refuse(format!("{field} of {}", self.name));
             }

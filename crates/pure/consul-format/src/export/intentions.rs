@@ -24,7 +24,8 @@ pub(super) fn convert_intentions(
     };
     let mut entry = expand_groups(entry, groups, possible_members).unwrap_or_else(|| entry.clone());
     let mut sources = std::mem::take(&mut entry.sources);
-    // A source for all namespaces applies only where no other one does.
+    // Convert the sources for all namespaces last, because one is kept for the default namespace
+    // only if no other source has the same name there.
     sources.sort_by_key(|source| &*source.namespace == ALL_NAMESPACES);
     for mut source in sources {
         if is_default(&source.partition) && is_default(&source.namespace) {
@@ -39,7 +40,8 @@ pub(super) fn convert_intentions(
             [source.peer.as_str(), &source.partition, &source.namespace, source.name.as_str()];
         let path: Vec<&str> = path.into_iter().filter(|part| !part.is_empty()).collect();
         let described = format!("{} of {name}", named("source", &path.join("/")));
-        // The callers keep their certificates, and would fall under the default policy.
+        // A restrictive source cannot be omitted: its callers keep their certificates, and the
+        // default policy might then allow them.
         if source.action != Some(Action::Allow) || entry.jwt.is_some() {
             writer.refuse(described);
         } else if is_default(&source.partition) && &*source.namespace == ALL_NAMESPACES {

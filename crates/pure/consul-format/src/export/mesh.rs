@@ -32,7 +32,8 @@ pub(super) fn write_ca(writer: &mut Writer<'_>) {
             "RootCert": ca.active_root().map(|root| &root.root_cert),
         };
         writer.record(kinds::CA_PROVIDER, &provider.merged(indexes.clone()));
-        // Consul counts serial numbers, and has used at most one for each Raft index.
+        // Continue Consul's counter of certificate serial numbers from the snapshot's index. That
+        // repeats no number, because Consul uses at most one for each Raft index.
         writer.index_keys.insert("connect-ca-builtin-serial".to_owned());
     }
     let record = go! {
@@ -50,7 +51,8 @@ fn provider_config(ca: &CaState) -> BTreeMap<Str, Json> {
     if settings.private_key.is_some() {
         config.insert("PrivateKey".into(), json!(ca.private_key.expose()));
     }
-    // Consul's defaults apply only to absent keys, and do not depend on each other.
+    // If either key setting is present, write both. Consul would otherwise use its fixed default
+    // for the missing one, which may not fit the other.
     if config.contains_key("PrivateKeyType") || config.contains_key("PrivateKeyBits") {
         let (kind, bits) = settings.key_kind.type_and_bits();
         config.insert("PrivateKeyType".into(), kind.into());
@@ -68,7 +70,8 @@ fn provider_config(ca: &CaState) -> BTreeMap<Str, Json> {
     config
 }
 
-/// Computes the ID by which Consul finds the private key. With any other, it creates a new root.
+/// Computes the ID under which Consul looks up the CA's private key. If the record has any other
+/// ID, Consul does not find the key and creates a new root.
 fn provider_id(config: &BTreeMap<Str, Json>, (kind, bits): (&str, u32)) -> String {
     let text = |name: &str| config.get(name).and_then(Json::as_str).unwrap_or_default();
     let digest =

@@ -9,7 +9,8 @@ use regex_syntax::ast::{
 /// Go's limit on the product of nested repetition counts.
 const MAX_REPEATS: u32 = 1_000;
 
-/// Returns `false` if in doubt, as for Unicode classes, whose names depend on the release.
+/// Returns `true` if every release of Go is certain to compile `pattern`. Unicode classes do not
+/// qualify, because their names depend on the release.
 pub(super) fn is_portable(pattern: &str) -> bool {
     Parser::new().parse(pattern).is_ok_and(|ast| is_portable_node(&ast, MAX_REPEATS))
 }

@@ -83,7 +83,8 @@ impl<'s> Writer<'s> {
         value.write(&mut self.state);
     }
 
-    /// Returns `true` for the default namespace. Otherwise counts one of `rows` as omitted.
+    /// Returns `true` if a row is exported because it is in the default tenancy. Otherwise counts
+    /// it as omitted, under the plural type name `rows`.
     pub(super) fn keeps(&mut self, rows: &'static str, partition: &str, namespace: &str) -> bool {
         let counts = self.omit_tenancy(partition, namespace);
         counts.map(|counts| *counts.entry(rows).or_default() += 1).is_none()
@@ -107,7 +108,8 @@ impl<'s> Writer<'s> {
         self.notes.unsupported.insert(ascii(name.as_ref()));
     }
 
-    /// Notes the `field` of `object` as omitted if the target lacks, and so ignores, it.
+    /// Notes the `field` of `object` as omitted if the target release lacks that field. Consul
+    /// ignores unknown fields, so the field need not be removed.
     pub(super) fn omit_unless(&mut self, since: Since, field: &str, object: &str) {
         if !self.version.has(since) {
             self.omit(format!("{field} of {object}"));
@@ -123,8 +125,8 @@ impl<'s> Writer<'s> {
         self.notes.warnings.insert(ascii(text.as_ref()));
     }
 
-    /// Appends the records that must come last: with the flags set, Consul would allocate virtual
-    /// IPs while it restores, and rows overwrite indexes.
+    /// Appends the flags and the index records. They must come last: once the flags are set, Consul
+    /// allocates virtual IPs for the rows that it restores, and each row overwrites an index.
     pub(super) fn finish(mut self) -> (Vec<u8>, Notes) {
         let index = self.index;
         for (key, value) in SYSTEM_METADATA {

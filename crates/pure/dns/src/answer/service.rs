@@ -107,14 +107,15 @@ impl Answerer<'_> {
             Some(cache) => cache.get(question.name, criteria, members, &classify),
             None => find_candidates(members, &[], &classify),
         };
-        // The record type has no part in this choice, so that A and AAAA name the same member.
+        // Choose the group's members regardless of the record type, so that A and AAAA questions
+        // are answered from the same member.
         let positions = mode.select(&members[..], Candidates::has_usable);
         if positions.is_empty() {
             return None;
         }
         let selected = positions.iter().filter_map(|position| members.get(*position));
         let records: usize = selected.clone().map(|it| it.instances.distinct_records()).sum();
-        // Without addresses, one host name becomes a CNAME.
+        // If no instance yields a record, draw a single host name, which becomes a CNAME.
         let draws = if records == 0 { 1 } else { usize::MAX };
         let pools = selected.map(|MemberInstances { scope, instances, .. }| {
             (scope, if records == 0 { &instances.aliases } else { &instances.with_record })

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use state::consul_snapshot::rows::USER_MAP_FIELDS;
 
-/// Ordered by version. The default is an unknown version, which is assumed to understand none.
+/// The protective settings that one agent understands. Values are ordered by the agent's version.
+/// The default stands for an unknown version, which is assumed to understand none.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

@@ -93,7 +93,8 @@ fn describe(
         let Caller { peer, service } = source(rule);
         !rule.allows() && (service.tenancy != Tenancy::default() || is_gateway && !peer.is_local())
     });
-    // Only servers that deny by default pass a JWT requirement on, and any one of them may.
+    // Assume a default of deny. Only a server with that default sends JWT requirements to the
+    // agent, and any of the servers may have it.
     let default = DefaultPolicy::Explicit(false);
     let sent =
         EnforcedIntentions { service: service.clone(), default, enforcer: Enforcer::Envoy(agent) };

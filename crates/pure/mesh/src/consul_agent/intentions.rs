@@ -95,7 +95,8 @@ impl EnforcedIntentions {
         lists.flatten().any(|extension| agent.skips_protective(extension))
     }
 
-    /// Returns `true` if the default denies a cluster's callers, and the agent's own might not.
+    /// Returns `true` if the callers from `peer` need an explicit rule that denies them, because
+    /// the servers' default denies them and the agent's own default might not.
     fn states_denial(&self, peer: &PeerName) -> bool {
         match (self.enforcer, self.default) {
             (Enforcer::Envoy(_), DefaultPolicy::Implied(allows)) => !allows || !peer.is_local(),

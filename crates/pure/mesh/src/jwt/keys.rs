@@ -84,7 +84,8 @@ impl Entry {
 
 fn is_supported(key: &SigningKey) -> bool {
     match key {
-        // The built-in proxy limits the size, and Envoy the exponent.
+        // Both proxies must accept the key. The built-in proxy supports 2,048 to 8,192 bits, and
+        // Envoy only the exponents 3 and 65,537.
         SigningKey::Rsa { modulus, exponent } => {
             (256..=1024).contains(&modulus.len()) && matches!(exponent[..], [3] | [1, 0, 1])
         }

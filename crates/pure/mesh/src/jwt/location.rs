@@ -59,7 +59,7 @@ impl Location {
         match self {
             Self::Header { name, prefix } => {
                 let mut values = header_values(head, name);
-                // Envoy joins the values of its inline headers.
+                // Join repeated `Authorization` headers with commas, because Envoy does so.
                 if values.len() > 1 && **name == *AUTHORIZATION.as_str() {
                     values = vec![values.join(",").into()];
                 }
@@ -111,7 +111,8 @@ fn header_values<'h>(head: &'h Parts, name: &str) -> Vec<Cow<'h, str>> {
     values.map(HeaderValue::as_bytes).map(String::from_utf8_lossy).collect()
 }
 
-/// Like Envoy, accepts the prefix anywhere, and skips what cannot start a token after it.
+/// Returns the token that follows `prefix`. As in Envoy, the prefix may be anywhere in `value`, and
+/// the characters after it that cannot start a token are skipped.
 fn after_prefix(value: &str, prefix: &str) -> Option<String> {
     let (_, rest) = value.split_once(prefix)?;
     let is_skipped =

@@ -35,7 +35,7 @@ pub struct Provider {
     /// The header that gives the application the verified payload, in lowercase.
     pub payload_header: Option<Str>,
     pub pads_payload: bool,
-    /// At least 1, because Envoy reads 0 as 60.
+    /// Tolerance for a token's times. At least 1, because Envoy replaces 0 with its default of 60.
     pub clock_skew_seconds: u32,
 }
 

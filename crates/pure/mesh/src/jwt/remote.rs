@@ -14,7 +14,7 @@ use syntax::duration::GoDuration;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 const DEFAULT_CACHE_DURATION: Duration = Duration::from_secs(300);
 const DEFAULT_BACKOFF: Duration = Duration::from_secs(1);
-/// Envoy rejects shorter durations.
+/// Minimum of the configurable durations, because Envoy rejects shorter ones.
 const MIN_DURATION: Duration = Duration::from_millis(1);
 const MAX_DURATION: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Maximum number of retries of one fetch, for which requests wait.
@@ -25,7 +25,7 @@ const MAX_HOST_BYTES: usize = 255;
 #[serde(rename_all = "PascalCase")]
 pub struct RemoteKeys {
     pub uri: Str,
-    /// An IPv6 address has no brackets.
+    /// Host name or IP address of the key server. An IPv6 address has no brackets.
     pub host: Str,
     pub port: u16,
     /// The roots that verify the server; `None` for plain HTTP.

@@ -9,7 +9,7 @@ use super::{location::Token, provider::Provider};
 
 /// Maximum number of tokens that one provider verifies in a request.
 const MAX_TOKENS: usize = 8;
-/// Envoy reads times as unsigned 64-bit integers.
+/// Maximum value of a time claim, because Envoy reads times as unsigned 64-bit integers.
 const MAX_TIME: f64 = u64::MAX as f64;
 
 impl Provider {

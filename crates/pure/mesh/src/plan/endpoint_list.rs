@@ -91,11 +91,11 @@ impl Item for Endpoint {
 #[derive(Debug, Default)]
 pub struct Summary {
     totals: OnceLock<Totals>,
-    /// Used only in leaves.
+    /// Cached encoding of the node's endpoints. Used only in the tree's leaves.
     encoded: OnceLock<Option<Vec<u8>>>,
     /// Sums of the weights of the healthy endpoints.
     weights: OnceLock<ByLocality<u64>>,
-    /// Used only in leaves.
+    /// Cached encodings of the node's endpoints, by locality. Used only in the tree's leaves.
     encoded_by_locality: OnceLock<Option<ByLocality<Vec<u8>>>>,
 }
 
@@ -217,7 +217,8 @@ impl EndpointList {
         )
     }
 
-    /// `total` must be the sum of `weight` over the endpoints under a node.
+    /// Picks an endpoint with probability proportional to `weight`. `total` must return the sum of
+    /// `weight` over the endpoints under a node.
     fn pick_by(
         &self,
         random: u64,

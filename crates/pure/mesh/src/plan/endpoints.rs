@@ -80,14 +80,15 @@ impl Endpoints {
         self.endpoints.digest() ^ self.error.map_or(0, |error| mix(error as u64 + 1))
     }
 
-    /// Returns `true` if `authorizer` is known to allow reading every instance behind this
-    /// unfiltered result that is not behind `old`.
+    /// Returns `true` if `authorizer` is known to allow reading every instance that this result has
+    /// added or changed since `old`. This result must not have been filtered by ACLs.
     pub fn adds_only_visible_rows(&self, old: &Self, authorizer: &Authorizer) -> bool {
         let old = old.basis.as_deref();
         self.basis.as_ref().is_some_and(|new| new.adds_only_visible_rows(old, authorizer))
     }
 
-    /// Returns the changes since `old`, or `None` if the whole list is no longer than they are.
+    /// Returns the changes since `old`, or `None` if there are at least as many changes as
+    /// endpoints, so that the whole list is cheaper to send.
     pub fn delta_since(&self, old: &Self) -> Option<EndpointsDelta> {
         let mut upserts = Vec::new();
         let mut removals = Vec::new();

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub struct Extension {
     /// For example `builtin/lua`.
     pub name: Str,
-    /// If `true`, the resources must carry no calls without the change.
+    /// If `true`, the affected resources must serve no calls unless the change is applied.
     pub is_protective: bool,
     /// Names of listeners or, for a patch, of resources of the patched type.
     pub resources: BTreeSet<Str>,

@@ -27,7 +27,7 @@ pub struct Http {
     pub normalization: Option<RequestNormalization>,
     /// `envoy_listener_tracing_json`.
     pub tracing_json: Option<Str>,
-    /// The providers that [`Route::jwt`] names. Only an API gateway has a list.
+    /// The providers that [`Route::jwt`] names. `None` unless the proxy is an API gateway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jwt_providers: Option<Vec<Provider>>,
 }
@@ -60,7 +60,7 @@ pub struct VirtualHost {
 pub struct Route {
     /// The default matches every request.
     pub matching: HttpRouteMatch,
-    /// Empty only with a `failure`.
+    /// The clusters that share the route's requests. Empty only if `failure` is set.
     pub clusters: Vec<WeightedCluster>,
     /// Replacement for the matched prefix of the path. If empty, the path is not rewritten.
     pub prefix_rewrite: Str,

@@ -34,7 +34,8 @@ pub enum Direction {
     Unspecified,
 }
 
-/// `wire_chain` implements its encoding.
+/// The handling of a listener's connections that satisfy `matching`. The `wire_chain` module
+/// implements its encoding.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FilterChain {
     pub matching: ChainMatch,

@@ -22,7 +22,8 @@ const MAX_SNI_LEN: usize = 255;
 #[derive(Clone, Default)]
 pub(crate) struct Basis {
     pub(crate) visible: Lookups,
-    /// The same reads without ACLs. They are updated only to explain an error.
+    /// The same lookups without ACL filtering. They are updated only when the result has an error,
+    /// to find out whether ACLs are its cause.
     pub(crate) unfiltered: Lookups,
 }
 
@@ -75,7 +76,8 @@ pub(crate) struct Selection {
     pub(crate) prepared: Option<PreparedQueryService>,
     /// If set, instances that spell this name differently are omitted.
     pub(crate) exact_name: Option<ServiceName>,
-    /// Takes terminating gateways out of service.
+    /// `true` if the service behind the terminating gateways has no healthy instance. The gateways
+    /// are then taken out of service.
     pub(crate) is_linked_down: bool,
 }
 

@@ -21,7 +21,8 @@ struct WireChain {
     stat_prefix: Str,
     max_connections: Option<u32>,
     forwarding: Forwarding,
-    /// Replaces `forwarding`.
+    /// The real forwarding of a chain that is encoded as closed. It takes precedence over
+    /// `forwarding`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     protected_forwarding: Option<Forwarding>,
 }

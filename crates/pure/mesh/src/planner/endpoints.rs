@@ -20,8 +20,8 @@ use crate::plan::{
     projection::{Basis, Lookups, Projection, Selection, UniqueEndpoints, peer_meta},
 };
 
-/// Number of instances from which a result keeps its [`Basis`]. Fewer are read again in full, which
-/// saves memory on a gateway with thousands of small services.
+/// Minimum number of instances for which a result keeps its [`Basis`]. A smaller service is read
+/// again in full, which saves memory on a gateway with thousands of small services.
 const MIN_INCREMENTAL_INSTANCES: usize = 8;
 
 impl Query for EndpointsQuery {
@@ -46,7 +46,8 @@ impl Query for EndpointsQuery {
         true
     }
 
-    /// Each calling service has its own rules, so without this each would copy a large upstream.
+    /// Lets callers share the unfiltered result. Each calling service has its own ACL rules, so
+    /// each would otherwise hold its own copy of a large upstream.
     fn is_fully_visible(&self, output: &Endpoints, authorizer: &Authorizer) -> bool {
         let required = match self {
             Self::Connect { scope, namespace, name, .. }
@@ -55,7 +56,8 @@ impl Query for EndpointsQuery {
                 state::query::StoreQuery::permissions(&lookup, KeyListPolicy::Disabled)
             }
             Self::Service { .. } => Required::Nothing,
-            // Their endpoints come from instances that are not in the basis.
+            // These results come from instances that are not in the basis, so they cannot be
+            // checked.
             Self::LocalGateways { .. } | Self::Servers => return false,
         };
         required.check(&Caller::ANONYMOUS, &|permission| authorizer.allows(permission)).is_ok()

@@ -30,7 +30,8 @@ pub(super) struct Runtime<'q> {
     pub(super) envoy_version: Option<&'q str>,
 }
 
-/// `merged` is the `registered` proxy with central configuration.
+/// Adds the proxy's extensions to the plan. `merged` is the `registered` proxy after merging
+/// central configuration.
 pub(super) fn add(
     builder: &mut Builder<'_>,
     registered: &ConnectProxy,
@@ -163,7 +164,8 @@ fn fail(
             if !extension.is_protective() {
                 warning = Some(format!("Envoy extension {name:?} is skipped: {problem}"));
             } else if is_public && chain.tls.is_none() {
-                // A closed inbound chain would take the instance out of service for all callers.
+                // Remove the plain-text chain instead of closing it, because a closed inbound chain
+                // would take the instance out of service for all callers.
                 warning = (!has_closed)
                     .then(|| format!("MutualTLSMode=permissive has no effect: {reason}"));
                 return false;

@@ -54,7 +54,8 @@ impl Builder<'_> {
         region
     }
 
-    /// Warns only a sidecar, because Kubernetes offers no way to give a gateway a locality.
+    /// Warns that `setting` has no effect if a sidecar has no locality. Gateways get no warning,
+    /// because Kubernetes offers no way to give them a locality.
     fn require_locality(&mut self, setting: &str) {
         if self.locality.is_none() && self.plan.kind == ProxyKind::Sidecar {
             self.warn(format!(

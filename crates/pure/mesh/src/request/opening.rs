@@ -97,8 +97,8 @@ fn is_version(word: &[u8]) -> bool {
     word.get(..5).is_some_and(|name| name.eq_ignore_ascii_case(b"HTTP/"))
 }
 
-/// Returns `true` for a version that ends with a digit. In a forwarded access log, it ends with a
-/// quote.
+/// Returns `true` for an HTTP version that ends with a digit. This excludes a line of an access log
+/// that is sent over TCP, in which a quote follows the version.
 fn is_plain_version(word: &[u8]) -> bool {
     is_version(word) && word.last().is_some_and(u8::is_ascii_digit)
 }

@@ -14,7 +14,7 @@ pub struct Batch {
     pub is_http: bool,
     pub counts: Counts,
     pub latency: Histogram,
-    /// Its age is ignored: a window dates a batch by its arrival.
+    /// The last error. Its age is ignored, because a window uses the batch's time of arrival.
     pub last_error: Option<LastError>,
 }
 

@@ -14,7 +14,8 @@ use super::{batch::Batch, histogram::Histogram};
 /// Calls leave the window in steps of this length.
 const STEP_SECONDS: u64 = 10;
 
-/// Each `now` is the time since an origin that the caller chooses, and never decreases.
+/// The recent calls of one proxy, by flow. The `now` argument of each method is the time since an
+/// origin that the caller chooses, and must never decrease.
 #[derive(Debug, Default)]
 pub struct Window {
     /// Sorted by key.
@@ -30,7 +31,7 @@ struct History {
     last_call_at: Duration,
     by_step: Tally,
     by_second: Tally,
-    /// The half window of the last call, and the one before it.
+    /// Latencies in two periods of half a window: that of the last call, and the one before it.
     latency: [Histogram; 2],
     last_error: Option<Box<(Duration, LastError)>>,
 }
@@ -165,7 +166,8 @@ impl History {
         let [mut latency, previous] = self.latency.clone();
         latency.merge(&previous);
         let error = self.last_error.as_deref().filter(|(at, _)| *at >= start);
-        // The first batch holds the calls of about the second before it.
+        // Add a second, because the first batch holds the calls of about one second before it
+        // arrived.
         let lifetime = now.saturating_sub(self.first_call_at) + Duration::from_secs(1);
         Flow {
             recent: self.by_step.since(start.as_secs()),
@@ -228,7 +230,8 @@ impl Window {
         }
         if self.flows.len() >= Traffic::MAX_FLOWS {
             self.mark_truncated(now);
-            // Only a flow with failures displaces another: preferably one without, then the oldest.
+            // Only a flow with failures may evict another. Evict a flow without failures if there
+            // is one, and among equals the one whose last call is oldest.
             if batch.counts.failed() == 0 {
                 return None;
             }

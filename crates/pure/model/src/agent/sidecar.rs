@@ -77,7 +77,8 @@ impl ServiceDefinition {
 /// listener and an alias check of the parent instance.
 pub fn default_sidecar_checks(sidecar: &NodeService, node_address: &str) -> Vec<CheckDefinition> {
     let host: &str = match &*sidecar.address {
-        // A connection to 127.0.0.1 would not show that the sidecar accepts its callers' IPv6.
+        // On an IPv6 node, check the node's address. A connection to 127.0.0.1 would not show that
+        // the sidecar accepts the IPv6 connections of its callers.
         "" if node_address.contains(':') => node_address,
         "" => &sidecar.proxy.local_service_address,
         _ => &sidecar.address,

@@ -37,7 +37,8 @@ impl ConfigEntry {
     }
 }
 
-/// Has the encoding of [`ConfigEntry`], for the kinds that are encoded directly.
+/// A borrowed entry of a kind that is encoded without an intermediate value. Its encoding is the
+/// same as that of [`ConfigEntry`].
 #[derive(Serialize)]
 #[serde(tag = "Kind", rename_all = "kebab-case")]
 enum LargeEntry<'e> {

@@ -29,7 +29,8 @@ const MATCHER_KINDS: [(&str, &str); 5] = [
     ("SafeRegex", "safe_regex"),
 ];
 
-/// Unless the extension `is_required`, calls are admitted while the server fails.
+/// Parses the arguments. Unless the extension `is_required`, calls are admitted while the
+/// authorization server fails.
 pub(super) fn read(fields: &mut Fields<'_, '_>, is_required: bool) -> Parsed<Action> {
     let traffic = read_traffic(fields, "ListenerType", Some("inbound"))?;
     let position = fields.nested("InsertOptions", read_position).unwrap_or(Ok(Position::Last))?;

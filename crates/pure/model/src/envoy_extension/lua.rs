@@ -8,8 +8,9 @@ use super::{
     arguments::{Parsed, invalid, read_traffic},
 };
 
-/// Follows a required script. Envoy forwards a request whose handler raises an error, so a caller
-/// could pass a check by omitting the header that it reads.
+/// Code that is appended to a required script, and denies a request whose handler raises an error.
+/// Envoy would forward that request, so a caller could pass a check by omitting a header that it
+/// reads.
 const DENY_ON_ERROR: &str = r#"
 local handler = envoy_on_request
 if handler then
@@ -28,7 +29,8 @@ pub(super) fn read(fields: &mut Fields<'_, '_>, is_required: bool) -> Parsed<Act
         return Err(invalid(fields, "Script", "is required"));
     }
     if is_required {
-        // In a function, the script may end with `return`. Its line numbers stay the same.
+        // Wrap the script in a function, because no code may follow a top-level `return`. The
+        // wrapper starts on the script's first line, so that line numbers stay the same.
         script = format!("(function(...) {script}\nend)(){DENY_ON_ERROR}");
     }
     let config = json!({"default_source_code": {"inline_string": script}});

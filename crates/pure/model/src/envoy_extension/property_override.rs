@@ -124,7 +124,8 @@ impl Field {
     }
 }
 
-/// Also accepts `5.0`, because Consul's snapshots store every number as a float.
+/// Converts a whole number of at most `max`. Also accepts `5.0`, because Consul's snapshots store
+/// every number as a float.
 fn whole_number(value: &Value, max: u64) -> Option<FieldValue> {
     let number = value.as_f64()?.to_string().parse::<u64>().ok()?;
     (number <= max).then_some(FieldValue::Varint(number))

@@ -29,7 +29,8 @@ pub fn satisfies(version: &str, constraint: &str) -> bool {
                 "<=" => order.is_le(),
                 ">" => order.is_gt(),
                 "<" => order.is_lt(),
-                // Only the last number that is written may be higher.
+                // Only the last number in the constraint may be exceeded: `~> 1.2` admits 1.9, but
+                // not 2.0.
                 "~>" => order.is_ge() && (1..bound.len()).all(|i| compare(i - 1).is_eq()),
                 _ => order.is_eq(),
             }

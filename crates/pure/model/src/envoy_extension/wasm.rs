@@ -14,7 +14,7 @@ use super::{
 /// A part of the configuration, and the server from which Envoy downloads the module.
 type Part = (Value, Option<Server>);
 
-/// Unless the extension `is_required`, calls bypass a plugin that has failed.
+/// Parses the arguments. Unless the extension `is_required`, calls bypass a plugin that has failed.
 pub(super) fn read(fields: &mut Fields<'_, '_>, is_required: bool) -> Parsed<Action> {
     let is_http = read_choice(fields, "Protocol", &["tcp", "http"], None)? == "http";
     let traffic = read_traffic(fields, "ListenerType", None)?;

@@ -15,10 +15,11 @@ use crate::{
 /// Size of the data that one peering may import unless a limit is configured, in bytes.
 pub const DEFAULT_PEER_BYTES: u64 = 512 * 1024 * 1024;
 
-/// At a lower rate, one full log entry would delay health changes by more than eight seconds.
+/// Minimum rate limit. At a lower rate, one full log entry would delay health changes by more than
+/// eight seconds.
 const MIN_BYTES_PER_SECOND: u64 = 64 * 1024;
 
-/// Keeps the configuration within one log entry.
+/// Maximum number of overrides, so that the configuration fits in one log entry.
 const MAX_OVERRIDES: usize = 2_000;
 
 /// The limits of one peering. An absent limit is inherited, and a limit of zero admits nothing.

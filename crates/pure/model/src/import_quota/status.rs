@@ -98,7 +98,8 @@ impl ImportUsage {
 }
 
 impl OverQuota {
-    /// Bounds the status, which every read of imported data copies.
+    /// Maximum number of named services. It is small because every read of imported data copies the
+    /// status.
     pub const MAX_NAMES: usize = 32;
 
     /// Returns `true` if some incomplete services are not named.
@@ -162,8 +163,8 @@ impl QuotaOverview {
 }
 
 impl LimitUsage {
-    /// Returns `true` from 80% of the limit. An unused limit of zero is a one-way peering that
-    /// works as intended.
+    /// Returns `true` if at least 80% of the limit is used. An unused limit of zero does not count,
+    /// because it is the intended setting for a one-way peering.
     pub fn is_nearly_full(&self) -> bool {
         self.used > 0 && u128::from(self.used) * 100 >= u128::from(self.limit) * WARNING_PERCENT
     }

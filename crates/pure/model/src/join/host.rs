@@ -21,7 +21,8 @@ service "mesh-gateway" { policy = "write" }
 service_prefix "" { policy = "read" }
 node_prefix "" { policy = "read" }
 "#;
-/// Only a policy of the default partition may have rules for other namespaces.
+/// Rules that let a gateway read the services of every namespace. They are added only in the
+/// default partition, because no other partition's policies may have rules for other namespaces.
 const ALL_NAMESPACES_RULES: &str = r#"namespace_prefix "" {
   service_prefix "" { policy = "read" }
 }
@@ -78,7 +79,8 @@ pub struct ProposedToken {
 }
 
 impl ProposedToken {
-    /// Returns `true` for the unchanged rules of a gateway in the default partition.
+    /// Returns `true` if `policy` has exactly the rules that are generated for a gateway in the
+    /// default partition.
     pub fn is_gateway_policy(policy: &Policy) -> bool {
         policy.rules.strip_prefix(GATEWAY_RULES) == Some(ALL_NAMESPACES_RULES)
     }

@@ -72,7 +72,8 @@ impl JoinToken {
         }
         let (ca_pin, words) = payload.split_first_chunk::<32>()?;
         let mut words = std::str::from_utf8(words).ok()?.split(' ');
-        // These words reach terminals and configuration files.
+        // Accept only plain characters, because these words are printed on terminals and written to
+        // configuration files.
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
         let mut word = || words.next().filter(|it| !it.is_empty() && it.bytes().all(is_plain));
         let id = word()?.into();

@@ -33,7 +33,8 @@ pub struct LiveStatus {
     /// Number of times the peer has reconnected to this leader.
     #[serde(default)]
     pub reconnects: u64,
-    /// Time since which this leader has waited for its first proof. Any proof is older than that.
+    /// Time since which this leader has waited for its first proof. A proof that an earlier leader
+    /// received is older than this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unverified_since: Option<Timestamp>,
     /// This cluster's quota for the peer's exports. `None` from a server of an earlier release.

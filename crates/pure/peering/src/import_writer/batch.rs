@@ -73,8 +73,8 @@ pub(super) fn count_leading(
     leading.count()
 }
 
-/// Moves the requests of at most `max_bytes` to the front of `queue`. None passes an update of a
-/// service that it changes or removes.
+/// Moves the requests of at most `max_bytes` to the front of `queue`. A request never overtakes an
+/// update of a service that it changes or removes.
 pub(super) fn prioritize_small(queue: &mut VecDeque<QueuedRequest>, max_bytes: usize) {
     let queue = queue.make_contiguous();
     let mut passed = BTreeSet::new();

@@ -40,7 +40,8 @@ impl Replacements {
         }
     }
 
-    /// Drops the cached instances that `delta` outdates, and moves one into it for each removal.
+    /// Drops the cached instances that `delta` updates or removes. Then moves one cached instance
+    /// into `delta` for each instance that it removes.
     pub(super) fn add_to(&mut self, name: &QualifiedName, delta: &mut ServiceDelta) {
         if delta.before.is_none() {
             return self.remove(name);

@@ -22,7 +22,8 @@ pub(super) fn find_conflict(
     let trust_domain = &bundle.trust_domain;
     let is_claimed = |domain: &str| domain.eq_ignore_ascii_case(trust_domain);
     if let Some(ca) = store.ca_state().filter(|ca| is_claimed(&ca.trust_domain())) {
-        // Proxies verify such a peer with the local roots only, so its other roots have no effect.
+        // A peer in the local trust domain needs only one root in common with this cluster. Proxies
+        // verify it with the local roots only, so its other roots have no effect.
         let is_local_root = |pem: &String| {
             ca.roots.iter().any(|root| root.root_cert.split_whitespace().eq(pem.split_whitespace()))
         };

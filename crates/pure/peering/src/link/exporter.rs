@@ -318,11 +318,11 @@ impl Exporter {
         peer_name: &str,
         status: &mut LinkStatus,
     ) -> Option<Response> {
-        // Refresh first, so that no part follows the end of its export.
+        // Refresh first, so that no part of an update is sent after the service's export has ended.
         self.refresh_stale(source, status);
         let response =
             self.next_part().or_else(|| self.dequeue_response(source, peer_name, status));
-        // The response that held the parts back may have become unnecessary.
+        // Try the parts again: the queued response that held them back may have become unnecessary.
         let response = response.or_else(|| self.next_part());
         self.update_status(status);
         response

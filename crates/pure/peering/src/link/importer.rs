@@ -40,7 +40,7 @@ const PAUSE_THRESHOLD_ACKS: usize = 16 * 1024;
 
 /// Total size of pending imports and acknowledgements at which the stream is failed, in bytes. The
 /// limit exceeds the pause threshold by more than the largest frame, so it is reached only if the
-/// caller ignores backpressure, or the peer its send window.
+/// caller ignores backpressure, or if the peer ignores its send window.
 const MAX_BACKLOG_BYTES: usize = 256 * 1024 * 1024;
 /// Maximum number of pending imports and acknowledgements before the stream fails.
 const MAX_PENDING: usize = 64 * 1024;

@@ -33,7 +33,8 @@ impl OpenUpdates {
     }
 
     pub(super) fn insert(&mut self, name: QualifiedName, delta: PartialDelta) {
-        // The margin is for updates that the peer has abandoned.
+        // Allow twice the exporter's limit, because updates that it has abandoned stay here until
+        // they time out.
         if self.0.len() >= 2 * MAX_OPEN_UPDATES {
             self.0.remove(0);
         }

@@ -9,14 +9,14 @@ use state::imports::Withheld;
 
 use crate::PeerList;
 
-/// Maximum number of services tracked by name. Further ones need a new stream.
+/// Maximum number of services tracked by name. Any others are recovered by restarting the stream.
 const MAX_TRACKED: usize = 4_096;
 /// Maximum number of services requested at a time.
 const MAX_REQUESTED: usize = 256;
 /// Minimum time between two searches for services that fit, in milliseconds.
 const CHECK_INTERVAL_MS: u64 = 1_000;
-/// Time until the next search for each withheld instance that is requested, in milliseconds. The
-/// peer sends all of them again, even if only one fits.
+/// Delay of the next search per withheld instance of the requested services, in milliseconds. It
+/// grows with their number because the peer sends all of them again, even if only one fits.
 const INTERVAL_PER_INSTANCE_MS: u64 = 5;
 const MAX_CHECK_INTERVAL_MS: u64 = 60_000;
 /// Minimum age at which a stream is restarted if all rejected instances fit, in milliseconds.

@@ -60,7 +60,8 @@ impl Repairs {
 
     pub(super) fn retain_listed(&mut self, list: &PeerList) {
         self.mismatched.retain(|name, _| list.retains(name));
-        // Outdated entries are harmless, and a scan for every list would be quadratic.
+        // Prune `received` only when it is full. Its outdated entries are harmless, and scanning it
+        // for every service list would take quadratic time.
         if self.received.len() >= MAX_TRACKED {
             self.received.retain(|name, _| list.retains(name));
         }
@@ -98,8 +99,8 @@ impl Repairs {
         self.request(now)
     }
 
-    /// Returns the resource IDs of services that have been diverged for long. Their own updates
-    /// usually follow at once, but a peer that is busy or over quota sends no proof to confirm it.
+    /// Returns the resource IDs of the diverged services, if their request is overdue. A request
+    /// normally waits for a proof, but a peer that is busy or over quota sends none.
     pub(super) fn request_overdue(&mut self, now: u64) -> Vec<String> {
         if now < self.overdue_at { Vec::new() } else { self.request(now) }
     }

@@ -80,7 +80,8 @@ impl Transfers {
         } else if let Some(base) = &mut copy.base {
             let changes = target.changes_from(base);
             if changes.is_empty() && is_confirmed && base.digest() == target.digest() {
-                // An equal version may still be a separate copy in memory.
+                // Replace the base although it is equal, so that it shares its memory with
+                // `target`.
                 base.clone_from(target);
                 return Plan::Nothing;
             }

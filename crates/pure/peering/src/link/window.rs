@@ -11,7 +11,8 @@ pub(super) const MAX_IN_FLIGHT_FRAMES: usize = 32;
 /// window is empty.
 pub(super) const MAX_IN_FLIGHT_BYTES: usize = 1024 * 1024;
 
-/// The same limit with deltas, where no service needs a large response.
+/// Limit on unacknowledged bytes if the peer accepts deltas. It is lower, because no service then
+/// needs a large response.
 const MAX_IN_FLIGHT_DELTA_BYTES: usize = 256 * 1024;
 
 /// Size of the unacknowledged parts at which open updates pause, in bytes. The transport cannot

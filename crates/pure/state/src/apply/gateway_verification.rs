@@ -75,7 +75,8 @@ pub(super) fn register(
         CatalogWrite::Register(registration) => catalog::register(tx, (**registration).clone())?,
         CatalogWrite::Txn(operations) => txn::apply(tx, operations)?,
     };
-    // An update of a gateway does not touch this index, so anti-entropy never demotes one.
+    // Find the new gateways in `services_by_kind`. An update does not touch that index, so
+    // anti-entropy never marks an existing gateway as unverified.
     let touched = tx.touched.iter().filter(|row| row.table == TableId::ServicesByKind);
     let added: Vec<Key> = touched
         .map(|row| row.key.clone())

@@ -34,7 +34,8 @@ pub(super) fn begin(
     let epoch = tx.index();
     import_staging::discard(tx.store, id);
     if tx.store.apply_version >= IMPORT_PATCHES_VERSION {
-        // Patches do not maintain the charges of the fixed budget.
+        // Release the peering's charges against the fixed budget, because patches would not keep
+        // them current.
         import_budget::release_peering(tx, id);
     }
     let bytes = import_budget::imported_bytes(tx.store, id);

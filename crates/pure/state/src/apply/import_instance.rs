@@ -95,7 +95,8 @@ impl ImportedInstance<'_> {
         let Self { scope, node, service, checks } = self;
         let name = node.node.clone();
         catalog::put_node(tx, scope, node);
-        // Remove these first, or the new tags would be copied into them without being charged.
+        // Remove the stale checks first. Writing the service would otherwise copy its new tags into
+        // them, which the quota check has not counted.
         for key in stale_checks {
             catalog::remove_check(tx, scope, &name, &key);
         }

@@ -118,7 +118,8 @@ pub(super) fn patch_service(
         let written = reduced.filter(|_| tx.touched.len() > touched);
         over_quota.push(OverQuota { position, growth, written });
     }
-    // Release these last, so that replacing the only instance keeps its virtual IP and its node.
+    // Free virtual IPs and unused nodes only after the upserts, so that a service whose only
+    // instance is replaced keeps both.
     for (node, service) in removed {
         virtual_addresses::free_instance_addresses(tx, scope, &service);
         catalog::remove_node_if_unused(tx, scope, node);

@@ -65,12 +65,13 @@ impl Withheld {
         Some(Self { instances: upserts.len() as u64, missing, smallest })
     }
 
-    /// Estimates what a service lacks after a delta, from what it lacked `earlier`, what the delta
-    /// itself had withheld, and the exact number of `absent` instances. Returns `None` if the quota
-    /// does not account for a difference.
+    /// Estimates the instances that a service lacks after a delta. `earlier` was withheld before
+    /// the delta, `delta` was withheld from the delta itself, and `absent` is the exact number of
+    /// missing instances. Returns `None` if the quota does not explain a difference.
     pub fn after_delta(earlier: Option<Self>, delta: Option<Self>, absent: u64) -> Option<Self> {
         let both = || earlier.iter().chain(&delta);
-        // Both may count the same instances, so a sum would grow with every health change.
+        // Take the larger count of outdated instances. `earlier` and `delta` may count the same
+        // ones, so a sum would grow with every health change.
         let outdated =
             both().map(|part| part.instances.saturating_sub(part.missing.instances)).max()?;
         let [addition, update] = [0, 1].map(|kind| {

@@ -80,7 +80,7 @@ pub fn check(
     {
         return Err(JoinError::NameInUse { node: node.as_shared().clone(), owner });
     }
-    // Joining again must not undo an operator's deletion.
+    // Reject a host one of whose ACL tokens was deleted, because joining again would recreate it.
     if host.is_some_and(|host| host.tokens.iter().any(|it| stored(store, host, it).is_none())) {
         return Err(JoinError::Invalid(format!(
             "an ACL token of this host was deleted; run `consul cluster remove {node}` on a \
@@ -164,7 +164,7 @@ fn remaining_owner(
     if hosts.any(|it| it.partition != *partition && it.claim.is_some() && node.matches(&it.node)) {
         return Some(NameOwner::JoinedHost);
     }
-    // The first server has no claim.
+    // Check the servers separately, because the first server did not join and so has no claim.
     if &**partition != DEFAULT && is_server(store, node) {
         return Some(NameOwner::JoinedHost);
     }

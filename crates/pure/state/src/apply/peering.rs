@@ -34,7 +34,8 @@ pub(super) fn require_epoch(
 ) -> Result<StoredPeering, ApplyError> {
     let peering = get_by_id(store, id)?;
     let current = store.imports.get(&Key::of(&[id])).map(|import| import.epoch);
-    // An archive can hold the epoch of a running stream, whose patches assume the replaced rows.
+    // Reject a stream from before the last restore even if the archive has its epoch, because its
+    // patches were planned against the rows that the restore replaced.
     let precedes_restore = store.apply_version >= IMPORT_PATCHES_VERSION && epoch < store.base;
     if current != Some(epoch) || precedes_restore || !peering.peering.state.is_live() {
         return Err(ApplyError::StaleEpoch);

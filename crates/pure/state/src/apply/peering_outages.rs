@@ -24,7 +24,7 @@ pub(super) fn replace(tx: &mut Transaction<'_>, ids: &BTreeSet<Str>) -> Reply {
     Reply::Done
 }
 
-/// Returns the IDs of the last [`crate::Command::PeeringOutages`].
+/// Returns the IDs of the peerings that the last [`crate::Command::PeeringOutages`] recorded.
 pub fn recorded(store: &Store) -> BTreeSet<Str> {
     let keys = store.peering_outages.rows.keys().filter_map(Key::parts_exact::<1>);
     keys.map(|[id]| id.into()).collect()

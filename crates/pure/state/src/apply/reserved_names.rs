@@ -6,7 +6,7 @@ use model::Node;
 use super::{agent_ca, transaction::Transaction};
 use crate::{Key, Store};
 
-/// Gossip affects only the local nodes that have an ID.
+/// Returns `true` for a local node with an ID. Gossip affects no other nodes.
 fn may_have_agent(node: &Node) -> bool {
     node.peer_name.is_local() && !node.id.is_empty()
 }

@@ -89,7 +89,7 @@ pub(super) fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result
         now,
         apply_version,
         replies: replies.clone(),
-        // A token in the archive may have been used or revoked since.
+        // Drop the archive's join tokens, because they may have been used or revoked since.
         join_tokens: Table::new(TableId::JoinTokens),
         staged_imports: Table::new(TableId::StagedImports),
         migration: tx.store.migration.clone(),

@@ -47,7 +47,8 @@ pub fn keep(archive: &mut Store, running: &Store, caller: Option<&Secret<String>
             )),
         }
     }
-    // Otherwise an archive from before the ACL bootstrap would let any client bootstrap again.
+    // Keep the record of the ACL bootstrap. Restoring an archive from before the bootstrap would
+    // otherwise let any client bootstrap again.
     if let Some(index) = running.acl_bootstrap_index().filter(|_| !tx.store.acl_is_bootstrapped()) {
         tx.put(|store| &mut store.acl_bootstrap, Key::of(&[]), index);
     }
@@ -89,8 +90,8 @@ fn keep_host(
     host: &JoinedHost,
 ) -> Result<(), ApplyError> {
     tx.store.require_partition(&host.partition)?;
-    // The archive may have tokens that were deleted or narrowed since, or an earlier host of this
-    // name with another node ID.
+    // Remove the archive's tokens for this host first. They may have been deleted or narrowed
+    // since, or belong to an earlier host of this name with another node ID.
     let earlier = tx.store.joined_hosts.get(key).cloned();
     for token in earlier.iter().flat_map(|it| &it.tokens) {
         let key = acl_key(&token.purpose.tenancy(&host.partition), &token.accessor_id);
@@ -129,7 +130,7 @@ fn copy_token(
     let mut store = tx.store.clone();
     let attempt = &mut Transaction::new(&mut store);
     copy_policies(attempt, running, &tenancy, &mut token.grants)?;
-    // A stored token keeps its links to deleted roles.
+    // Drop the links to deleted roles, which a stored token still has.
     token.roles.retain(|it| running.acl_roles.get(&acl_key(&tenancy, &it.id)).is_some());
     for link in &token.roles {
         let key = acl_key(&tenancy, &link.id);

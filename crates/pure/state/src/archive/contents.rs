@@ -31,7 +31,8 @@ impl Record {
         Self::from_json(kind, key, row.index, size, serde_json::to_value(&row.value).ok())
     }
 
-    // Separate from `from_row`, which is compiled for every table.
+    // This function is not generic and not inlined, so that it is compiled once. `from_row` is
+    // compiled for every table.
     #[inline(never)]
     fn from_json(kind: &'static str, key: &Key, index: u64, size: u64, row: Option<Value>) -> Self {
         let parts = key.parts();

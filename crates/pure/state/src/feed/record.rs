@@ -48,12 +48,13 @@ pub(crate) fn record_changes(store: &mut Store, touched: &mut Vec<Touched>) {
 /// Returns one change for each instance and group, sorted by group.
 fn changed_instances(store: &Store, touched: &[Touched]) -> Vec<Change> {
     let mut changes = Vec::new();
-    // Keys of nodes and of instances. Both are prefixes in `services`.
+    // Collect the keys of the changed nodes and instances. Either kind is a prefix of the keys in
+    // `services`, and so selects the affected instances.
     let mut owners: Vec<(Key, Extent)> = Vec::new();
     for Touched { table, key } in touched {
         let membership = |by| Change { by, key: key.clone(), extent: Extent::Membership };
         match table {
-            // These also cover the groups that an instance has left.
+            // A touched index entry names its group, even if the instance has just left that group.
             TableId::ServicesByName => changes.push(membership(GroupBy::Name)),
             TableId::ServicesByDestination => changes.push(membership(GroupBy::Destination)),
             TableId::ServicesByKind => changes.push(membership(GroupBy::Kind)),

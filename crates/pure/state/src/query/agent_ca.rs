@@ -22,7 +22,8 @@ impl StoreQuery for TrustedCasGet {
         reader.get(&reader.store.agent_ca, &Key::of(&[])).map(|ca| ca.trusted())
     }
 
-    // Every TLS handshake with a server shows the same public keys.
+    // No permission is needed, because every TLS handshake with a server shows the same public
+    // keys.
     fn permissions(&self, _: KeyListPolicy) -> Required {
         Required::Nothing
     }

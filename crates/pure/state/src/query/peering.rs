@@ -142,7 +142,8 @@ fn may_read_imports(reader: &Reader<'_>, scope: &Scope) -> bool {
 }
 
 fn state_only(mut row: StoredPeering) -> StoredPeering {
-    // Reading imports does not imply reading the names of local services.
+    // Remove the names of the rejected exports, because permission to read imports does not cover
+    // the names of local services.
     let export_quota = row.live.as_mut().and_then(|live| live.export_quota.as_mut());
     if let Some(rejected) = export_quota.and_then(|quota| quota.rejected.as_mut()) {
         rejected.services.clear();

@@ -174,7 +174,8 @@ fn insert_filters(
 fn locate(filters: &[Filter], position: &Position) -> Option<usize> {
     let first = |name: &str| filters.iter().position(|filter| envoy_name(filter) == name);
     let last = |name: &str| filters.iter().rposition(|filter| envoy_name(filter) == name);
-    // Intentions take two filters, which count as one so that nothing runs between them.
+    // Intentions are enforced by two RBAC filters. Treat them as one, so that no extension is
+    // inserted between them.
     let is_rbac = |name: &str| matches!(name, HTTP_RBAC | NETWORK_RBAC);
     match position {
         // The sampling filter stays first, because it must see the requests that others refuse.

@@ -40,7 +40,8 @@ fn message(source: &CertificateSource) -> Result<TlsCertificate, &'static str> {
             (DataSource::inline(&**chain), DataSource::inline(key.expose()))
         }
         CertificateSource::Files { chain, key } => {
-            // Envoy's rejection would quote a key that was given in place of its path.
+            // Reject a value that is not a path. It may be the private key itself, which Envoy
+            // would quote in its rejection.
             let is_path = |text: &str| text.contains('/') && !text.contains(['\0', '\n']);
             if !is_path(chain) || !is_path(key) {
                 return Err("Certificate and PrivateKey must be paths that include a directory");

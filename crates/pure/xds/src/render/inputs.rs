@@ -11,7 +11,8 @@ use model::Str;
 #[derive(Debug, Default)]
 pub(super) struct Inputs {
     pub(super) endpoints: BTreeMap<EndpointsQuery, Arc<Endpoints>>,
-    /// Omits the leaves that could not be obtained. `None` is one that only Envoy has.
+    /// Leaf certificates, without those that could not be obtained. `None` stands for a certificate
+    /// that only Envoy has, from an earlier stream.
     pub(super) leaves: BTreeMap<Identity, Option<Arc<Leaf>>>,
     /// The members of failover clusters that have a later member.
     pub(super) with_fallback: BTreeSet<Str>,

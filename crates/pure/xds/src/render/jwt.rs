@@ -85,9 +85,9 @@ pub(super) fn condition(
     cel::join(cel::AND, requirements.iter().filter_map(any_provider).collect())
 }
 
-/// Returns the condition that each payload header of a request comes from a verified token. A
-/// connection that is older than the chain's [`filter`] gets new intentions, but nothing removes
-/// the caller's own header there.
+/// Returns the condition that each payload header of a request comes from a verified token. This
+/// protects connections that were opened before the chain had its [`filter`]: they get the new
+/// intentions, but no filter removes a payload header that the caller has forged.
 pub(super) fn payloads_are_verified(providers: &[Provider]) -> Option<Expression> {
     let is_genuine = |header: &str| {
         let writers = providers.iter().filter(|it| it.payload_header.as_deref() == Some(header));
@@ -101,7 +101,8 @@ fn payload_headers(providers: &[Provider]) -> BTreeSet<&str> {
     providers.iter().filter_map(|it| it.payload_header.as_deref()).collect()
 }
 
-/// Envoy ignores `crit`, although RFC 7515 makes a token with an unknown extension invalid.
+/// Returns the condition that `provider` has verified a token without a `crit` header. Envoy
+/// ignores `crit`, although RFC 7515 makes a token with an unknown extension invalid.
 fn is_verified(provider: &str, providers: &[Provider]) -> Expression {
     let key = header_key(provider, &version_marker(providers));
     cel::metadata_lacks(&[METADATA_NAMESPACE, &key], "crit")
@@ -173,8 +174,9 @@ fn render(provider: &Provider, marker: &str, output: &mut Output) -> proto::JwtP
     message
 }
 
-/// Adds a key for an algorithm that no token can have. Without one valid key, as when a point is
-/// not on its curve, Envoy would reject the extension and keep trusting the previous keys.
+/// Returns the key set with an extra, valid key for an algorithm that no token can have. If every
+/// configured key were invalid, for example a point that is not on its curve, Envoy would otherwise
+/// reject the extension and keep trusting the previous keys.
 fn inline_keys(jwks: &str) -> DataSource {
     let set: Value = serde_json::from_str(jwks).unwrap_or_default();
     let given = set["keys"].as_array().into_iter().flatten();

@@ -71,7 +71,7 @@ impl Revocations {
                 extension.last_revocation = extension.last_revocation.or(version.revocation);
             }
             (Some(_), None) => self.revoke(&current.name),
-            // The extension holds no intentions.
+            // An untracked extension holds no intentions, so it cannot revoke access.
             (None, _) => {}
         }
     }

@@ -75,7 +75,8 @@ impl RouteRenderer<'_> {
             Ok((request, response)) => {
                 (message.request_headers_to_add, message.request_headers_to_remove) = request;
                 (message.response_headers_to_add, message.response_headers_to_remove) = response;
-                // A failing route may stand in for one that requires a JWT.
+                // Deny unresolved paths if a route requires a JWT. A failing route counts too,
+                // because it may replace one that requires a JWT.
                 if host.routes.iter().any(|route| !route.jwt.is_empty() || route.failure.is_some())
                 {
                     message.routes.push(deny_unresolved_paths());
@@ -91,7 +92,7 @@ impl RouteRenderer<'_> {
 
     fn route(&mut self, route: &Route) -> proto::Route {
         if route.failure.is_some() {
-            // The plan has the warning.
+            // Add no warning here, because the plan already has one for this failure.
             return direct_response(&route.matching, 503, INVALID_ROUTE);
         }
         self.forwarding(route).unwrap_or_else(|problem| self.failing(&route.matching, &problem))

@@ -158,7 +158,8 @@ fn san(kind: SanType, name: &str, ignore_case: bool) -> SubjectAltNameMatcher {
     SubjectAltNameMatcher { san_type: kind.into(), matcher: Some(exact) }
 }
 
-/// As a client, Envoy stops at TLS 1.2 by default, and so cannot call a server that requires 1.3.
+/// Returns the TLS parameters for outbound connections, with TLS 1.3 as the default maximum.
+/// Envoy's own default for a client is 1.2, which cannot call a server that requires 1.3.
 fn client_parameters(settings: Option<&MeshDirectionalTls>) -> TlsParameters {
     let mut parameters = settings.map(parameters).unwrap_or_default();
     if parameters.tls_maximum_protocol_version() == TlsProtocol::TlsAuto {

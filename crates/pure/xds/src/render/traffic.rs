@@ -40,7 +40,8 @@ pub(super) fn listener_log(
     if plan.kind == ProxyKind::Sidecar && listener.direction != Direction::Inbound {
         return None;
     }
-    // A TCP health check sends no server name, and causes no error of the TLS library.
+    // These conditions exclude TCP health checks, which send no server name and cause no error in
+    // the TLS library.
     let unmatched = all(vec![flags(&["NR"]), cel("connection.requested_server_name!=''")]);
     let refused = cel(&format!(
         "connection.transport_failure_reason.contains('SSL routines')\
@@ -110,7 +111,8 @@ fn extend_routes(name: &Str, is_routed: bool, reporting: &Reporting, output: &mu
     };
     for host in &mut routes.virtual_hosts {
         if is_routed {
-            // A log format can name the route, but not its virtual host.
+            // Name each route after its virtual host, because a log format can include only the
+            // route's name.
             host.routes.iter_mut().for_each(|route| route.name.clone_from(&host.name));
         }
         let id = (name.clone(), is_routed.then(|| host.name.as_str().into()));
@@ -143,7 +145,8 @@ fn sampling(sampling: Sampling) -> Any {
 fn request_logs(format: Format) -> [AccessLog; 2] {
     let status =
         |op, code| AccessLogFilter { status_code_filter: compare(op, code), ..Default::default() };
-    // Applications often respond with 404, and Envoy's own has a flag.
+    // Do not log 404 as a failure, because applications often respond with it. A 404 from Envoy
+    // itself has a response flag, and so is still logged.
     let not_404 = any(vec![status(Op::Le, 403), status(Op::Ge, 405)]);
     let mut failures = vec![flags(&[]), all(vec![status(Op::Ge, 400), not_404])];
     if format.has_grpc {
@@ -173,7 +176,7 @@ fn header(name: &str, pattern: Option<MatchPattern>, invert_match: bool) -> Acce
 }
 
 fn connection_logs(format: Format) -> [AccessLog; 2] {
-    // The access log filter accepts only the first periodic entry of a connection.
+    // Of a connection's periodic entries, log only the first, which is the only one this young.
     let duration_filter = compare(Op::Le, OPEN_CONNECTION_MILLIS * 3 / 2);
     let is_due =
         any(vec![not_periodic(), AccessLogFilter { duration_filter, ..Default::default() }]);
@@ -217,7 +220,8 @@ fn log(kind: Kind, format: Format, filter: AccessLogFilter) -> AccessLog {
     AccessLog { name: "consul_report".into(), filter: Some(filter), typed_config }
 }
 
-/// Returns a stage of sampling, which the requests whose metadata has its `name` skip.
+/// Returns the filter for one stage of sampling. A request skips the stage if its metadata contains
+/// `name`.
 fn stage(name: char) -> AccessLogFilter {
     let (namespace, key) = SAMPLING_METADATA;
     let string_match = Some(matcher::string(MatchPattern::Contains(name.into()), false));

@@ -11,14 +11,16 @@ use crate::{
     traffic::{AGENT_CLUSTER, CHECK_INTERVAL, CHECK_PATH, KEY_HEADER, Log, Reporting, Target},
 };
 
-/// Envoy waits for the first health check before it uses any new cluster, so this is short.
+/// Timeout of the health check. It is short because Envoy uses no new cluster until the first check
+/// has finished.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_RETRY_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(super) fn render(reporting: &Reporting, output: &mut Output) {
     let pauses = [reporting.pauses_calls, reporting.pauses_failures];
     for (log, is_paused) in Log::ALL.into_iter().zip(pauses) {
-        // A paused log keeps its cluster, from which the next stream learns that Envoy reports.
+        // Render an empty cluster for a paused log, because the next xDS stream learns from the
+        // cluster's presence that Envoy reports.
         let mut message = proto::Cluster { name: log.cluster().into(), ..Default::default() };
         if !is_paused {
             let options = http_options(reporting.key.expose());
@@ -47,7 +49,8 @@ fn http_options(key: &str) -> Any {
     });
     let codec = json!({"@type": filter("upstream_codec.v3.UpstreamCodec")});
     let options = json!({
-        // Each of Envoy's workers has its own connection, which costs the server memory.
+        // Close idle connections soon: each of Envoy's workers has its own, and each uses memory on
+        // the server.
         "common_http_protocol_options": {"idle_timeout": "3s"},
         "explicit_http_config": {"http2_protocol_options": {}},
         "http_filters": [

@@ -19,7 +19,8 @@ const UNUSED_FIELDS: [(&str, &[u32]); 3] = [
     (".JwtAuthentication", &[3]),
 ];
 
-/// `now` tells the response from one with the same nonce on an earlier stream.
+/// Gives a filter's configuration a unique name in an unused field. The name includes `now`,
+/// because a response on an earlier stream may have had the same nonce.
 pub(super) fn make_unique(resource: &mut proto::Resource, nonce: u64, now: Duration) {
     let Some(any) = &mut resource.resource else { return };
     let Ok(mut extension) = TypedExtensionConfig::decode(any.value.clone()) else { return };

@@ -17,8 +17,8 @@ pub(crate) const OPEN_CONNECTION_MILLIS: u32 = 1_000;
 /// Prefixes of the names of the filter chains that may close a connection without logging it.
 pub(crate) const CLOSED_CHAIN: &str = "closed:";
 pub(crate) const LIMITED_CHAIN: &str = "limited:";
-/// A caller that leaves without a response after a second, but within this time, has given up.
-/// Protocols without responses usually close at once, or keep their connections for longer.
+/// Maximum duration of a connection that counts as canceled if it ends without a response after
+/// more than a second. Protocols without responses usually close at once, or stay open for longer.
 const MAX_CALLER_TIMEOUT: Duration = Duration::from_secs(35);
 const FIELDS: usize = 18;
 /// The caller that a mesh gateway names. The ID follows the certificate's quoted subject, within
@@ -77,7 +77,8 @@ impl Format {
                 ("%RESPONSE_CODE_DETAILS%", "%COMMON_DURATION(DS_RX_BEG:US_RX_BEG:us)%")
             }
             Kind::Request(_) => ("%RESPONSE_CODE_DETAILS%", "%RESPONSE_DURATION%500"),
-            // Whole milliseconds become microseconds, in the middle of their range.
+            // These durations are in whole milliseconds. Appending `500` converts them to
+            // microseconds, in the middle of the millisecond.
             Kind::Connection(_) => (
                 "%CONNECTION_TERMINATION_DETAILS%",
                 when(is_open && since(36), "%UPSTREAM_CONNECTION_POOL_READY_DURATION%500"),
@@ -193,7 +194,8 @@ impl<'a> Entry<'a> {
             (_, Some(_)) => None,
             (Kind::Request(_), None) => Some(Outcome::Succeeded),
             _ if self.has_response => is_first.then_some(Outcome::Succeeded),
-            // With TLS 1.3, the next hop rejects a certificate after the handshake.
+            // A TLS error can follow a successful connect, because with TLS 1.3 the next hop
+            // rejects a certificate only after the handshake.
             _ if self.has_tls_error() => Some(Outcome::Failed(Reason::Tls)),
             _ if !self.has_request || self.is_open => None,
             _ if is_first => Some(Outcome::Unanswered(Reason::Reset)),
@@ -219,7 +221,8 @@ impl<'a> Entry<'a> {
         let relayed = response_failure(status, self.grpc_status, reaches_application);
         let has = |text| self.details.contains(text);
         if self.flags == "DC" || self.flags == "DR" || has("downstream_remote") {
-            // A caller may leave a response unread, which is how streams end.
+            // A disconnect by the caller is a cancellation only before the response. Afterwards, it
+            // is the normal way to end a stream.
             return if self.status.is_some() { relayed } else { Some(Reason::Canceled) };
         }
         if self.details == "via_upstream" || status == 101 {
@@ -251,11 +254,12 @@ impl<'a> Entry<'a> {
         if self.details.starts_with("rbac_") {
             return Some(Reason::Denied);
         }
-        // Envoy's timers may fire a little early.
+        // Count 90 % of the timeout as a timeout, because Envoy's timers may fire a little early.
         let is_late = connect_timeout.is_some_and(|it| self.duration >= it - it / 10);
         match self.flagged_failure()? {
             Reason::ConnectFailed if is_late => Some(Reason::ConnectTimeout),
-            // A refused connection always has a description.
+            // Envoy always describes a refused connection, so a failure without a description is a
+            // reset.
             Reason::ConnectFailed if self.transport_error.is_empty() => Some(Reason::Reset),
             // An idle connection, or a reset after the last byte, is not a failed call.
             Reason::IdleTimeout => None,
@@ -274,7 +278,8 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// Envoy also describes a closed socket as a TLS error, of the system library.
+    /// Returns `true` for a failure of TLS itself. Envoy also reports a closed socket as a TLS
+    /// error, but attributes it to the `system` library.
     fn has_tls_error(&self) -> bool {
         self.transport_error.starts_with("TLS") && !self.transport_error.contains(":system")
     }

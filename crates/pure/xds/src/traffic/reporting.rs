@@ -25,7 +25,7 @@ pub struct Reporting {
     /// While this is set, Envoy discards the log of all calls.
     pub pauses_calls: bool,
     pub pauses_failures: bool,
-    /// Omits the hosts whose requests are all logged.
+    /// The sampling of each host. A host whose requests are all logged has no entry.
     pub sampling: BTreeMap<HostId, Sampling>,
 }
 

@@ -48,7 +48,7 @@ impl Sampling {
     /// The sampling of a request without metadata. The busiest hosts thus need no filter to set it.
     pub const IMPLIED: Self = Self([2, 0]);
 
-    /// Returns the value of the metadata, which Envoy does not allow to be empty.
+    /// Returns the names of the skipped stages, after a `+` because Envoy rejects an empty value.
     pub(crate) fn metadata(self) -> String {
         let skipped = Log::ALL.map(|log| log.stages().into_iter().skip(self.0[log as usize]));
         std::iter::once('+').chain(skipped.into_iter().flatten()).collect()

@@ -114,7 +114,8 @@ pub(super) fn ignored_filter(rule: &HttpRouteRule) -> Option<&'static str> {
     found.filter(|_| only_backend(rule).is_none())
 }
 
-/// Expresses the rule's filters as a router's settings. Those of an only backend take precedence.
+/// Converts the rule's filters to a router's settings. If the rule has a single backend, that
+/// backend's filters apply too, and take precedence.
 fn destination(rule: &HttpRouteRule) -> RouteDestination {
     let mut destination = RouteDestination::default();
     let of_backend = only_backend(rule).map(|it| (&it.filters, &it.response_filters));
@@ -167,7 +168,8 @@ pub(super) fn jwt_requirements(
             inherited.retain(|claim| provider.verify_claims.iter().all(|it| it.path != claim.path));
             provider.verify_claims.extend(inherited);
         }
-        // The backend is chosen after authorization, so the default applies if any needs it.
+        // The backend is chosen only after authorization, so apply the listener's `Default` if any
+        // backend lacks a requirement of its own.
         let inherits = |backend: &HttpService| backend.filters.jwt.is_none();
         if rule.filters.jwt.is_none() && rule.services.iter().any(inherits) {
             own.extend(default.cloned());
@@ -175,7 +177,8 @@ pub(super) fn jwt_requirements(
         for provider in own.iter_mut().flat_map(|requirement| &mut requirement.providers) {
             let replacing = claims(overriding, &provider.name);
             for claim in &mut provider.verify_claims {
-                // A claim whose value `Override` also lists narrows it, and stays.
+                // Replace the claim with the one that `Override` has for the same path. Keep it if
+                // `Override` also lists its value, because it then only narrows `Override`.
                 let replacement = replacing.iter().find(|it| it.path == claim.path);
                 if let Some(replacement) = replacement.filter(|_| !replacing.contains(claim)) {
                     claim.clone_from(replacement);

@@ -31,8 +31,8 @@ impl Scope {
         Self { traffic: action.traffic, upstreams: prefixes.collect() }
     }
 
-    /// A gateway's listeners have both directions. Exposed paths have neither, because they bypass
-    /// authorization by design.
+    /// Returns `true` if the listener is in scope. A gateway's listeners count as both inbound and
+    /// outbound. Exposed paths count as neither, because they bypass authorization by design.
     pub(super) fn has_listener(&self, kind: ProxyKind, listener: &Listener) -> bool {
         match self.traffic {
             _ if kind != ProxyKind::Sidecar => true,

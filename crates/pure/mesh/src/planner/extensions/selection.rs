@@ -81,7 +81,7 @@ pub(super) fn candidates<'e, 'r: 'e>(
         let problem = if !is_for_kind(extension) {
             Some(format!("its ProxyType is another kind of proxy; remove it from the {origin}"))
         } else if extension.runs_code() && !is_central(extension) {
-            // A registration needs only `service:write`, and code also needs `mesh:write`.
+            // Running code requires `mesh:write`, but a registration needs only `service:write`.
             Some(
                 "a registration cannot run code; move the extension to service-defaults".to_owned(),
             )
@@ -93,7 +93,8 @@ pub(super) fn candidates<'e, 'r: 'e>(
     candidates
 }
 
-/// An unknown version of Envoy meets every constraint, so that no protection is left out.
+/// Describes the first version constraint that is not met. An unknown version of Envoy meets every
+/// constraint, so that no protective extension is skipped.
 fn unmet_constraint(extension: &EnvoyExtension, envoy_version: Option<&str>) -> Option<String> {
     let check = |program: &str, version: &str, constraint: &str| {
         (!satisfies(version, constraint)).then(|| {

@@ -28,8 +28,8 @@ impl Exporter {
             return None;
         }
         let (key, part, overtaken_by) = self.transfers.next_part()?;
-        // An update that is outdated when it is published can revert a node that it shares with
-        // another service, or take back an instance that moved there.
+        // If this update is already outdated, resend the services that overtook it. Publishing it
+        // can revert a node that it shares with them, or take back an instance that moved to them.
         if self.deferred.contains(&key) || self.queue.contains(&key) {
             for other in overtaken_by {
                 self.force_resend(other);

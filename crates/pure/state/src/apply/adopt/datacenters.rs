@@ -36,7 +36,7 @@ impl SnapshotImport<'_> {
                 .for_each(|name| note("the service-resolver", &resolver.name, name));
         }
         for query in tables.prepared_queries.rows() {
-            // The ID of an unnamed query is a credential.
+            // Name an unnamed query by its service, because its ID is a credential.
             let (kind, name) = if query.name.is_empty() {
                 ("an unnamed prepared query for", query.service.service.as_str())
             } else {

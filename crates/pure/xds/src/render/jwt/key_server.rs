@@ -17,7 +17,8 @@ use crate::{
     resource::{ResourceType, Version},
 };
 
-/// Envoy has no default roots. This is the path on Debian, Ubuntu, Alpine and distroless images.
+/// Path of the system's CA certificates on Debian, Ubuntu, Alpine and distroless images. It must be
+/// given, because Envoy has no default roots.
 const SYSTEM_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// Adds the cluster, and returns the settings of the fetch.

@@ -344,7 +344,8 @@ impl Parser<'_> {
     /// Validates the syntax of an `identity` rule. Consul still parses such rules but no longer
     /// applies them.
     fn check_identity_rule(&mut self, word: &str, entry: Entry<'_>) {
-        // consul-k8s generates such a grant, which its users cannot remove.
+        // Do not warn about an `identity_prefix` rule that only grants write access, because
+        // consul-k8s generates one and its users cannot remove it.
         let is_write =
             |entry: &Entry<'_>| matches!(entry.value, Node::Text(text) if text == "write");
         let only_grants = entry
