@@ -203,7 +203,8 @@ impl AdsContext {
         let proxy = node::identify(first.node.take(), self.local.node()).inspect_err(|status| {
             self.warn(&format!("xDS stream rejected: {}", status.message()))
         })?;
-        // The wait for a leader must not count: after a crash, all proxies behind an address wait.
+        // Release the permit before waiting for a leader. After a crash all proxies behind one
+        // address wait at once, and would exceed `MAX_OPENING_STREAMS`.
         drop(opening);
         let balanced = self.admit_movable(&proxy.source).await?;
         if is_unauthenticated && !client.is_local && !client.is_verified {
@@ -269,7 +270,8 @@ impl AdsContext {
         Ok(Response::new(responses.chain(status).boxed()))
     }
 
-    /// Decides on a stream that another server could serve. Returns `None` for any other stream.
+    /// Admits a stream that another server could also serve, once this server is current, and adds
+    /// it to the balancer. Returns `None` for any other stream.
     async fn admit_movable(&self, source: &ProxySource) -> Result<Option<BalancedStream>, Status> {
         let (ProxySource::Catalog(proxy), Some(_)) = (source, &self.server) else {
             return Ok(None);
@@ -311,7 +313,8 @@ impl AdsContext {
         }
     }
 
-    /// Decides on a client of another machine that has neither a token nor a certificate.
+    /// Admits a client of another machine that has neither a token nor a certificate, if it has a
+    /// credential for the proxy or connects from the proxy's registered address.
     async fn admit_anonymous(
         &self,
         client: IpAddr,
@@ -328,7 +331,8 @@ impl AdsContext {
              `consul connect envoy`, or add its network to xds.allowed_cidrs",
             proxy.id
         );
-        // The client chooses the ID, so it must not be a part of the key.
+        // Throttle by address only. The client chooses the proxy ID, and could vary it to flood the
+        // log.
         if self.warnings.is_due(&client.to_string(), Instant::now()) {
             tracing::warn!("xDS stream rejected: {text}");
         }

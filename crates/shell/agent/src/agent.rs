@@ -255,7 +255,7 @@ impl Agent {
         self.spawn_boxed(Box::pin(task));
     }
 
-    /// Not generic, so that Tokio's task code is compiled once.
+    /// Spawns a boxed task. This is not generic, so that Tokio's task code is compiled once.
     fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
         self.shared.tasks.spawn(task);
     }

@@ -136,7 +136,8 @@ impl Backups {
             }
             Err(_) => return Err(BackupError::NoLeader),
         };
-        // The only warning is that the archive is too large to restore.
+        // Treat a warning as a failure: the only possible one says that the archive is too large to
+        // restore.
         if let Some(warning) = archive.warning {
             return Err(BackupError::Storage(warning));
         }
@@ -173,8 +174,8 @@ impl Backups {
         Ok(self.0.lock().newest)
     }
 
-    /// Makes a backup due if no file remains. That happens at most once per `interval`, because a
-    /// job may move every file away.
+    /// Makes a backup due if no file remains. It does so at most once per `interval`, because an
+    /// operator's job may move every new file away.
     async fn notice_loss(&self, series: &Series, interval: Duration) -> Result<(), BackupError> {
         let now = Instant::now();
         let Progress { newest, next_listing, .. } = *self.0.lock();

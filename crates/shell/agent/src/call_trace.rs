@@ -55,7 +55,8 @@ pub fn troubleshoot_call<'a>(
 
 async fn trace(tracer: &mut Tracer<'_>) {
     let started = Instant::now();
-    // The observed calls also bear on a trace that has stopped at a broken hop.
+    // Continue even if the trace stops at a broken hop, because the observed calls are still
+    // relevant.
     let _ = follow_path(tracer).await;
     if !tracer.request.uses_dns {
         Box::pin(evidence::conclude(tracer, started)).await;
@@ -67,7 +68,8 @@ async fn follow_path(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     if !request.source_peer.is_empty() {
         tracer.trail.push(source::at_peer(request))?;
         let caller = Target { peer: request.source_target().peer, ..request.destination.clone() };
-        // Calls outlast a stream that is down, but not the deletion of the peering.
+        // Report only a missing or ended peering, because calls keep working while its stream is
+        // down.
         let peering = tracer.peering(&caller, true).await?;
         if matches!(peering.code.as_str(), "peering.missing" | "peering.ended") {
             tracer.trail.push(peering)?;

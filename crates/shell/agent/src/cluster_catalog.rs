@@ -113,7 +113,8 @@ impl Catalog for ClusterCatalog {
     async fn node(&self, node: &str) -> Result<Option<Arc<Node>>, String> {
         let caller = self.tokens.own_caller();
         let scope = Scope::local(&self.local.node().partition);
-        // No instance has the empty namespace, so servers of every release return only the node.
+        // Ask for the empty namespace, which has no instances, so that servers of every release
+        // return only the node.
         let query = query::NodeServices { scope, namespace: Str::default(), node: node.into() };
         match self.cluster.query(&caller, &query, ReadOptions::default()).await {
             Ok(read) => Ok(read.result.into_value().map(|(node, _)| node)),
@@ -168,7 +169,8 @@ impl Catalog for ClusterCatalog {
         match result {
             Ok(_) => Ok(Ok(())),
             Err(RpcError::Rejected(rejection)) => Ok(Err(WriteError::Rejected(rejection))),
-            // A retry would fail alike, and one such row must not fail every sync.
+            // Treat these as rejections of one row. A retry would fail in the same way, and would
+            // make every sync fail.
             Err(RpcError::TooLarge(text) | RpcError::InvalidRequest(text)) => {
                 Ok(Err(WriteError::Rejected(ApplyError::Registration(text))))
             }

@@ -92,7 +92,8 @@ impl Dataplane {
     ) -> Result<Messages, Status> {
         let Self { admission, server, .. } = self;
         let caller = Caller::Client(call.token.clone());
-        // Overlapping calls would otherwise exhaust the connection's budget for unauthorized ones.
+        // Mark a call with a known token as authorized at once. Overlapping calls would otherwise
+        // exhaust the connection's budget for unauthorized calls.
         if admission.cluster.identify(&caller).is_ok_and(|it| !servers::is_anonymous(&it)) {
             call.permit.mark_authorized();
         }

@@ -18,7 +18,7 @@ use crate::Agent;
 pub struct Observed {
     pub findings: Vec<Finding>,
     pub subject: Subject,
-    /// `None` if they could not be read, which a finding then says.
+    /// The destination's facts; `None` if they could not be read, in which case a finding says so.
     pub facts: Option<Facts>,
 }
 
@@ -69,7 +69,8 @@ async fn diagnose_locally(
         Host { node: config.node.name.as_str().into(), address: config.cluster.advertise_lan };
     dial_local_applications(&mut facts, &host).await;
     if facts.has_gateways() {
-        // Without the permissions, or with older servers, the findings claim no such test.
+        // The test fails if the caller lacks the permissions or the servers are older. The findings
+        // then treat the gateways' connections as untested.
         let tested = agent.cluster().operate(caller, DialFromGateways(query)).await;
         facts.record_reachability(tested.unwrap_or_default());
     }

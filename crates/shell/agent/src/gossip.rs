@@ -45,7 +45,8 @@ use crate::{StartError, storage::keyrings::KeyringFiles};
 
 pub use addresses::JoinFailure;
 
-/// Time for which a join counts as leading to a cluster. It covers the detection of failed servers.
+/// Time for which a join can select the cluster that a client agent follows. It is long enough for
+/// gossip to detect that the former servers have failed.
 const JOIN_VALIDITY: Duration = Duration::from_secs(60);
 
 /// A condition under which the agent must exit, because it cannot be a member.

@@ -56,7 +56,8 @@ pub fn run(agent: Agent, source: Arc<dyn WatchSource>) -> BoxFuture<'static, ()>
 async fn run_watch(watch: Watch, source: Arc<dyn WatchSource>, replaced: CancellationToken) {
     let mut tracker = ChangeTracker::default();
     let mut failures = 0_u32;
-    // Watches have no names, and one must not end the failure of another.
+    // Watches have no names, so a random ID keeps the recovery of one watch from clearing the
+    // failure of another.
     let id = &*rand::random::<u64>().to_string();
     while let Some(response) =
         replaced.run_until_cancelled(source.fetch(&watch, tracker.index())).await
@@ -86,7 +87,7 @@ async fn run_watch(watch: Watch, source: Arc<dyn WatchSource>, replaced: Cancell
             }
         }
     }
-    // This follows the last handler, which a reload lets finish.
+    // Clear the failures of the replaced watch only now, after its last handler has finished.
     tracing::info!(target: "recovered", code = "failure.watch", subject = id);
     tracing::info!(target: "recovered", code = "failure.watch-handler", subject = id);
 }

@@ -46,7 +46,8 @@ impl ProxyDigest {
 
 #[derive(Debug)]
 struct Readers {
-    /// `None` in dev mode. Locked during a write, so that the last write has the latest entries.
+    /// The file's path; `None` in dev mode. It is locked during a write, so that the last write has
+    /// the latest entries.
     path: Mutex<Option<PathBuf>>,
     entries: Mutex<VecDeque<Reader>>,
 }
@@ -55,7 +56,8 @@ struct Readers {
 struct Reader {
     address: IpAddr,
     proxy: ProxyDigest,
-    /// Only such an entry is persisted: its Envoy reconnects without reading the registration.
+    /// `true` once the reader has opened an xDS stream. Only such entries are persisted, because a
+    /// running Envoy reconnects without reading the registration again.
     has_connected: bool,
 }
 
@@ -142,7 +144,7 @@ impl XdsAccess {
 }
 
 impl Readers {
-    /// An unreadable file admits no client.
+    /// Loads the persisted readers. An unreadable file counts as empty, and so admits no client.
     fn open(path: Option<PathBuf>) -> Self {
         let text = path.as_deref().and_then(|path| small_file::read(path).ok());
         let entries = text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
@@ -182,7 +184,7 @@ impl Key {
         let mut key = URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>());
         if let Some(path) = &self.path {
             let stored = small_file::read(path)?;
-            // A truncated key could be guessed.
+            // Replace a missing or truncated key, because a short key could be guessed.
             if stored.trim().len() < key.len() {
                 small_file::replace_secret(path, &key)?;
             } else {

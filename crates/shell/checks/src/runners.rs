@@ -138,7 +138,8 @@ async fn run_periodically(
             _ if Instant::now() < eager_until => EAGER_INTERVAL,
             _ => plan.interval_after_failure,
         };
-        // Checks that were restored together would otherwise run together for good.
+        // Stagger the second run, or checks that were restored together would always run at the
+        // same moment.
         if std::mem::take(&mut needs_stagger) {
             delay = random_stagger(delay);
         }

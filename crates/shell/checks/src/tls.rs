@@ -32,8 +32,8 @@ type Credentials = (Option<ClientCaBundle>, Option<OperatorIdentity>);
 #[derive(Clone)]
 pub struct AgentTls {
     read: Arc<dyn Fn() -> Credentials + Send + Sync>,
-    /// `server_name`. Consul 1.14 verifies it instead of the host name, and 1.22 ignores it, so
-    /// either name is accepted.
+    /// The agent's `server_name`. Consul 1.14 verifies it instead of the host name, and 1.22
+    /// ignores it, so either name is accepted.
     alias: Option<ServerName<'static>>,
 }
 

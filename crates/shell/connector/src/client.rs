@@ -64,16 +64,18 @@ pub fn stream(
 /// The policies of a [`fetch`].
 #[allow(missing_debug_implementations, reason = "it holds a function")]
 pub struct FetchPolicy<'p> {
-    /// Reached without TLS, whatever its scheme.
+    /// The forward proxy. It is reached without TLS, whatever the scheme of its URL.
     pub proxy: Option<Intercept>,
-    /// Called only for an `https` URL, because loading the system's roots is slow.
+    /// Builds the TLS configuration. It is called only for an `https` URL, because loading the
+    /// system's roots is slow.
     pub tls: &'p (dyn Fn() -> Result<Arc<ClientConfig>, String> + Sync),
     /// Name to verify in the server's certificate, if it is not the URL's host.
     pub server_name: Option<&'p str>,
     pub max_body_bytes: usize,
 }
 
-/// The reason why a [`fetch`] has no response. Callers word the first two differently.
+/// The reason why a [`fetch`] has no response. Each caller words `ProxyUnreachable` and `Body` in
+/// its own way.
 #[derive(Debug)]
 pub enum FetchError {
     ProxyUnreachable {

@@ -116,7 +116,8 @@ impl QueryOptions {
         let config = agent.startup_config();
         let wait = if self.wait.is_zero() { config.default_query_time } else { self.wait };
         let mut wait = wait.min(config.max_query_time);
-        // After the import of an older snapshot, agents ask with indexes that are far ahead.
+        // Shorten the wait for an index that is ahead of the store. After the import of an older
+        // snapshot, agents ask with indexes that the store will not reach for a long time.
         if agent.server().is_some_and(|server| self.min_index > server.store().index()) {
             wait = wait.min(UNKNOWN_INDEX_WAIT);
         }

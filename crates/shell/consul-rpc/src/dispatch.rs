@@ -130,13 +130,15 @@ impl Dispatcher {
         (method.handler)(call)
     }
 
-    /// Once this is `true`, it stays so until the process ends.
+    /// Returns `true` if a rollback holds the calls of `method`. It then does so until the process
+    /// ends.
     fn is_held(&self, method: &Method) -> bool {
         !self.standby.is_serving() && !method.name.starts_with("Status.") && self.is_retired()
     }
 
     pub(crate) fn is_retired(&self) -> bool {
-        // A task that has used up its budget would otherwise see a pending future.
+        // Bypass Tokio's scheduling budget. In a task that has used it up, the future would be
+        // pending even after the server has retired.
         tokio::task::unconstrained(self.standby.retired()).now_or_never().is_some()
     }
 
@@ -198,7 +200,8 @@ impl Dispatcher {
             RateLimited::Read => Status::resource_exhausted(error.to_string()),
             RateLimited::Write => Status::unavailable(error.to_string()),
         })?;
-        // While a subscription is held, the agent reports that the service has no instances.
+        // Redirect a subscription instead of holding it, because the agent would meanwhile report
+        // that the service has no instances.
         if path == SUBSCRIBE && !self.standby.is_serving() {
             return Err(redirect::retry_elsewhere());
         }
@@ -272,11 +275,11 @@ fn common_fields<'b>(method: &str, mut bytes: &'b [u8]) -> Result<Value<'b>, Err
         Value::read_bounded(input, MAX_REQUEST_ITEMS).map_err(|_| Error::from("malformed request"))
     };
     let body = match (read(&mut bytes)?, method) {
-        // The entry's kind precedes the request.
+        // These bodies are nested msgpack: the entry's kind, followed by the request.
         (Value::Bytes(mut packed), "ConfigEntry.Apply" | "ConfigEntry.Delete") => {
             read(&mut packed)?;
             let request = read(&mut packed)?;
-            // A `proxy-defaults` entry is packed once more, and has the same limit.
+            // A `proxy-defaults` entry is nested once more, so apply the item limit to it too.
             if let Some(mut entry) = request.field("Entry").bytes() {
                 read(&mut entry)?;
             }

@@ -18,7 +18,8 @@ impl From<RpcError> for Error {
         let no_leader = RpcError::NoLeader.to_string();
         Self(match error {
             RpcError::NotLeader { .. } => no_leader,
-            // An agent repeats a write after that text, which could apply it twice.
+            // Remove the text of `NoLeader`: an agent repeats a write after it, which could apply
+            // the write twice.
             RpcError::OutcomeUnknown(text) => text.replace(&no_leader, "leadership lost"),
             RpcError::RateLimited(text) => format!("{RETRY_LATER}: {text}"),
             other => other.to_string(),

@@ -27,14 +27,15 @@ pub(crate) async fn must_close(agent: &Agent, standby: &Standby, remote: IpAddr)
         match is_consul_1_14(agent, remote.to_canonical()) {
             Some(true) => return,
             Some(false) => break,
-            // Agents reconnect before a restarted server has joined the gossip pool.
+            // Wait for the members: agents reconnect before a restarted server has joined gossip.
             None => tokio::time::sleep(MEMBER_POLL_INTERVAL).await,
         }
     }
     pending().await
 }
 
-/// Judges by Consul's client agents at the address or, as behind NAT, by all of them.
+/// Returns `true` if all of Consul's client agents at `remote` run 1.14. If none has that address,
+/// as behind NAT, it considers all of them. Returns `None` if the pool has none.
 fn is_consul_1_14(agent: &Agent, remote: IpAddr) -> Option<bool> {
     let members = agent.pool().members();
     let clients = members.values().filter(|it| {

@@ -28,7 +28,7 @@ impl Meta {
 
     pub(crate) fn fields(self) -> GoValue {
         go! {
-            // With 0, an agent's cache would repeat the query without blocking.
+            // Never send index 0, or an agent's cache would repeat the query without blocking.
             "Index": self.index.max(1),
             "KnownLeader": self.known_leader,
             "LastContact": self.last_contact,
@@ -74,7 +74,7 @@ impl Reply {
     ) -> Self {
         let encode = |value: &T| Ok::<_, Infallible>(encode(value).to_bytes());
         let Ok(shared) = read.result.encoded(key, encode);
-        // The last value of the map is left out, because `shared` follows.
+        // End the map with an empty placeholder for the field's value, which `shared` supplies.
         let head = Meta::from(read).fields().with(field, GoValue::Encoded(Vec::new()));
         Self { head: head.to_bytes(), shared }
     }

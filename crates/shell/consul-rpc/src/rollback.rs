@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use crate::{call::Call, error::Error, reply::Reply};
 
-/// Consul's client agents give up after 60 s.
+/// Maximum time for which a call is held. Consul's client agents give up after 60 s.
 const MAX_HOLD: Duration = Duration::from_secs(45);
 
 pub(crate) async fn hold(

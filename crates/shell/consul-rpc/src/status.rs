@@ -28,7 +28,8 @@ async fn ping(_: &Call) -> Result<Reply, Error> {
     Ok(Reply::empty())
 }
 
-/// Fails always. Only Consul's servers ask, and they must not count this one as a healthy peer.
+/// Always fails. Only Consul's servers call this, and they must not count this server as a healthy
+/// peer.
 async fn raft_stats(_: &Call) -> Result<Reply, Error> {
     Err(RpcError::NoLeader.into())
 }

@@ -112,7 +112,8 @@ async fn serve(
     }
     manager.notify_stopping();
     let stop = async {
-        // A client that only stopped would stay alive in gossip if it is restarted in a loop.
+        // Also leave after finding only Consul's servers. A client agent that merely stopped would
+        // stay alive in gossip if it is restarted in a loop.
         if matches!(
             mode,
             ShutdownMode::Leave | ShutdownMode::Failed(agent::PoolFailure::ConsulServers)
@@ -152,7 +153,8 @@ fn notify_when_ready(agent: &Agent, manager: Arc<ServiceManager>) {
     let server = agent.server().filter(|server| server.standby().is_serving()).cloned();
     let stopping = agent.stopping().clone();
     let config = agent.config();
-    // The server of `cluster init` has no `retry_join`, although others may have joined it.
+    // A server with an agent CA never counts as alone: the server of `cluster init` has no
+    // `retry_join`, although others may have joined it.
     let is_alone = config.raft.mode == config::BootstrapMode::Alone
         && !config.join.is_configured
         && config.agent_ca.is_none();
@@ -202,7 +204,7 @@ async fn wait_for_shutdown(
             () = recv_signal(&mut hangup) => {
                 tracing::info!(signal = "hangup", "Caught");
                 manager.notify_reloading();
-                // The agent logs a failure.
+                // Ignore the result: `reload` logs its own errors.
                 drop(agent.reload().await);
                 manager.notify_reloaded();
             }

@@ -69,7 +69,8 @@ impl ApprovedCsr {
     /// Returns the certificate's only URI, or `None` if it has anything that was not approved.
     fn certified_uri(&self, leaf: &X509Certificate<'_>) -> Option<String> {
         let VerifiedCsr { uri, dns_names, addresses, public_key_der } = &self.0;
-        // A client agent does not know the trust domain when it creates its CSR.
+        // Also accept the URI in an agent's CSR, which differs because a client agent does not yet
+        // know the trust domain.
         let requested = AgentId::parse(uri).map(|id| id.requested_uri());
         let mut uris = Vec::new();
         for name in alternative_names(leaf) {

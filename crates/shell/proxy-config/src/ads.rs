@@ -71,7 +71,7 @@ pub struct AdsStream {
     reported: Option<Report>,
     calls: Option<Box<Reports>>,
     is_reporting: bool,
-    /// `true` if only reporting has changed since Envoy was last in sync.
+    /// `true` if Envoy has been in sync, and only its reporting settings have changed since then.
     is_current: bool,
 }
 
@@ -351,7 +351,8 @@ impl AdsStream {
         self.session.deadline(now - self.opened_at).map(|at| self.opened_at + at)
     }
 
-    /// Envoy starts to drain when it applies the listener that carries a revocation.
+    /// Records a drain once Envoy has applied the listener that carries a new revocation, because
+    /// that is when it starts to drain.
     fn report_drain(&mut self) {
         let revocation = self.renderer.last_revocation();
         if revocation != self.drained_revocation && self.session.is_settled(ResourceType::Listener)
@@ -390,7 +391,8 @@ impl AdsStream {
                 if outcome.status != CheckStatus::Critical {
                     let is_answered = self.session.is_subscribed(ResourceType::Listener)
                         && ResourceType::ALL.into_iter().all(|kind| self.session.is_settled(kind));
-                    // A resource without an ACK or NACK may be the cause of the critical status.
+                    // Keep a critical status until Envoy has answered for every resource, because
+                    // one without an ACK or NACK may be its cause.
                     if !is_answered && self.watch.is_critical() {
                         return;
                     }

@@ -15,7 +15,7 @@ use crate::transport::ApiRequest;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Interval until the first update, so that a new proxy is soon known to report.
 const STARTUP_INTERVAL: Duration = Duration::from_millis(100);
-/// Interval of empty reports. The agent gives up on a proxy after three of them.
+/// Interval between empty reports. The agent counts a proxy as not reporting after it misses three.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -53,7 +53,7 @@ pub(crate) async fn report_calls(
         let Ok(body) = serde_json::to_value(Report { stream, is_truncated, ..report }) else {
             continue;
         };
-        // A new stream may have a new token.
+        // Create a new client for a new stream, because the token may have changed.
         let Ok(client) = cached_client.take().filter(|_| is_known).map_or_else(connect, Ok) else {
             continue;
         };
@@ -67,7 +67,8 @@ pub(crate) async fn report_calls(
                 cached_client = Some(client);
                 has_lost_failures = false;
             }
-            // The stream has ended, or the agent's `http_config` rejects reports.
+            // Stop reporting for this stream: it has ended, or the agent's `http_config` rejects
+            // reports.
             Ok(Err(ApiError::Status { code: 404 | 409, .. })) => ignored_stream = Some(stream),
             Ok(Err(ApiError::Status { code: 403, .. })) if !is_known => {
                 ignored_stream = Some(stream)

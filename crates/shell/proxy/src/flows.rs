@@ -38,11 +38,11 @@ pub(crate) struct Flows {
     is_truncated: AtomicBool,
 }
 
-/// Each connection looks its flow up once, so a call costs one short lock.
+/// The calls of one flow. Each connection looks its flow up once, so a call costs one short lock.
 #[derive(Debug)]
 pub(crate) struct FlowStats {
     pub(crate) reaches_application: bool,
-    /// Set once a connection has had a response, so that the lack of one is a failure.
+    /// Set once any connection has had a response. From then on, a missing response is a failure.
     pub(crate) responds: AtomicBool,
     /// Set if the last response came before the caller had sent anything.
     pub(crate) greets: AtomicBool,
@@ -63,7 +63,7 @@ struct Unreported {
 struct Stall {
     /// The number of the first request since the previous report.
     first_new: u64,
-    /// The count of ended requests, from `first_new` on.
+    /// Number of requests from `first_new` on that have ended.
     ended_new: u64,
     reports: u64,
     max_latency: Duration,
@@ -142,7 +142,8 @@ impl Flows {
     pub(crate) fn take(&self) -> Report {
         let mut batches = Vec::new();
         self.tracked.lock().retain(|_, flow| {
-            // Read this first, so that a call that ends meanwhile is not lost.
+            // Check for users before taking the calls, so that a flow is not dropped with a call
+            // that ends in between.
             let is_in_use = Arc::strong_count(flow) > 1;
             batches.extend(flow.take().inspect(|_| flow.idle_reports.store(0, Relaxed)));
             is_in_use || flow.idle_reports.fetch_add(1, Relaxed) < MAX_IDLE_REPORTS

@@ -18,7 +18,8 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use crate::flows::{FlowStats, failure};
 
-/// A caller that closes sooner has only ended its request, and may still await the response.
+/// Age from which a caller's close means that it has given up. A caller that closes sooner has only
+/// ended its request, and may still await the response.
 const MIN_WAIT: Duration = Duration::from_millis(200);
 /// Time that the next hop has to respond, or to close in turn, after a waiting caller has closed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -32,7 +33,8 @@ pub(crate) struct End {
     pub(crate) has_closed: bool,
 }
 
-/// Empty if the connection is not counted, or has been.
+/// A call whose outcome is undecided. Empty if the connection is not counted, or was counted
+/// already.
 #[derive(Debug, Default)]
 pub(crate) struct TcpCall(Option<Box<Undecided>>);
 
@@ -99,7 +101,8 @@ impl TcpCall {
 
     /// Notes that the caller has gone.
     pub(crate) fn cancel(&mut self) {
-        // A silent caller is a health check or a probe, unless it has awaited a greeting.
+        // Do not count a caller that has sent nothing: it is a health check or a probe, unless it
+        // has waited for the server's greeting.
         let has_waited =
             |call: &Undecided| call.flow.greets.load(Relaxed) && call.age() >= MIN_WAIT;
         self.0.take_if(|call| !call.caller.has_sent && !has_waited(call));

@@ -23,7 +23,8 @@ use crate::{
     types::{Entry, LogId, TypeConfig, Vote, log_id},
 };
 
-/// Stands for the operator in the votes that an adoption writes. Real Raft IDs are random.
+/// The Raft ID that stands for the operator in the votes that an adoption writes. Real Raft IDs are
+/// random.
 pub(crate) const OPERATOR: u64 = 0;
 
 pub(crate) struct Adoption {
@@ -54,16 +55,18 @@ impl Adoption {
         });
         let (last, committed, vote) = position.await.map_err(failed)?;
         let servers = missed.servers.clone().into_membership().map_err(failed)?;
-        // Until the first election, a listed voter can still contribute its log.
+        // A voter that `peers.json` lists may keep entries beyond the fork, because its log can
+        // still win the recovered cluster's first election.
         let is_candidate = missed.is_pending && servers.voter_ids().any(|id| id == local.raft_id);
         let fork = LogId::from(missed.fork);
         if !is_candidate && committed.is_some_and(|id| id > fork || id.index > fork.index) {
             return Err(ahead_error(local));
         }
-        // A task of its own, so that a cancelled request does not stop between the steps.
+        // Run the steps in their own task, so that a cancelled request cannot stop between them.
         let task = rt::spawn(async move {
             let Some(_change) = self.view.cluster_id.begin_change(former) else { return Ok(()) };
-            // After a crash, the new ID must not be found with a vote of the former cluster.
+            // Save the new ID together with a raised vote, so that a crash cannot leave it with a
+            // vote of the former cluster.
             let term = last.map_or(0, |id| id.leader_id.term) + FOLLOWER_TERM_STEP;
             let raised = (term > vote.leader_id.term).then(|| Vote::new(term, OPERATOR));
             self.log.save_cluster_id_with_vote(cluster, raised).await.map_err(failed)?;
@@ -97,7 +100,7 @@ impl Adoption {
             term = last_term + 2 * TERM_STEP;
         }
         let vote = Vote::new(term, OPERATOR);
-        // Marked as a transfer, which overrides the promise to the last leader.
+        // Mark the request as a leadership transfer, which overrides the last leader's lease.
         let request = VoteRequest { vote, last_log_id: last, leadership_transfer: true };
         self.raft.vote(request).await.map(drop).map_err(failed)
     }

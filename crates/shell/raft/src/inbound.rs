@@ -196,7 +196,8 @@ impl Inbound {
         let vote = request.vote;
         let commit = request.leader_commit;
         let has_entries = !request.entries.is_empty();
-        // A deposed leader's log may differ, and it must learn of the higher vote.
+        // Skip the check for a deposed leader. Its log may differ, and it must get Raft's response
+        // to learn of the higher vote.
         if vote.leader_id.term >= self.durable_vote().leader_id.term {
             let entries = request.entries.iter().map(|entry| entry.log_id);
             check_history(&self.view, entries.chain(request.prev_log_id).chain(commit))?;
@@ -239,8 +240,9 @@ impl Inbound {
     }
 
     async fn vote(&self, candidacy: Candidacy, is_pre_vote: bool) -> Result<ResponseBody, String> {
-        // A leader can give up only its own lease. A term has one leader, and the successor that it
-        // names campaigns in the next term, so the term tells who authorized the transfer.
+        // Honour a transfer only for the term after this server's vote. A leader can give up only
+        // its own lease, and its successor campaigns in the next term, so this proves that the last
+        // leader authorized the transfer.
         let is_transfer = candidacy.is_transfer
             && Vote::from(candidacy.vote).leader_id.term == self.durable_vote().leader_id.term + 1;
         if !self.view.may_vote() && !is_transfer {

@@ -164,7 +164,7 @@ impl LogStore {
         self.save_cluster_id_with_vote(id, None).await
     }
 
-    /// Stores both in one commit.
+    /// Stores the cluster ID and the vote in one commit.
     pub(crate) async fn save_cluster_id_with_vote(
         &self,
         id: ClusterId,

@@ -82,7 +82,8 @@ impl Supervisor {
                 }
                 continue;
             }
-            // If the other disks are as slow, an election would only stop the reads as well.
+            // Hand over for a stalled disk only if a quorum has synced further. If the other disks
+            // are as slow, an election would only stop the reads as well.
             let is_left_behind =
                 self.log.stall().is_some() && self.view.has_quorum_beyond(self.log.synced_index());
             if is_left_behind || self.health.rejection_reason().is_some() {

@@ -68,7 +68,7 @@ impl Timers {
             enable_tick: false,
             enable_elect: false,
             enable_pre_vote: Some(true),
-            // A follower may return with an older image of its disk.
+            // Let a follower's log shrink, because it may return with an older image of its disk.
             allow_log_reversion: Some(true),
             // Start a new term at every startup. Applying its first entry proves that all earlier
             // entries are applied.

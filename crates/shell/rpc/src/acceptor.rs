@@ -76,7 +76,7 @@ struct Shared {
     consul_handler: watch::Sender<Option<Arc<dyn ConsulHandler>>>,
     limits: Mutex<Limits>,
     connections: Mutex<BTreeMap<IpAddr, usize>>,
-    // Separate, so that other callers cannot displace Raft's messages.
+    // Servers have their own budget, so that other callers cannot displace Raft's messages.
     server_budget: Budget,
     unauthorized_budget: Budget,
     // One limiter for each cause, so that a frequent cause does not hide the others.
@@ -252,7 +252,8 @@ impl Shared {
         if let Some(protocol) = ConsulProtocol::from_byte(first) {
             return self.admit_consul(protocol, io, remote, role).await;
         }
-        // Consul's leader keeps calling a standby, which is no reason for a warning.
+        // Close Consul's Raft connections without a warning, because its leader keeps calling a
+        // standby.
         if consul_agent::RAFT_BYTES.contains(&first) {
             return Ok(Handshake::Closed);
         }
@@ -300,7 +301,7 @@ impl Shared {
         if role == RpcRole::Anonymous && protocol != ConsulProtocol::Enrollment {
             return Err(io::Error::other(certificate_required()));
         }
-        // The port opens before the rest of the agent has started.
+        // Wait for the handler, because the port opens before the rest of the agent has started.
         let mut handlers = self.consul_handler.subscribe();
         let handler = handlers.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
         let is_verified = matches!(role, RpcRole::Client | RpcRole::Server);

@@ -91,7 +91,8 @@ struct Charge {
 impl Meter {
     /// Like [`Body::chunk`], but fails at the deadline, or when the budget revokes the bytes.
     pub async fn chunk(&mut self, body: &mut Body) -> Result<Option<Bytes>, BodyError> {
-        // Most requests arrive whole, and then need neither the budget's lock nor a timer.
+        // Fast path: most requests arrive whole, and then need neither the budget's lock nor a
+        // timer.
         let ready = if self.received == 0 { body.chunk().now_or_never() } else { None };
         let chunk = match ready {
             Some(chunk) => chunk?,

@@ -132,7 +132,8 @@ impl Client {
     /// servers that hold it or have a server certificate.
     pub fn set_secret(&self, secret: &Secret<String>, requires_proof: bool) {
         if self.pool.trust.set_secret(secret, requires_proof) {
-            // Only a new handshake shows the secret to the other servers.
+            // Drop the pooled connections, because only a handshake proves the new secret to a
+            // server.
             self.pool.entries.lock().clear();
         }
     }
@@ -154,7 +155,8 @@ impl Client {
     ) -> BoxFuture<'_, Result<Option<ClusterInfo>, String>> {
         Box::pin(async move {
             let mut established = self.pool.connect(address).await?;
-            // The server would log a connection that closes before HTTP/2 has started.
+            // Exchange a ping first, because the server logs a connection that closes before HTTP/2
+            // has started.
             if let Some(mut pings) = established.driver.ping_pong() {
                 tokio::select! {
                     biased;
@@ -403,7 +405,8 @@ impl Pool {
             Ok(Ok(established)) => Ok(established),
             Ok(Err(ConnectError::Unreachable(reason))) => Err(reason),
             Ok(Err(ConnectError::Handshake(reason))) => {
-                // The diagnosis tests outgoing connections itself.
+                // The code `none` hides this warning from `consul doctor`, which tests outgoing
+                // connections itself.
                 self.handshake_warnings.warn_as(
                     "none",
                     format_args!("failed to connect to the server at {address}: {reason}"),

@@ -78,7 +78,8 @@ impl Peer {
             return Ok(());
         }
         if self.hello.is_server {
-            // Not `Forbidden`: the cluster secret may be on its way to the caller.
+            // Reject as `Unavailable`, not `Forbidden`, so that the caller retries: it may be about
+            // to receive the cluster secret.
             return Err(Rejection::unavailable(format!(
                 "the calling server is {} to this cluster; `consul doctor` shows how to approve it",
                 model::error_phrase::NOT_ADMITTED

@@ -27,7 +27,8 @@ pub struct Tls {
     retirements: watch::Sender<()>,
     /// `true` if `auto_encrypt` supplies the certificate.
     is_automatic: bool,
-    /// `true` on a server that cannot verify such certificates yet.
+    /// `true` on a server that lacks the Connect roots, and so cannot verify certificates from
+    /// `auto_encrypt` yet.
     awaits_roots: Arc<AtomicBool>,
 }
 
@@ -88,8 +89,9 @@ impl Tls {
         self.awaits_roots.store(awaits_roots, Ordering::Release);
     }
 
-    /// Returns a test for the failed handshakes that a joining server explains, which need no
-    /// warning. `auto_encrypt` itself reports a rejection by a member of its cluster.
+    /// Returns a test for the handshake failures that need no warning, because they are expected
+    /// while a joining server lacks the Connect roots. `auto_encrypt` reports a rejection by a
+    /// member of its cluster itself.
     ///
     /// A server must call this before the handshake, which does not use roots that arrive later.
     pub(crate) fn expected_failures(&self) -> impl Fn(&io::Error) -> bool + Send {
@@ -108,7 +110,7 @@ impl Tls {
             | AlertDescription::BadCertificate
             | AlertDescription::CertificateExpired
             | AlertDescription::CertificateUnknown
-            // A CA of the same name has another key.
+            // This alert is sent if the server trusts a CA with the same name but another key.
             | AlertDescription::DecryptError,
         )) = error.get_ref().and_then(|inner| inner.downcast_ref())
         {

@@ -22,7 +22,7 @@ pub(crate) type Eviction = oneshot::Receiver<()>;
 
 pub(crate) struct Incoming {
     permits: Arc<Semaphore>,
-    /// Oldest first.
+    /// The connections that have not delivered their request, oldest first.
     idle: VecDeque<Idle>,
 }
 

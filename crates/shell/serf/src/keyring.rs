@@ -31,7 +31,8 @@ pub(crate) async fn run(
     Ok(KeyReport::new(ask(&operation).await?.responses.expose()))
 }
 
-/// Gossip may miss a member, so a query that is still incomplete after a while is sent again.
+/// Lists the members' keys. Gossip may miss a member, so the query is sent again if it is still
+/// incomplete after a third of `limit`.
 pub(crate) async fn list(shared: &Shared, limit: Duration) -> Result<KeyReport, QueryError> {
     let ask = |limit| {
         let (name, payload) = KeyOperation::List.to_query();

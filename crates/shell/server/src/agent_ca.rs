@@ -53,7 +53,8 @@ fn link(replica: &Replica) -> Result<&AgentCaLink, RpcError> {
 /// Stores the CA from `consul cluster init`, unless the cluster has one.
 pub(crate) async fn import(replica: &Replica) -> Result<(), RpcError> {
     if let Some(first) = awaiting_import(replica) {
-        // After the import, the agent deletes the token's file together with the key's.
+        // Wait for the ACL bootstrap, because after the import the agent deletes the bootstrap
+        // token's file together with the key's.
         if awaiting_bootstrap(replica).is_some() {
             return Err(RpcError::Unavailable("ACLs have not been bootstrapped yet".to_owned()));
         }
@@ -173,7 +174,8 @@ pub(crate) async fn maintain(replica: &Replica) {
 async fn advance(replica: &Replica) -> Result<Duration, RpcError> {
     import(replica).await?;
     let (Ok(ca), Ok(link)) = (stored(replica), link(replica)) else { return Ok(CHECK_INTERVAL) };
-    // Autopilot records the servers that it adds, which the first server is not among.
+    // Record the leader itself. Autopilot records only the servers that it adds, which excludes the
+    // cluster's first server.
     record_server(replica, &replica.options().node_name).await?;
     if ca.previous.is_none() {
         link.progress.lock().clear();

@@ -326,7 +326,8 @@ impl CaManager {
         if let LeafCsr::Ingress(request) = &request {
             leaf::check_ingress_names(&self.replica.store(), request)?;
         }
-        // Otherwise any joined host could pose as an ingress gateway, or as another agent's API.
+        // With an agent CA, certify client agents only for loopback names. Otherwise any joined
+        // host could pose as an ingress gateway, or as another agent's API.
         if let LeafCsr::Agent(request) = &request
             && !request.names_only_loopback()
             && state::query::agent_ca(&self.replica.store()).is_some()

@@ -409,7 +409,8 @@ impl ClusterClient {
     /// [`RpcError::PermissionDenied`] if the caller lacks a permission.
     pub fn require(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
         match &self.backend {
-            // A server's agent then acts with its own identity, so this check must be complete.
+            // On a server, use the resolver's complete check, because the agent acts with its own
+            // identity afterwards and nothing checks the caller again.
             Backend::Local(local) => local.acl.require(caller, required),
             Backend::Remote(_) => self.identify(caller)?.authorize(caller, required),
         }

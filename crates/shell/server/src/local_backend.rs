@@ -89,12 +89,14 @@ impl LocalBackend {
                         .await?
                 }
             };
-            // This server may have been deposed, paused or cut off during the wait.
+            // Pass the barrier again: this server may have been deposed, paused or cut off during
+            // the wait.
             if has_waited {
                 passed = self.barrier.pass(options.consistency).await?;
             }
             let read = engine.read(query, polled, passed);
-            // This follows the read, so that a later registration wakes the caller's next query.
+            // Verify a gateway after the read, so that a later registration wakes the caller's next
+            // query.
             let gateway =
                 self.acls_enabled().then(|| query.configured_gateway(&self.replica.store()));
             if let Some(gateway) = gateway.flatten() {

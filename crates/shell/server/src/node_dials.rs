@@ -26,7 +26,7 @@ pub struct DialRequest {
 }
 
 impl DialRequest {
-    /// Leaves time for the rest of a peer's inquiry.
+    /// Timeout of a request. It leaves time for the rest of a peer's inquiry.
     pub const TIMEOUT: Duration = Duration::from_secs(3);
 }
 

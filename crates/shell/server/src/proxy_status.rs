@@ -127,7 +127,8 @@ impl ProxyStatuses {
             ProxyKey::new(&row.partition, &proxy.node.node, &row.namespace, row.effective_id());
         let mut reported =
             self.table.lock().get(&key, rt::now()).filter(|_| row.peer_name.is_local())?;
-        // A stream ends with its server, which cannot report that.
+        // Expire the status if the server that held the stream is down, because it cannot report
+        // that the stream has ended.
         reported.is_expired |= reported.status.server.as_deref().is_some_and(|it| self.is_down(it));
         Some(reported)
     }
@@ -235,7 +236,8 @@ impl ProxyStatuses {
         }
         self.sequence.send_replace(table.sequence());
         drop(table);
-        // Repetitions, new figures and expiries reach readers when their watch times out.
+        // Notify only of real changes. Repetitions, new figures and expiries reach readers when
+        // their watch times out.
         if has_changed {
             self.changed.notify_one();
         }

@@ -218,7 +218,7 @@ impl RemoteBackend {
         caller: &Caller,
         mut command: Command,
     ) -> Result<Accepted, RpcError> {
-        // The leader validates too, but one of an earlier release has fewer rules.
+        // Validate here as well, because a leader of an earlier release has fewer rules.
         command.validate(None)?;
         let changes_acls = matches!(command, Command::Acl(_));
         let changes_tenancies = matches!(

@@ -145,7 +145,8 @@ impl Replica {
             self.metrics().measure(name, elapsed);
         }
         match reply.map_err(|error| self.defer_to_successor(error.into()))?.into_result() {
-            // Unlike other rejections, a freeze ends, so that imports and anti-entropy must retry.
+            // Report a freeze as `Unavailable`. Unlike other rejections it ends, so imports and
+            // anti-entropy must retry.
             Err(error @ ApplyError::Frozen) => Err(RpcError::Unavailable(error.to_string())),
             result => Ok(result?),
         }
@@ -320,7 +321,7 @@ impl Replica {
     /// Returns the time of this server's last election.
     pub(crate) fn leader_since(&self) -> Timestamp {
         match self.shared.leader_since.load(Ordering::Relaxed) {
-            // A request can arrive before the leader's task has recorded the election.
+            // Use the current time if the leader's task has not recorded the election yet.
             0 => self.now(),
             since => {
                 Timestamp::from_millis(since.saturating_add_signed(self.clock().wall_offset()))

@@ -126,7 +126,9 @@ impl RpcService {
                 require_claim(&peer, method)?;
                 unary_up_to(body, MAX_UNPROVEN_BYTES, move |inquiry| async move {
                     let mut description = self.probe.respond(&inquiry);
-                    // A waiting server must learn that a cluster exists, or it would form another.
+                    // Describe this server even to one that is not admitted, but without catalog
+                    // data. A waiting server must learn that a cluster exists, or it would form
+                    // another.
                     if !peer.is_server() {
                         withhold_catalog_data(&mut description.registration);
                     }
@@ -181,12 +183,12 @@ impl RpcService {
     }
 }
 
-/// Guards a method for servers that need not be admitted.
+/// Requires only that the caller claims to be a server, for methods that precede its admission.
 fn require_claim(peer: &Peer, method: &str) -> Result<(), Rejection> {
     if peer.hello.is_server { Ok(()) } else { peer.require_server(method) }
 }
 
-/// Leaves only what gossip also tells.
+/// Removes everything from a registration that gossip does not also reveal.
 fn withhold_catalog_data(registration: &mut model::catalog::Registration) {
     registration.node.meta = Default::default();
     registration.node.tagged_addresses = Default::default();

@@ -248,7 +248,7 @@ impl Shared {
         match &facts.layout {
             Layout { is_consul: true, export: Some(_), .. } => ServerPhase::Exported,
             Layout { is_consul: true, .. } => ServerPhase::Standby,
-            // After a restart, the store may not have reached the freeze again.
+            // A staged export implies a freeze, even if a restarted store has not replayed it yet.
             Layout { export: Some(_), .. } if gate.is_open() || gate.is_retired() => {
                 ServerPhase::Frozen
             }
@@ -260,7 +260,8 @@ impl Shared {
 
     fn report(&self) -> ServerReport {
         let (options, store) = (self.replica.options(), self.replica.store());
-        // Read first: an attempt that has ended must not be reported with an outdated `has_log`.
+        // Read `invited` before the identity, so that an attempt that has ended is not reported
+        // with an outdated `has_log`.
         let invited = self.facts.lock().invited.clone();
         let (identity, phase) = (self.replica.consensus().identity(), self.phase());
         let former_servers = state::migration::former_servers(&store);

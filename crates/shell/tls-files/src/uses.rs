@@ -11,7 +11,7 @@ use crate::files::TlsFiles;
 /// The certificates that an agent presents.
 #[derive(Clone, Debug)]
 pub struct CertificateUses {
-    /// For RPC, HTTPS and gRPC.
+    /// The uses for RPC, HTTPS and gRPC, in this order.
     uses: [Option<Use>; 3],
     command: String,
     /// `true` if other servers, which have the same CAs, must accept the RPC certificate.
@@ -79,7 +79,8 @@ impl CertificateUses {
             client_auth: is_mutual || !is_server,
         };
         let rpc = of(&tls.internal_rpc, &files.internal_rpc, required).filter(|it| {
-            // The agent replaces an expired or outdated certificate as soon as it runs.
+            // Skip a certificate of the agent CA: the agent replaces an expired or outdated one as
+            // soon as it runs.
             if config.agent_ca.is_some() {
                 return false;
             }
@@ -90,7 +91,8 @@ impl CertificateUses {
             let is_for_rpc = is_mutual || it.file.key.starts_with("tls.internal_rpc");
             is_for_rpc && tls.verify_outgoing && !startup.tls.auto_encrypt.tls
         });
-        // The CAs and names that API clients verify are unknown: `ca_file` verifies the clients.
+        // Check no CA or name for the listeners, because those that API clients verify are unknown.
+        // `ca_file` only verifies the clients.
         let listener = || Requirements { server_auth: true, ..Requirements::default() };
         let https = startup.ports.https.and_then(|_| of(&tls.https, &files.https, listener()));
         let grpc = startup.ports.grpc_tls.and_then(|_| of(&tls.grpc, &files.grpc, listener()));

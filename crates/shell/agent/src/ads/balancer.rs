@@ -16,11 +16,13 @@ use tonic::Status;
 pub(super) const DRAIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of streams that a server keeps whatever its share is.
 const MIN_LIMIT: usize = 50;
-/// Time for which the limit must be exceeded, so that a server that flaps attracts no streams.
+/// Time for which the limit must be exceeded before draining starts, so that streams do not move to
+/// a server that keeps failing and returning.
 const OVERLOAD_DELAY: Duration = Duration::from_secs(30);
-/// Time after which `consul-dataplane` resets its backoff. Earlier moves would lengthen it.
+/// Minimum age of a stream that is moved. `consul-dataplane` resets its backoff only after this
+/// time, so earlier moves would lengthen the backoff.
 const MIN_STREAM_AGE: Duration = Duration::from_secs(180);
-/// Number of excess streams for each one that is ended in an interval.
+/// Divisor of the drain rate: each interval ends one stream for this many excess streams.
 const EXCESS_PER_DRAIN: usize = 30;
 const MAX_DRAINS: usize = 10;
 /// Time for which a drained proxy is rejected. Envoy reopens its stream before `consul-dataplane`
@@ -43,7 +45,7 @@ pub(crate) struct Balancer(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// Oldest first.
+    /// The open streams by ID, oldest first.
     streams: BTreeMap<u64, Stream>,
     last_id: u64,
     /// The recently drained proxies, with the time at which each may return.
@@ -75,7 +77,7 @@ pub(super) struct BalancedStream {
 }
 
 impl Balancer {
-    /// Adds a stream, unless its proxy is on its way to another server.
+    /// Adds a stream. Fails if its proxy was drained within [`RETURN_DELAY`].
     pub(super) fn admit(
         &self,
         proxy: &CatalogProxy,

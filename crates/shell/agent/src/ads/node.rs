@@ -25,7 +25,7 @@ pub(super) struct ConnectedProxy {
     pub(super) source: ProxySource,
     pub(super) software: String,
     pub(super) drain_time: Duration,
-    /// The minor number of the version of an Envoy that can report its calls.
+    /// Envoy's minor version, if it has the extensions that it needs to report its calls.
     pub(super) reporting_minor: Option<u32>,
 }
 

@@ -36,7 +36,8 @@ impl tower::Service<http::Request<Body>> for ReportService {
             let is_check = request.uri().path() == CHECK_PATH;
             Ok(receive(&keys, request).await.unwrap_or_else(|status| {
                 let mut response: Self::Response = status.into_http();
-                // A health check reads only the HTTP status, and is repeated soon if that fails.
+                // Envoy's health check ignores the gRPC status, so fail it with the HTTP status.
+                // Envoy then repeats the check soon.
                 if is_check {
                     *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
                 }
@@ -65,8 +66,9 @@ async fn receive(
     Ok(framing::respond(stream::iter([Ok(Vec::new())]).boxed(), call.permit))
 }
 
-/// Returns the addresses to try for an Envoy whose xDS stream arrived at `local`, last first.
-/// Behind NAT only the advertised address works. If neither does, the choice returns to `local`.
+/// Returns the addresses at which an Envoy should try to report, in reverse order. The first choice
+/// is `local`, where its xDS stream arrived. The advertised address follows, because only it works
+/// behind NAT. If neither works, Envoy is given `local` again.
 pub(super) fn addresses(local: SocketAddr, advertised: &str) -> Vec<SocketAddr> {
     match advertised.parse::<IpAddr>() {
         Ok(ip) if local.ip().to_canonical() != ip => {

@@ -67,7 +67,7 @@ pub(super) fn spawn_auto_reload(agent: &Agent, watcher: Option<FileWatcher>) {
         let tls = || agent.config().tls.clone();
         while let Some(is_due) = agent.stopping().run_until_cancelled(watcher.poll(tls())).await {
             if is_due {
-                // The reload logs its failure.
+                // Ignore the result: `reload` logs its own errors.
                 drop(agent.reload().await);
             }
         }

@@ -108,13 +108,14 @@ impl ClusterNode {
         if let Some(files) = managed {
             Box::pin(files.refresh(&server)).await;
         }
-        // Client agents reconnect at once, and would take a rejection for a bad certificate.
+        // Trust the stored roots before the listener starts. Client agents reconnect at once, and
+        // would conclude from a rejection that their certificate is invalid.
         if config.tls.auto_encrypt.issues_certificates {
             trust_stored_roots(&server, &rpc_tls);
         }
         let enrollment = Enrollment::new(&server, pool.serf().clone(), config);
         let handler = ReportService { next: Arc::new(enrollment), state: Arc::clone(&doctor) };
-        // The largest write that the configuration permits must fit.
+        // Size the budget so that the largest write that the configuration permits fits in it.
         let write_bytes = server.options().max_value_bytes.min(rpc::MAX_REQUEST_BYTES);
         let budget = Budget::new(MAX_UNAUTHORIZED_BYTES.max(2 * write_bytes));
         let acceptor =

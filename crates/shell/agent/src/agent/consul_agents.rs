@@ -5,7 +5,8 @@ use std::sync::Arc;
 use super::Agent;
 
 impl Agent {
-    /// Passes the connections of Consul's client agents to `handler`. A client agent has none.
+    /// Passes the connections of Consul's client agents to `handler`. Has no effect on a client
+    /// agent, which has no RPC listener.
     pub fn serve_consul_agents(&self, handler: Arc<dyn rpc::ConsulHandler>) {
         if let Some(listener) = &self.shared.node.rpc_listener {
             listener.serve_consul_agents(handler);

@@ -6,10 +6,11 @@ use server::DialRequest;
 
 use super::{Agent, gateway_dials, member_calls};
 
-/// Limits the connections that peers' inquiries can cause at one time.
+/// Maximum number of concurrent requests. It limits the connections that peers' inquiries can
+/// cause.
 const MAX_CONCURRENT: usize = 8;
 
-/// Never returns on a server.
+/// Relays the server's dial requests and never returns. Returns at once on a client agent.
 pub(super) async fn run(agent: &Agent) {
     let Some(server) = agent.server() else { return };
     let mut queue = server.dial_requests();

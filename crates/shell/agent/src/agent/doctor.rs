@@ -193,7 +193,8 @@ fn own_report<'a>(
         if report.raft.as_ref().is_some_and(|raft| raft.is_leader) {
             report.findings.extend(Box::pin(mesh::failing_peerings(agent, caller)).await);
         }
-        // The log needs the same permission.
+        // These findings reveal details of the agent's log, so they require `agent:read`, as
+        // reading the log does.
         if require_read(agent, caller, Resource::Agent).is_ok() {
             let name = agent.local().node().node.as_str();
             report

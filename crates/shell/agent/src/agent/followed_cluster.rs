@@ -59,7 +59,8 @@ pub(super) async fn run(agent: &Agent) {
             }
             Choice::Wait => {}
             Choice::Stranded => {
-                // `retry_join` rests while gossip knows any server, even one of another cluster.
+                // Repeat the join here, because `retry_join` pauses while gossip knows any server,
+                // even one of another cluster.
                 let retry_interval = agent.startup_config().join.retry_interval;
                 let is_due = joined_at.is_none_or(|at| now - at >= retry_interval);
                 if is_due && agent.pool().may_retry_join() {
@@ -77,8 +78,8 @@ pub(super) async fn run(agent: &Agent) {
     }
 }
 
-/// Asks the living servers, until one shows that the followed cluster has a leader. Joins before
-/// `confirmed_at`, when that was last seen, do not count.
+/// Asks the living servers for their cluster, until one shows that the followed cluster has a
+/// leader. `confirmed_at` is when a server last showed that; earlier joins are ignored.
 async fn observe(
     agent: &Agent,
     followed: Option<&ClusterInfo>,
@@ -95,7 +96,8 @@ async fn observe(
     let members = agent.pool().members();
     let mut joined = agent.pool().valid_joins().clone();
     joined.retain(|_, at| Some(*at) > confirmed_at);
-    // An address that no member advertises, such as a load balancer's, may lead to any server.
+    // If a join went to an address that no member advertises, such as a load balancer's, it may
+    // have reached any server, so all servers count as joined.
     let is_indirect =
         joined.keys().any(|address| members.values().all(|it| it.address != *address));
     let mut servers: Vec<(SocketAddr, bool)> = members

@@ -16,7 +16,7 @@ use troubleshoot::destination::{DialResult, GatewayDials};
 use super::Agent;
 
 pub(super) const METHOD: &str = "gateway-dials";
-/// Allows for one lost packet, which is repeated after a second.
+/// Connect timeout. It allows for one lost packet, which TCP retransmits after a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -37,10 +37,11 @@ pub(super) async fn serve(agent: &Agent, request: Value) -> Result<Value, String
 async fn dial(address: SocketAddr) -> DialResult {
     let start = Instant::now();
     match timeout(CONNECT_TIMEOUT, connector::connect_routable(address)).await {
-        // After a slow connection, too little of the request's time remains for the next test.
+        // Skip the liveness test after a slow connect, because the request has too little time
+        // left.
         Ok(Ok(_)) if Instant::now() > start + CONNECT_TIMEOUT / 5 => DialResult::Connected,
         Ok(Ok(mut stream)) => {
-            // A running proxy closes a connection that ends before the handshake.
+            // Test that the proxy runs: it closes a connection that ends before the TLS handshake.
             drop(stream.shutdown().await);
             let closed = timeout(CLOSE_TIMEOUT, stream.read_u8()).await;
             if closed.is_ok() { DialResult::Connected } else { DialResult::Unresponsive }
@@ -48,7 +49,8 @@ async fn dial(address: SocketAddr) -> DialResult {
         Err(_) => DialResult::Timeout,
         Ok(Err(error)) => match error.kind() {
             ErrorKind::ConnectionRefused => DialResult::Refused,
-            // Linux reports `prohibit` and `blackhole` routes as the last two.
+            // Linux reports a `prohibit` route as `PermissionDenied`, and a `blackhole` route as
+            // `InvalidInput`.
             ErrorKind::HostUnreachable
             | ErrorKind::NetworkUnreachable
             | ErrorKind::PermissionDenied

@@ -32,7 +32,7 @@ pub(crate) enum MemberError {
     Failed(String),
 }
 
-/// The message to the gossip port, and from there back to the server.
+/// The message that a server sends to an agent's gossip port, and that the agent returns over RPC.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Ticket {
     id: String,

@@ -41,7 +41,8 @@ impl Series {
     pub(super) fn newest(&self, now: Timestamp) -> io::Result<Option<(u64, Duration)>> {
         Ok(self.list()?.iter().find_map(|(_, path)| {
             let meta = verify(path).ok()?;
-            // A backup from the future must not postpone the next one until the clock gets there.
+            // Take the absolute age, so that a backup with a future timestamp does not postpone the
+            // next one until the clock reaches that time.
             Some((
                 meta.index,
                 Duration::from_millis(

@@ -206,7 +206,8 @@ async fn locate_stall(
     let beyond = tracer.dial(target, addresses(&remote), tls).await;
     let stalled = beyond.outcomes.iter().find(|(_, outcome)| *outcome == Outcome::NoHandshake);
     let stalled = stalled.map(|(address, _)| address);
-    // From another machine than the gateway's, the next hop may be out of reach by design.
+    // Blame the next hop only if this agent runs on the gateway's machine. From another machine,
+    // that hop may be unreachable by design.
     if stalled.is_none()
         && beyond.vantage.is_own_address(&gateway.address)
         && let Some(cause) = beyond.verdicts().into_iter().find(|it| it.finding().is_broken())

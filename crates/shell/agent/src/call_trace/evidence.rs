@@ -27,12 +27,12 @@ const REPORT_DELAY: Duration = Duration::from_millis(1_300);
 /// Maximum number of times that the destination is asked again for the reason of a failure.
 const MAX_RETRIES: usize = 2;
 
-/// Lets the observed calls decide the trace that began at `started`.
+/// Completes the trace that began at `started` with the calls that the proxies have observed.
 pub(super) async fn conclude(tracer: &mut Tracer<'_>, started: Instant) {
     if tracer.request.path.is_some() && tracer.path.exchange.is_none() {
         let reason = "it needs service:write on the source, and a TCP listener of the source's \
                       proxy in this agent's network namespace";
-        // A trace that is already broken needs no such note.
+        // Ignore the error: the trail omits this note if the trace has already stopped.
         let _ = tracer.trail.push(request::not_sent(reason));
     }
     if tracer.path.proxies.is_empty() && tracer.destinations.is_empty() {
@@ -41,7 +41,8 @@ pub(super) async fn conclude(tracer: &mut Tracer<'_>, started: Instant) {
     let mut evidence = gather(tracer).await;
     let was_closed = tracer.trail.findings().iter().any(is_unexplained);
     if (was_closed || !tracer.trail.is_broken()) && !tracer.path.proxies.is_empty() {
-        // The operator may have made the first call just before the trace.
+        // Without a recent call, wait for the proxies' next report, because the operator may have
+        // made the first call just before the trace.
         if evidence.assess().last_call_age.is_none_or(|age| age > REPORT_DELAY) {
             sleep_until(started + REPORT_DELAY).await;
             evidence = gather(tracer).await;
@@ -114,7 +115,7 @@ async fn gather(tracer: &mut Tracer<'_>) -> Evidence {
             evidence.unreported.push(name);
         }
     }
-    // The trace follows only some of many sidecars, but the calls of all of them count.
+    // The trace follows at most `MAX_SIDECARS` sidecars, so add the calls of the remaining ones.
     for report in reports.iter().filter(|_| request.node.is_empty()) {
         if path.proxies.len() < MAX_SIDECARS
             || path

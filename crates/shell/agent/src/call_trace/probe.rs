@@ -137,7 +137,8 @@ pub(super) async fn liveness(address: Option<HostPort>, is_gateway: bool) -> Liv
     if !is_gateway {
         return say_hello(&address, connecting).await;
     }
-    // A gateway would count a handshake as a failed call. It also reacts to the end of the stream.
+    // Send a gateway no handshake, which it would count as a failed call. Close this end instead: a
+    // running gateway reacts to that too.
     let Ok(Ok(mut socket)) = timeout(TIMEOUT, connecting).await else {
         return Liveness::Unproven(format!("cannot connect to {address}"));
     };

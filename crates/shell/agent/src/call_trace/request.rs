@@ -19,10 +19,12 @@ use troubleshoot::call::{
     request::{Exchange, RequestPath, TIMEOUT},
 };
 
-/// Differs from the user agent of a probe, because the proxies must count and explain this request.
+/// User agent of the request. It differs from a probe's, because the proxies must count and explain
+/// this request.
 const USER_AGENT: &str = "consul-trace";
 
-/// Without an `entrance`, the address is that of the application itself.
+/// Sends a GET request for `path` to `address`, which is the proxy's listener `entrance` or,
+/// without one, the application itself.
 pub(super) async fn send(
     address: HostPort,
     path: &RequestPath,
@@ -95,7 +97,8 @@ pub(super) async fn http2_status(
 }
 
 async fn drive<T>(connection: impl Future, response: impl Future<Output = T>) -> T {
-    // The end of the connection also resolves the response, which may have arrived with it.
+    // Keep waiting for the response after the connection ends, because both may arrive together.
+    // The end of the connection always resolves the response.
     let connection = async {
         drop(connection.await);
         std::future::pending().await

@@ -172,7 +172,8 @@ async fn trace_sidecar(
     tracer
         .trail
         .extend(routing.protocol.and_then(|own| found.protocol_conflict(destination, own)))?;
-    // The shares of a gateway's branches depend on its routes, so only a single one is described.
+    // Describe a gateway's route only if it has one branch, because the shares of several branches
+    // depend on the gateway's routes.
     if !is_gateway || found.branches.len() == 1 {
         tracer.trail.extend(route::describe(destination, &found.branches))?;
     }

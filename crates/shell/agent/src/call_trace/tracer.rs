@@ -87,7 +87,8 @@ impl<'t> Tracer<'t> {
         Ok(self.read_any(query.erased()).await?.downcast::<Q::Output>()?.into_value())
     }
 
-    /// Runs a query. Calls outlast the loss of the leader, so the trace then reads stale data.
+    /// Runs a query. Without a leader it switches to stale reads, because calls keep working then
+    /// and must still be traced.
     async fn read_any(&mut self, query: AnyQuery<'_>) -> Result<AnyResult, RpcError> {
         let cluster = self.agent.cluster();
         let mut read = cluster.query_any(self.caller, query, self.options).await;
@@ -183,7 +184,8 @@ impl<'t> Tracer<'t> {
             PeeringFacts { is_visible: self.may_read(target), has_instances, ..Default::default() };
         if let Some(stored) = &stored {
             facts.state = Some(stored.peering.state);
-            // A quota has its own hop, and affects only some calls.
+            // Leave out trouble with a quota: it is reported as a hop of its own, and affects only
+            // some calls.
             let live = stored.live.as_ref().filter(|live| live.trouble != live.quota_trouble());
             facts.trouble = live.and_then(|live| live.trouble.clone());
         } else {

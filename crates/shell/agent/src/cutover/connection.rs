@@ -14,7 +14,8 @@ pub(super) const CALLS: u8 = 0x00;
 pub(super) const SNAPSHOT: u8 = 0x05;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Consul sends nothing until it has written the whole snapshot to its disk.
+/// Timeout for the start of a snapshot. It is long, because Consul sends nothing until it has
+/// written the whole snapshot to its disk.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(300);
 const DOWNLOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;

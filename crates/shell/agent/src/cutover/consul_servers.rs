@@ -17,7 +17,7 @@ use super::connection::{CALLS, CallError, Connection, SNAPSHOT};
 /// The resources on which a migration requires write access.
 const RESOURCES: [&str; 2] = ["acl", "operator"];
 
-/// Connections that stay open between probes, so that a restart of a server shows.
+/// Connections that stay open between probes, so that a server's restart shows as a broken one.
 pub(super) type Connections = BTreeMap<SocketAddr, Connection>;
 
 /// A client of the Consul servers in the gossip pool.
@@ -192,8 +192,8 @@ impl ConsulServers {
 }
 
 impl ConsulAuthority for ConsulServers {
-    /// Requires every live server to agree, so that a member that only claims to be a server
-    /// cannot authorize anything beside a real one.
+    /// Requires every live server to authorize the token, so that a member that only claims to be a
+    /// server cannot overrule a real one.
     fn authorize<'a>(&'a self, token: &'a Secret<String>) -> BoxFuture<'a, Result<(), RpcError>> {
         Box::pin(async move {
             let addresses = self.addresses(&Connections::new());

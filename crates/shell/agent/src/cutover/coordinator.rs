@@ -27,9 +27,10 @@ pub struct Coordinator {
 #[derive(Debug, Default)]
 struct Shared {
     session: Mutex<Session>,
-    /// Limits memory to one rehearsal.
+    /// Held during a rehearsal, so that only one imported state is in memory at a time.
     rehearsal: AsyncMutex<()>,
-    /// Keeps status requests, which need no token, below Consul's limit on connections.
+    /// Held during a status request. These need no token, and could otherwise exceed Consul's limit
+    /// on connections.
     probe: AsyncMutex<()>,
 }
 

@@ -41,7 +41,8 @@ pub(crate) async fn run(coordinator: &Coordinator) {
     coordinator.standby.set_reported_leader(None);
 }
 
-/// Lets clients with a certificate from `auto_encrypt` connect before the state is imported.
+/// Keeps trusting Consul's current Connect roots, so that client agents with a certificate from
+/// `auto_encrypt` can connect before the state is imported.
 async fn follow_roots(coordinator: &Coordinator) {
     let mut trusted = Vec::new();
     let mut interval = PREPARED_INTERVAL;
@@ -50,7 +51,7 @@ async fn follow_roots(coordinator: &Coordinator) {
             trusted.clone_from(&roots);
             coordinator.standby.set_consul_roots(roots);
         }
-        // The first attempts may precede the join.
+        // Retry quickly at first, because this server may not have joined the gossip pool yet.
         sleep(interval).await;
         interval = ROOTS_INTERVAL.min(interval * 3 / 2);
     }
@@ -144,12 +145,14 @@ impl Driver<'_> {
         } else if !self.machine.is_fenced() && standby.phase() == ServerPhase::Standby {
             self.fenced_at = None;
         }
-        // Consul loses its quorum as soon as the next server stops, however long its restart takes.
+        // Once a standby is prepared, hold requests as soon as Consul has no leader. Consul loses
+        // its quorum when the next server stops, which may be long before that server is a standby.
         let is_prepared = self.reports.iter().any(|it| it.cutover.is_prepared);
         let paused_at = self.fenced_at.or_else(|| self.leaderless_since.filter(|_| is_prepared));
         standby.hold_requests(paused_at.is_some_and(|start| now < start + MAX_HOLD));
         let source = self.machine.source();
-        // A readiness probe that passes lets an orchestrator restart the next server.
+        // Report a leader only while a prepared standby follows it, because a readiness probe that
+        // passes lets an orchestrator restart the next server.
         let is_ready = !self.machine.is_fenced()
             && self.reports.iter().any(|it| it.cutover.is_prepared && it.cutover.source == source);
         standby.set_reported_leader(source.filter(|_| is_ready).map(|it| it.to_string()));

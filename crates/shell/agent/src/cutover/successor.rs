@@ -14,7 +14,8 @@ use super::consul_servers::{Connections, ConsulServers};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for which all waiting callers share one result.
 const LEADER_VALIDITY: Duration = Duration::from_secs(1);
-/// Each call has its own connection, and Consul accepts 100 from one address.
+/// Maximum number of concurrent calls. Each has its own connection, and Consul accepts 100 from one
+/// address.
 const MAX_CALLS: usize = 32;
 
 #[derive(Debug)]

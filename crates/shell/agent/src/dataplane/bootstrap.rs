@@ -31,12 +31,12 @@ pub(super) async fn parameters(
         namespace: tenancy.namespace.clone(),
         node: wanted_node.into(),
     };
-    // Any error ends the dataplane, so the read is not stale. It is made as the agent, because the
-    // query would also demand `node:read` of the caller.
+    // Avoid a stale read, because the dataplane exits on any error, also on "not found". Read as
+    // the agent, because the query would otherwise require `node:read` of the caller.
     let read = admission.cluster.query(&Caller::Agent, &query, ReadOptions::default()).await;
     let rows = read.map_err(to_status)?.result.into_value();
     let identity = admission.identify(caller).await?;
-    // The query also accepts a prefix of an ID.
+    // Require an exact match, because the query also accepts a prefix of a node ID.
     let rows = rows.filter(|(node, _)| {
         if node_id.is_empty() {
             node.node.matches(node_name)
@@ -54,7 +54,8 @@ pub(super) async fn parameters(
         {
             describe(server, &tenancy, node, proxy)
         }
-        // Only a token that may read the node learns what is not registered on it.
+        // Respond "not found" only to a token that may read the node, because that reveals what is
+        // registered on it.
         None if identity.can_read_node(scope, &NodeName::from(&query.node)) => {
             Err(Status::not_found(if rows.is_some() {
                 "Service not found"

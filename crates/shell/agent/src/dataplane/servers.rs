@@ -33,12 +33,14 @@ pub(super) async fn features(
     caller: &Caller,
     has_proxies: bool,
 ) -> Result<GetSupportedDataplaneFeaturesResponse, Status> {
-    // After a failure the client drops its connection, and with it DNS, which needs no leader.
+    // Succeed even without a leader. After a failure the client drops its connection, and so loses
+    // DNS, which needs no leader.
     admission.availability.check_stale()?;
     match admission.identify(caller).await {
-        // The features are public. A dataplane whose token was deleted must keep its connection,
-        // because only its xDS stream can make Envoy deny callers. A cluster without proxies may
-        // have lost its data, and must not end all calls before its restore.
+        // Accept an unknown token, since the features are public. A dataplane whose token was
+        // deleted must stay connected, because only its xDS stream can make Envoy deny callers. The
+        // exception is a cluster without proxies: it may have lost its data, and must not make
+        // Envoy deny all calls before it is restored.
         Err(status) if has_proxies && status.code() == Code::Unauthenticated => {}
         identity => drop(reject_anonymous(identity?)?),
     }
@@ -106,7 +108,8 @@ impl ServerWatch {
             }
         };
         let mut servers: Vec<_> = self.servers.borrow_and_update().iter().map(describe).collect();
-        // Clients that take the first entry must not all move to one server.
+        // Shuffle the list, so that clients that take the first entry do not all move to one
+        // server.
         servers.shuffle(&mut rand::rng());
         Ok(WatchServersResponse { servers }.encode_to_vec())
     }

@@ -15,7 +15,7 @@ pub(super) fn parse(server: &Server, partition: &str, namespace: &str) -> Result
 }
 
 fn parse_name(label: &str, name: &str, default: &str) -> Result<Str, Status> {
-    // This also excludes the wildcard, which would make a query span namespaces.
+    // The allowed characters exclude the wildcard `*`, which would make a query span namespaces.
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
     if name.len() > MAX_NAME_BYTES || !name.bytes().all(is_allowed) {
         return Err(Status::invalid_argument(format!(

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fs::File, io::Read, path::Path};
 
 use serf::KnownMember;
 
-/// Consul compacts the file at about 256 bytes per member.
+/// Maximum size that is read, in bytes. Consul compacts the file at about 256 bytes per member.
 const MAX_BYTES: u64 = 16 << 20;
 
 /// Returns the members, if Consul's file is newer than this program's `own_file` beside it.

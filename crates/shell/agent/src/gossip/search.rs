@@ -40,7 +40,7 @@ pub(super) async fn run(
     summarize(joins.collect().await, errors)
 }
 
-/// `errors` holds the failures to find more addresses.
+/// Combines the results of the joins. `errors` holds the failures to find more addresses.
 fn summarize(joins: Vec<Result<(), JoinError>>, mut errors: Vec<String>) -> JoinOutcome {
     let has_joined = joins.iter().any(Result::is_ok);
     for error in joins.into_iter().filter_map(Result::err) {

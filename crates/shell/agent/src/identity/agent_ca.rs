@@ -115,7 +115,7 @@ impl ManagedFiles {
         loop {
             let wait = if self.is_saved { CLIENT_WAIT } else { MAX_WAIT };
             let options = ReadOptions { min_index, wait, ..ReadOptions::STALE };
-            // Other components report that no server responds.
+            // Retry without logging, because other components report that no server responds.
             let Ok(read) = cluster.query(&Caller::ANONYMOUS, &TrustedCasGet, options).await else {
                 min_index = 0;
                 sleep(CLIENT_RETRY_DELAY).await;
@@ -135,7 +135,8 @@ impl ManagedFiles {
         let remaining = remaining(&current, now);
         let is_due = remaining < link.cert_ttl / 2;
         let Some(ca) = stored.filter(|ca| may_issue(ca, &self.trusted, is_due)) else {
-            // A new server has no CA until it has caught up with the leader.
+            // Fail only when the certificate nears its expiry, because it is normal for a new
+            // server to lack the CA until it has caught up with the leader.
             if remaining < link.cert_ttl.min(model::agent_ca::DEFAULT_CERT_TTL) / 4 {
                 return Err(format!(
                     "the certificate is valid only until {}, and this server's data lacks the \
@@ -147,7 +148,8 @@ impl ManagedFiles {
             }
             return Ok(());
         };
-        // The lifetime is too long after `cert_ttl` was lowered, and in a first certificate.
+        // Also reissue a certificate that outlives `cert_ttl`, which happens to a server's first
+        // certificate and after `cert_ttl` was lowered.
         let identity = (is_due || remaining > link.cert_ttl || !agent_ca::has_issued(&ca, pem))
             .then(|| {
                 let seconds = u64::try_from(now.0 / 1_000_000_000).unwrap_or_default();
@@ -202,7 +204,8 @@ impl ManagedFiles {
         let identity = self.identity.clone();
         let authorities = self.trusted.to_file();
         let write = tokio::task::spawn_blocking(move || {
-            // The certificate comes first, because the previous CAs verify it too.
+            // Write the certificate first. The previous CAs verify it too, so a crash between the
+            // writes leaves usable files.
             if let Some(identity) = identity {
                 small_file::replace_secret(&directory.join(SERVER_FILE), identity.expose())?;
             }
@@ -217,7 +220,8 @@ impl ManagedFiles {
         if link.first.lock().is_none() && link.bootstrap_token.lock().is_none() {
             return Ok(());
         }
-        // The key comes first, because with it a server creates a cluster, which needs the token.
+        // Delete the key first. A server that still has the key after a crash can create a cluster,
+        // and then needs the token too.
         for path in [CA_KEY_FILE, BOOTSTRAP_TOKEN_FILE].map(|name| self.directory.join(name)) {
             if let Err(error) = std::fs::remove_file(&path)
                 && error.kind() != ErrorKind::NotFound
@@ -250,7 +254,8 @@ fn remaining(certificate: &OperatorChain, now: Timestamp) -> Duration {
 /// Returns `true` if the agents that have `trusted` accept a certificate of the stored CA.
 fn may_issue(stored: &AgentCa, trusted: &TrustedCas, is_due: bool) -> bool {
     if stored.generation < trusted.generation() {
-        // The store is catching up. Going back to its CA is better only than an expiry.
+        // The store is still catching up. Use its older CA only if the certificate would otherwise
+        // expire.
         return is_due && trusted.pem.contains(&stored.certificate);
     }
     let own = agent_ca::pin(&trusted.pem);

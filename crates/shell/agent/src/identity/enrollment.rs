@@ -23,7 +23,7 @@ pub(crate) struct Enrollment {
     next: Arc<dyn Handler>,
     cluster: ClusterClient,
     joins: JoinService,
-    /// `auto_encrypt.allow_tls`.
+    /// The value of `auto_encrypt.allow_tls`.
     allows_auto_encrypt: bool,
 }
 

@@ -12,7 +12,7 @@ use server::ClusterClient;
 use tokio::{net::TcpStream, time::timeout};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The gossip port and a server's RPC port.
+/// Maximum number of listeners that are tested: the gossip port and a server's RPC port.
 const MAX_LISTENERS: usize = 2;
 /// Settings on which all agents of a cluster should agree.
 const AGENT_SETTINGS: &[&str] = &["acl.default_policy", "acl.down_policy", "acl.token_ttl"];
@@ -75,7 +75,7 @@ fn probe_targets<T>(
     }
     let own = listeners.iter().enumerate().filter(|(_, it)| it.ip() == caller);
     let target = |(position, listener): (usize, &SocketAddr)| {
-        // The connection supplies the IPv6 scope, which could otherwise select another link.
+        // Take the IPv6 scope from the connection, so that the caller cannot select another link.
         let mut address = from;
         address.set_ip(caller);
         address.set_port(listener.port());

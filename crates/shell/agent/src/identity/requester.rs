@@ -93,7 +93,8 @@ impl Requester {
                     tokio::select! {
                         () = self.wait_until_due(&leaf) => rejection_delay = Duration::ZERO,
                         () = self.wait_for_rejection(rejection_delay) => {
-                            // A server that lacks the current root rejects every new certificate.
+                            // Back off, because a server that lacks the current root would reject
+                            // every new certificate too.
                             rejection_delay = MAX_WAIT.min(rejection_delay * 2 + MIN_RENEWAL_INTERVAL);
                         }
                     }
@@ -141,7 +142,8 @@ impl Requester {
         };
         self.install(&signed.chain_pem, &key)?;
         let mut leaf = Leaf::new(signed, key, 0, rand::random());
-        // The backdated minute would make a short-lived certificate due at once.
+        // Count the lifetime from the time of issue. Counted from the backdated start, a
+        // short-lived certificate would be due for renewal at once.
         let backdate = model::Timestamp::from_millis(pki::BACKDATE_SECONDS * 1_000).0;
         let issued_at = leaf.not_before.0.saturating_add(backdate);
         leaf.not_before.0 = now().0.clamp(leaf.not_before.0, issued_at);

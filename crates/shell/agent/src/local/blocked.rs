@@ -103,7 +103,8 @@ impl<C: Catalog> Fallback<'_, C> {
         }
         let has_failed = is_critical(check)
             && self.local.shared.with_registry(|state| {
-                // The row may since have been registered with another token.
+                // Act only if the row still belongs to the denied author. It may since have been
+                // registered again with another token.
                 let registrant = match registration.service {
                     Some(_) => state.service_registrant(&instance),
                     None => state.check_registrant(&id),
@@ -141,7 +142,8 @@ impl<C: Catalog> Fallback<'_, C> {
         let mut services = self.rows.services.iter();
         let stored = services.find(|row| ScopedId::from_service(row).eq_ignore_case(instance));
         if stored.is_some_and(|row| has_server_id(row, &row.partition)) {
-            // The leader maintains this instance, and peers find the server by it.
+            // Never withdraw the server's own instance: the leader maintains it, and peers find the
+            // server by it.
             return Ok(false);
         }
         let is_new = self.effect_on(instance) != Effect::Withdrawn;

@@ -22,7 +22,8 @@ pub(super) fn take_over(data_dir: &Path) -> bool {
     })
 }
 
-/// A status from `restart_state` is never critical, so this excludes ordinary restarts.
+/// Returns `true` if a check awaits its first result since Consul ran it. Ordinary restarts do not
+/// match, because a status from `restart_state` is never critical.
 fn lacks_status(entry: &CheckEntry) -> bool {
     entry.unconfirmed_since.is_some()
         && entry.ttl.is_none()

@@ -45,7 +45,8 @@ pub(super) fn take_commands(state: &mut Registry, node: &Arc<Node>) -> Option<Ve
             return None;
         }
         desired.services.push(state.effective_service(entry));
-        // The catalog may have lost the instance, which must not return without its checks.
+        // Write the instance's checks too. If the catalog has lost the instance, it would otherwise
+        // return without them.
         checks.extend(state.by_service.get(&id).into_iter().flatten().cloned());
     }
     for id in checks {
@@ -63,8 +64,8 @@ pub(super) fn take_commands(state: &mut Registry, node: &Arc<Node>) -> Option<Ve
     }
     let mut commands = diff(&desired, &removed).commands;
     for command in &mut commands {
-        // The leader then rejects the command if the name has passed to another node. An
-        // unchanged node needs no `node:write`.
+        // Include the node, so that the leader rejects the command if the name has passed to
+        // another node. Writing an unchanged node needs no `node:write`.
         if let Command::Register(registration) = command {
             registration.skip_node_update = false;
         }

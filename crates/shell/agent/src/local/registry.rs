@@ -64,7 +64,8 @@ pub(super) struct CheckEntry {
     pub(super) critical_since: Option<Instant>,
     /// `true` while the warning about a new proxy's failing check is postponed.
     pub(super) is_starting: bool,
-    /// Time of the first restart since which the status has had no result, in Unix seconds.
+    /// Time of the restart since which no result has confirmed the status, in Unix seconds. Further
+    /// restarts do not change it.
     pub(super) unconfirmed_since: Option<i64>,
     /// Time until which syncing the new output is deferred.
     pub(super) output_deferred_until: Option<Instant>,
@@ -100,7 +101,7 @@ pub(super) struct ChangeTime {
 #[derive(Debug)]
 pub(super) struct Registry {
     pub(super) node_name: NodeName,
-    /// `discard_check_output`. The log still shows the output when a status changes.
+    /// The value of `discard_check_output`. The log still shows the output when a status changes.
     pub(super) discards_output: bool,
     pub(super) services: BTreeMap<ScopedId, ServiceEntry>,
     pub(super) checks: BTreeMap<ScopedId, CheckEntry>,
@@ -115,8 +116,9 @@ pub(super) struct Registry {
     pub(super) alias_count: usize,
     /// Central config entries to merge into proxies, if any.
     pub(super) central: Option<CachedEntries>,
-    /// `true` if the entries have changed since their last read began. A comparison that is under
-    /// way consumes `changes`, although it may have read the old entries.
+    /// `true` if the central config entries have changed since their last read began. It is
+    /// separate from `changes`, which a running comparison consumes even if it has read the old
+    /// entries.
     pub(super) is_central_outdated: bool,
     pub(super) tag_overrides: TagOverrides,
     /// Exposed checks, by check ID.
@@ -212,7 +214,8 @@ impl Registry {
         let id = ScopedId::from_service(&entry.row);
         self.copy_service_fields_to_checks(&entry.row);
         let before = self.services.get(&id).map(|previous| &previous.row);
-        // A repeated registration repairs the catalog, but writes nothing if that is intact.
+        // An unchanged registration triggers a comparison, which repairs the catalog if necessary
+        // and otherwise writes nothing.
         self.changes.needs_comparison |= before == Some(&entry.row);
         self.changes.record_service(&id, before);
         self.service_ids.insert(&id);
@@ -346,7 +349,7 @@ impl Registry {
             row.output = previous.row.output.clone();
             entry.critical_since = previous.critical_since;
             entry.is_starting = previous.is_starting;
-            // A repeated registration is treated as in `put_service`, unless the check is written
+            // An unchanged check triggers a comparison, as in `put_service`, unless it is written
             // with its instance anyway.
             self.changes.needs_comparison |= previous.row == entry.row
                 && !self.changes.services.contains_key(&ScopedId::from_check_service(&entry.row));

@@ -52,7 +52,8 @@ type Results = Vec<(Id, StoredStatus)>;
 pub(super) struct RestartState {
     /// Checks that are not critical, with their status.
     statuses: Vec<(Id, StoredStatus)>,
-    /// Checks that have had no result since an earlier restart, with its time in Unix seconds.
+    /// Checks that have had no result since an earlier restart, with the time of that restart in
+    /// Unix seconds.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unconfirmed: Vec<(Id, i64)>,
     /// Proxies with the status and output of their configuration check. A proxy stays broken for
@@ -67,7 +68,7 @@ pub(super) struct RestartState {
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct File {
-    /// In Unix seconds.
+    /// Time at which the state was written, in Unix seconds.
     saved_at: i64,
     state: RestartState,
 }
@@ -81,7 +82,8 @@ impl File {
         let mut unconfirmed = BTreeMap::from_iter(state.unconfirmed);
         for results in values.into_iter::<Results>() {
             let Ok(results) = results else {
-                // The damaged line may have held the failure of any check.
+                // Discard all statuses, because the damaged line may have held the failure of any
+                // check.
                 tracing::warn!("{FILE_NAME} is incomplete; checks begin critical");
                 statuses.clear();
                 break;
@@ -181,8 +183,8 @@ fn take_results(state: &mut Registry) -> Option<Results> {
     unsaved.iter().map(result).collect()
 }
 
-/// Returns `true` if a check may keep a status that is unconfirmed `since` then. Without a limit,
-/// an agent that restarts in a loop would keep a failed instance passing.
+/// Returns `true` if a check may keep a status that no result has confirmed after the Unix time
+/// `since`. Without a limit, an agent that restarts in a loop would keep a failed instance passing.
 pub(super) fn may_keep_status(definition: &CheckDefinition, since: i64) -> bool {
     let ttl = definition.ttl.to_std().unwrap_or_default().as_secs();
     let max_age = i64::try_from(ttl).unwrap_or(i64::MAX).max(MAX_AGE_SECONDS);

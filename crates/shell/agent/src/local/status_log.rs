@@ -30,7 +30,8 @@ pub(super) fn log_result(
         is_same && outcome.status == CheckStatus::Critical && entry.critical_since.is_none();
     let is_overdue = entry.is_starting
         && entry.critical_since.is_some_and(|since| now.duration_since(since) >= PROXY_START);
-    // A TCP check runs again, and the check that an alias follows has its own warning.
+    // Postpone the warning for a new proxy, which may not listen yet. No failure is lost: a TCP
+    // check runs again, and the check that an alias follows logs its own warning.
     let kind = entry.definition.as_deref().and_then(CheckDefinition::kind);
     if is_first_failure && is_proxy && matches!(kind, Some(CheckKind::Tcp | CheckKind::Alias)) {
         entry.is_starting = true;

@@ -246,7 +246,8 @@ impl Grpc {
         let hello =
             timeout_at(deadline, LazyConfigAcceptor::new(Acceptor::default(), stream)).await??;
         let is_peer = hello.client_hello().server_name().is_some_and(|it| it.contains(".peering."));
-        // Each failed attempt lengthens the backoff of Consul's dialer for good.
+        // Hold a peer's handshake until this standby serves. Rejecting it would permanently
+        // lengthen the backoff of Consul's dialer.
         if let Some(server) =
             self.server.as_ref().filter(|it| is_peer && !it.standby().is_serving())
         {

@@ -45,7 +45,7 @@ impl RpcListener {
     /// Closes the port and all connections, and waits until their calls are dropped.
     pub(crate) async fn shutdown(&self) {
         self.stop.cancel();
-        // The handler holds the agent, which holds this listener.
+        // Break the reference cycle: the handler holds the agent, which holds this listener.
         self.acceptor.set_consul_handler(None);
         self.tasks.close();
         self.tasks.wait().await;

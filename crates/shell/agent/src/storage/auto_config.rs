@@ -80,7 +80,8 @@ impl ResponseFile {
             return Ok(None);
         }
         let document: Value = serde_json::from_str(&text).unwrap_or_default();
-        // Without this field, the agent would serve its API as if ACLs were disabled.
+        // Treat a file without this field as damaged, or the agent would serve its API as if ACLs
+        // were disabled.
         if document["Config"]["ACL"]["Enabled"].is_boolean() {
             return Ok(Some(Self(document)));
         }
@@ -101,7 +102,8 @@ impl ResponseFile {
                 *key.split('.').fold(&mut settings, |at, name| &mut at[name]) = value.clone();
             }
         }
-        // Consul's servers send deprecated names, and no other version raises the default.
+        // Copy only TLS 1.3, because no other version raises the default. Consul's servers send it
+        // under a deprecated name.
         if matches!(self.0["Config"]["TLS"]["MinVersion"].as_str(), Some("tls13" | "TLSv1_3")) {
             settings["tls"]["defaults"]["tls_min_version"] = "TLSv1_3".into();
         }

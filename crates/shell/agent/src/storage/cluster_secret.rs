@@ -12,7 +12,8 @@ use super::small_file;
 const ENFORCED: &str = "enforced";
 const PROPOSED: &str = "proposed";
 
-/// The path is locked during a write, which can outlast the call that started it.
+/// The file's path, which is locked during a write because a write can outlast the call that
+/// started it.
 pub(crate) struct SecretFile(Mutex<PathBuf>);
 
 impl SecretFile {

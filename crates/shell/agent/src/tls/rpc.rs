@@ -84,7 +84,8 @@ impl RpcTls {
         let settings = RpcSettings {
             server_name: server_name(config),
             allow_auto_encrypt: config.tls.auto_encrypt.issues_certificates,
-            // Every source starts from the files.
+            // Start from the files, whatever the sources are. Other sources replace these values
+            // later.
             identity: files.internal_rpc.identity.clone(),
             authority: files.internal_rpc.client_ca.clone(),
             ..RpcSettings::default()

@@ -60,6 +60,8 @@ impl fmt::Debug for VaultClient {
 }
 
 impl VaultClient {
+    /// Creates a client.
+    ///
     /// # Errors
     /// Fails if the settings are invalid, as those of a restored snapshot may be.
     pub fn new(settings: VaultSettings, environment: Environment) -> Result<Self, String> {
@@ -138,7 +140,8 @@ impl VaultClient {
     pub(super) async fn send(&self, call: &Call<'_>) -> Result<Response, String> {
         let token = self.token_other_than("").await?;
         let response = self.exchange(call, token.expose()).await?;
-        // Vault has one status for an invalid token and for a denied path.
+        // Vault returns 403 both for an invalid token and for a denied path, so look the token up
+        // to tell them apart.
         let lookup = self.auth_call(Method::GET, LOOKUP);
         if response.status != 403 || self.exchange(&lookup, token.expose()).await?.status != 403 {
             return Ok(response);

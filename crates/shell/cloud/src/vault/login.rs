@@ -30,7 +30,7 @@ pub(super) async fn body(
             Ok(json!(settings.login_params.expose()))
         }
         "aws" => {
-            // Only checked here; the credential chain reads the file itself.
+            // Only validate the file here. The credential chain reads it again itself.
             file("web_identity_token_file")?;
             vault_login::login_body(settings, environment).await
         }

@@ -76,7 +76,8 @@ impl<'m> PkiMount<'m> {
         let response = self.client.send(&call).await?;
         match response.status {
             200 | 204 => Ok(Some(response.body)),
-            // A PKI mount serves these paths to every caller, so a denial means that there is none.
+            // A PKI mount serves these paths to every caller, so a denial means that the mount is
+            // missing.
             403 | 404 => Ok(None),
             _ => Err(self.client.explain(&call, &response)),
         }
@@ -111,7 +112,7 @@ impl<'m> PkiMount<'m> {
         if signed.is_err()
             && let Some(id) = key["key_id"].as_str()
         {
-            // Each retry would otherwise leave a key behind.
+            // Delete the unused key, or each retry would leave one behind in Vault.
             let delete = self.call(Method::DELETE, &format!("key/{id}"), Value::Null);
             drop(self.client.send(&delete).await);
         }

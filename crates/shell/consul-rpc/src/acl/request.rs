@@ -38,7 +38,8 @@ pub(super) fn decode_object<T>(
     let Some(serde_json::Value::Object(mut fields)) = object.json() else {
         return Err(format!("malformed request: {field} is missing").into());
     };
-    // Go sends every field, including those that later releases have removed.
+    // Drop empty strings, because an agent sends every field of its Go struct, including those that
+    // later releases have removed.
     fields.retain(|_, value| value.as_str() != Some(""));
     // Consul 1.14 marks current rules with syntax 0. Legacy rules stay an unknown field.
     fields.retain(|name, value| name != "Syntax" || value.as_u64() != Some(0));
@@ -46,7 +47,8 @@ pub(super) fn decode_object<T>(
     if is_foreign("Partition") || is_foreign("Namespace") {
         return Err("Consul's agents can use only the default partition and namespace".into());
     }
-    // The conversion omits a time beyond our range, and the token would then never expire.
+    // Reject a time beyond our range. The conversion to JSON omits it, and the token would then
+    // never expire.
     if is_set_time(object.field("ExpirationTime")) && !fields.contains_key("ExpirationTime") {
         return Err("ExpirationTime is out of range; use a time before the year 2262".into());
     }
@@ -62,7 +64,8 @@ pub(super) async fn delete_object(
     label: &str,
     command: AclCommand,
 ) -> Result<Reply, Error> {
-    // Agents ignore the response, but fail if it has the wrong type.
+    // Reply with the type that Consul uses for the method. Agents ignore the value, but fail if it
+    // has another type.
     let expects_flag = matches!(
         command,
         AclCommand::AuthMethodDelete { .. } | AclCommand::BindingRuleDelete { .. }

@@ -27,7 +27,7 @@ pub(super) async fn by_secret(call: &Call, secret: &str) -> Result<(ExpandedToke
     let missing = || not_found("token does not exist");
     let query = TokenGetSelf { fingerprint: fingerprint(secret) };
     let read = match call.cluster().query(&caller(secret), &query, call.options).await {
-        // The second is the error for the names of the legacy root ACLs.
+        // `InvalidRequest` means that the secret is the name of a legacy root ACL.
         Err(RpcError::TokenNotFound { .. } | RpcError::InvalidRequest(_)) => return Err(missing()),
         read => read?,
     };
@@ -37,7 +37,8 @@ pub(super) async fn by_secret(call: &Call, secret: &str) -> Result<(ExpandedToke
     }
     let query = TokenGetExpanded { tenancy, accessor: token.accessor_id.clone() };
     let expanded = call.cluster().query(&Caller::Agent, &query, ReadOptions::STALE).await?;
-    // The accessor ID may have passed to another token between the two reads.
+    // Compare the secret, because the accessor ID may have passed to another token between the
+    // reads.
     let expanded = expanded.result.into_value().filter(|it| it.token.secret_id.expose() == secret);
     let expanded = expanded.ok_or_else(missing)?;
     if let Some(policy) = expanded.policies.iter().find(|it| is_misread(it, call.datacenter())) {

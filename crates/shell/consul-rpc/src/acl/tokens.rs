@@ -108,7 +108,7 @@ pub(super) async fn bootstrap(call: &Call) -> Result<Reply, Error> {
     let secret = text(call, "BootstrapSecret");
     let secret = (!secret.is_empty()).then(|| Secret::new(secret.to_string()));
     let token = call.cluster().operate(&Caller::ANONYMOUS, BootstrapAcl { secret }).await;
-    // The agent adds this prefix itself.
+    // Remove the error's prefix, because the agent adds it again.
     let token =
         token.map_err(|error| Error::from(error).0.replacen("Permission denied: ", "", 1))?;
     Ok(Reply::value(encode::token(&token)))

@@ -94,7 +94,7 @@ pub(super) async fn service_nodes(call: &Call) -> Result<Reply, Error> {
         }
         (Meta::from(&read), flatten(&selection, read.result.value()))
     } else {
-        // A reverse DNS lookup.
+        // Find the instances by address, which agents do for a reverse DNS lookup.
         let scope = selection.scope.clone();
         let read = call.read(&query::InstanceList { scope, namespace: default_name() }).await?;
         let found = read.result.value().iter().filter(|row| {

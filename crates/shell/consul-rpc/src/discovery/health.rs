@@ -28,7 +28,7 @@ pub(super) async fn service_nodes(call: &Call) -> Result<Reply, Error> {
     let selection = Selection::read(&body)?;
     let query = service_query(&body)?;
     let is_ingress = body.flag("Ingress") && !query.connect;
-    // The worst status that is returned, and the name of the response in the result's cache.
+    // The filter type selects the worst status to return, and the key of the cached encoding.
     let (worst, cache_key) = match body.unsigned("HealthFilterType") {
         0 => (CheckStatus::Maintenance, "consul-all"),
         1 => (CheckStatus::Warning, "consul-healthy"),

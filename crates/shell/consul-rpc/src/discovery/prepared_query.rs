@@ -37,7 +37,8 @@ pub(super) async fn apply(call: &Call) -> Result<Reply, Error> {
 
 pub(super) async fn get(call: &Call) -> Result<Reply, Error> {
     let query = query::PreparedQueryGet { partition: default_name(), id: param(call, "QueryID")? };
-    // A missing query is an error at once, also in a blocking request.
+    // Read without blocking first, because a missing query must fail at once, also in a blocking
+    // request.
     let mut read = call.read_now(&query).await?;
     if read.result.value().is_ok() && call.options.min_index > 0 {
         read = call.read(&query).await?;

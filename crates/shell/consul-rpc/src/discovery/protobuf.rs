@@ -54,7 +54,7 @@ fn service(row: &NodeService) -> pb::NodeService {
         tags: strings(&row.tags),
         meta: string_map(&row.meta),
         port: row.port.into(),
-        // This field's number is known only to Proconsul's peers.
+        // Leave `ports` empty, because only Proconsul's peers know this field's number.
         ports: Vec::new(),
         weights: Some(weights),
         enable_tag_override: row.enable_tag_override,

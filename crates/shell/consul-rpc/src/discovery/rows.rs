@@ -108,7 +108,8 @@ pub(super) fn deregistration(body: &Value<'_>) -> Result<Deregistration, Error> 
 /// Decodes a `DirEnt`. Its `modify_index` is the index for check-and-set.
 pub(super) fn kv_entry(sent: &Value<'_>) -> Result<KvEntry, Error> {
     require_default_tenancy(sent)?;
-    // Agents always send the key, and an empty one makes a recursive delete remove everything.
+    // Reject a missing key instead of reading it as empty, which would make a recursive delete
+    // remove everything. Agents always send the field.
     sent.get("Key").and_then(Value::bytes).ok_or("Must provide key")?;
     Ok(KvEntry {
         lock_index: 0,

@@ -29,7 +29,8 @@ impl<'c> Selection<'c> {
     pub(super) fn read(body: &Value<'c>) -> Result<Self, Error> {
         let scope = request::scope(body)?;
         let source = body.field("Source");
-        // Imported nodes have no coordinates. Proxies name their node without wanting an order.
+        // Sort only local rows, because imported nodes have no coordinates. A proxy's request sets
+        // `DisableNode`, because it names its node without wanting an order.
         let is_sorted = scope.is_local() && !source.flag("DisableNode");
         Ok(Self {
             scope,

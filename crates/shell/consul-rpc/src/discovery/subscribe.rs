@@ -88,8 +88,8 @@ struct Update {
 type Events = BoxStream<'static, Result<Bytes, Status>>;
 
 pub(super) async fn subscribe(call: Call) -> Result<GrpcReply, Status> {
-    // An error follows the response's headers. Without them the agent silently retries for several
-    // seconds, and meanwhile tells its readers that the service has no instances.
+    // Send an error in the stream, after the headers. Without headers the agent silently retries
+    // for several seconds, and meanwhile tells its readers that the service has no instances.
     let messages = open(call).await.unwrap_or_else(|status| stream::iter([Err(status)]).boxed());
     Ok(GrpcReply { meta: None, messages })
 }
@@ -160,7 +160,8 @@ impl Subscription {
             match (self.read().await, identity) {
                 (Ok(view), _) => {
                     let previous = std::mem::replace(&mut self.view, view);
-                    // The index alone matters too: a reader may have got it from a plain query.
+                    // Send a batch even if only the index has changed, because one of the agent's
+                    // readers may have got that index from a plain query.
                     if self.view != previous {
                         return Ok(self.view.changes_from(&previous));
                     }
@@ -168,7 +169,7 @@ impl Subscription {
                 (Err(RpcError::PermissionDenied(_)), Ok(identity)) if self.view.index == 0 => {
                     Box::pin(identity.changed()).await;
                 }
-                // The agent discards its view and subscribes again.
+                // `ABORTED` makes the agent discard its view and subscribe again.
                 (Err(RpcError::PermissionDenied(_) | RpcError::TokenNotFound { .. }), _) => {
                     return Err(Status::aborted("the token's permissions have changed"));
                 }

@@ -30,7 +30,8 @@ async fn transact(call: &Call, may_write: bool) -> Result<Reply, Error> {
     let mut errors = Vec::new();
     for (index, sent) in sent.iter().enumerate() {
         match operation(sent, call.datacenter()) {
-            // An agent repeats a read whose connection broke.
+            // Reject writes in `Txn.Read`, because an agent repeats that call if its connection
+            // breaks.
             Ok(operation) if operation.is_write() && !may_write => {
                 errors.push(TxnError::new(index, "cannot write in a read-only transaction"));
             }

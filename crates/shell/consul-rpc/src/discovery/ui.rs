@@ -35,7 +35,7 @@ pub(super) async fn node_info(call: &Call) -> Result<Reply, Error> {
     let read = call.read(&query).await?;
     let mut meta = Meta::from(&read);
     let (found, checks) = read.result.into_value();
-    // The flag would reveal that a hidden node exists.
+    // Clear the flag if the node is not returned, or it would reveal that a hidden node exists.
     meta.filtered_by_acls &= found.is_some();
     let row = found.map(|(node, services)| NodeRow::new(node, services, checks));
     Ok(Reply::read(meta, go! { "Dump": encode_nodes(row.as_slice()) }))
@@ -70,7 +70,7 @@ pub(super) async fn service_dump(call: &Call) -> Result<Reply, Error> {
     let kind: ServiceKind = param(call, "ServiceKind")?;
     let kind = call.body().flag("UseServiceKind").then_some(kind);
     let (meta, mut instances, gateways) = match kind.clone().filter(|kind| !kind.is_typical()) {
-        // This query does not wake the proxies when other services change.
+        // Query only this kind, so that changes to other services do not wake the proxies.
         Some(kind) => {
             let read = call.read(&query::InstancesOfKind { scope, kind }).await?;
             (Meta::from(&read), read.result.into_value(), Vec::new())

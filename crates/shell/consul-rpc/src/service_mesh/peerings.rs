@@ -48,7 +48,8 @@ pub(super) async fn establish(call: Call) -> Result<GrpcReply, Status> {
         meta: request.string_map(4).map_err(malformed)?,
     };
     match call.cluster().operate(&call.caller, operation).await {
-        // The text for a rejected secret does not tell the agent to respond with 403.
+        // Set the status code explicitly, because the text for a rejected secret would not make the
+        // agent respond with 403.
         Err(error @ RpcError::PermissionDenied(_)) => {
             Err(Status::permission_denied(error.to_string()))
         }

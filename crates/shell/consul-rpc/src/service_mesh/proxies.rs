@@ -42,8 +42,8 @@ pub(super) async fn service_config(call: &Call) -> Result<Reply, Error> {
         "Destination": json!(config.destination),
         "Meta": json!(config.meta),
     });
-    // A request has every field of its version. 1.14 has only `UpstreamIDs`, and cannot decode a
-    // list in `UpstreamConfigs`; 1.15 has both.
+    // Tell the agent's version from the request, which has every field of that version. 1.14 lacks
+    // `UpstreamServiceNames`, and cannot decode a list in `UpstreamConfigs`.
     if call.body().get("UpstreamServiceNames").is_some() {
         let upstreams = config.upstreams.iter().map(|(peer, name, config)| {
             go! { "Upstream": peered_name(peer, name), "Config": opaque(config) }
@@ -79,7 +79,8 @@ pub(super) async fn discovery_chain(call: &Call) -> Result<Reply, Error> {
     Ok(Reply::cached(&read, "Chain", "DiscoveryChain.Get", |chain| {
         GoValue::new(json!(chain.as_ref().ok()))
             .with_durations(&encode::ENTRY_DURATIONS)
-            // The keys of this map are the user's, so its values are not durations.
+            // Restore `ServiceMeta` unconverted: the user chooses its keys, which may match those
+            // of durations.
             .with("ServiceMeta", json!(chain.as_ref().ok().map(|it| &it.service_meta)))
     }))
 }
@@ -105,7 +106,8 @@ fn chain_request(call: &Call) -> Result<ChainRequest, Error> {
 pub(super) async fn gateway_services(call: &Call) -> Result<Reply, Error> {
     let gateway = required_name(call, "ServiceName")?;
     let read = call.read(&query::GatewayServices { tenancy: Tenancy::default(), gateway }).await?;
-    // The agent would expose the service of the same name in the default tenancy.
+    // Omit links to other tenancies. The agent ignores tenancy, and would expose the service of the
+    // same name in the default one.
     let links =
         read.result.value().iter().filter(|link| {
             &*link.service.partition == DEFAULT && &*link.service.namespace == DEFAULT

@@ -80,7 +80,7 @@ async fn run(
         Ok(started) => started,
         Err(error) => return Ok(Err(error)),
     };
-    // The call's token may have made the connection trusted.
+    // Reserve again, because the call's token may have made the connection trusted.
     drop(unauthorized);
     let _reserved = client.reserve_call(call.bytes.len(), decoded_bytes)?;
     Ok(dispatcher.run(method, &call).await)
@@ -150,9 +150,9 @@ async fn respond(
 ) -> io::Result<()> {
     let (error, Reply { head, mut shared }) = match result {
         Ok(reply) => (String::new(), reply),
-        // An empty text would mean success.
+        // Never send an empty error text, which the agent would read as success.
         Err(Error(text)) if text.is_empty() => ("unknown error".to_owned(), Reply::empty()),
-        // An agent reads a body after an error too.
+        // Send an empty body, because an agent reads one after an error too.
         Err(Error(text)) => (text, Reply::empty()),
     };
     let mut output = go! { "ServiceMethod": method, "Seq": sequence, "Error": error }.to_bytes();

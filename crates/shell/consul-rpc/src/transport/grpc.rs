@@ -31,7 +31,7 @@ pub(super) async fn serve(
     let handshake = h2::server::Builder::new()
         .max_concurrent_streams(MAX_STREAMS)
         .max_header_list_size(MAX_HEADER_BYTES)
-        // An agent cancels all subscriptions of a proxy at once.
+        // Tolerate many resets, because an agent cancels all subscriptions of a proxy at once.
         .max_pending_accept_reset_streams(1_024)
         .handshake::<_, Bytes>(io);
     let handshake = Box::pin(timeout(UNAUTHORIZED_TIMEOUT, handshake));
@@ -70,7 +70,7 @@ async fn serve_call(
         let size = message.len();
         let unauthorized = client.reserve_call(size, size)?;
         let handler = dispatcher.start_grpc(&client.origin, head, message).await?;
-        // The call's token may have made the connection trusted.
+        // Reserve again, because the call's token may have made the connection trusted.
         drop(unauthorized);
         let reserved = client.reserve_call(size, size)?;
         Ok::<_, Status>((handler.await?, reserved))

@@ -36,7 +36,8 @@ pub(super) async fn serve(
     });
     let io = BufStream::with_capacity(BUFFER_BYTES, BUFFER_BYTES, io).compat();
     let mut config = Config::default();
-    // The budget limits the received data instead of a window.
+    // Disable yamux's connection window, because the memory budget already limits the received
+    // data.
     config.set_max_connection_receive_window(None).set_max_num_streams(MAX_STREAMS as usize);
     let mut connection = Connection::new(io, config, Mode::Server);
     let mut streams = FuturesUnordered::new();

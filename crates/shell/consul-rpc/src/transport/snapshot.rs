@@ -47,7 +47,8 @@ pub(super) async fn serve(
         }
     };
     let result = run.await;
-    // An agent reads the response only after it has sent everything and closed its half.
+    // Discard the remaining input, because an agent reads the response only after it has sent
+    // everything and closed its half.
     let _ = timeout(UNAUTHORIZED_TIMEOUT, tokio::io::copy(&mut io, &mut tokio::io::sink())).await;
     let header = match &result {
         Ok(Some(SavedArchive { index, contact, .. })) => {
@@ -87,7 +88,7 @@ async fn restore(call: &Call, start: &Bytes, io: &mut Box<dyn Io>) -> Result<(),
     }
     let services = call.agent.local().services(ALL_NAMESPACES).into_keys();
     let options = RestoreOptions::default().with_local_services(services);
-    // The protocol has no field for the warnings, which the leader logs.
+    // Drop the warnings, because the protocol has no field for them. The leader logs them.
     call.cluster().finish_restore(&call.caller, upload, options).await?;
     Ok(())
 }

@@ -130,7 +130,8 @@ enum ReadMode {
     NonBlocking,
     Explicit(ReadRequest),
     WithConsistency,
-    /// Holds the key that identifies a repeated request, unless that is the query itself.
+    /// Supports `?cached`. Holds the key that identifies a repeated request, or `None` if the query
+    /// itself does.
     Cacheable(Option<u64>),
 }
 

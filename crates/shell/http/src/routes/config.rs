@@ -43,7 +43,7 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
         )])?
     };
     let mut command = Command::ConfigPut { tenancy, entry, cas: call.number_param("cas")? };
-    // The warnings describe the entry as validation normalizes it.
+    // Validate first, so that the warnings describe the normalized entry.
     command.validate(None)?;
     let (exports, no_effect_warning) = match &command {
         Command::ConfigPut { entry, .. } => {

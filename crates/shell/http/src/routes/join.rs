@@ -79,7 +79,7 @@ pub(super) async fn host(call: Call) -> Result<Reply, HttpError> {
 
 async fn remove(call: &Call, request: RemoveHost) -> Result<Reply, HttpError> {
     let force = call.flag_param("force")?;
-    // The leader checks the permissions before gossip is changed.
+    // Start with a dry run, so that the leader checks the permissions before gossip is changed.
     let plan = call.operate(RemoveHost { dry_run: true, ..request.clone() }).await?;
     // A compromised host can prolong the wait for gossip, so it loses its tokens first.
     let mut deleted_first = Vec::new();
@@ -92,7 +92,8 @@ async fn remove(call: &Call, request: RemoveHost) -> Result<Reply, HttpError> {
     let mut is_running = false;
     for member in members.values().filter(|member| request.node.matches(&member.name)) {
         if member.partition() != &*request.partition {
-            // Tags are the member's own claim, so they must not prevent the deletion of its tokens.
+            // Remove a known host even if its member names another partition. A member sets its own
+            // tags, so they must not prevent the deletion of its tokens.
             if plan.found {
                 continue;
             }
@@ -138,7 +139,7 @@ async fn has_left(call: &Call, name: &str) -> bool {
 
 fn body<T: DeserializeOwned>(call: &Call) -> Result<T, HttpError> {
     let bytes = call.body_bytes()?;
-    // Serde would also read a struct from an array.
+    // Require an object, because Serde would also read a struct from an array.
     if !bytes.trim_ascii_start().starts_with(b"{") {
         return Err(HttpError::bad_request("expected a JSON object; send {} for the defaults"));
     }

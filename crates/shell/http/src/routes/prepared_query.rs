@@ -131,7 +131,8 @@ async fn execute(call: &Call, name: &str) -> Result<Reply, HttpError> {
         call.cluster().keep_cached(&call.caller, execution.erased());
         request = request.stale();
     }
-    // The execution follows the wait, so it uses the token that the query has by then.
+    // Wait first and execute afterwards, so that the execution uses the prepared query's latest
+    // token.
     let warning = if request.min_index > 0 {
         let options = request.to_read_options(rand::random());
         Box::pin(wait_for_change(call, &execution, options)).await?

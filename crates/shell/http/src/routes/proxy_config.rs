@@ -42,7 +42,8 @@ struct ConfigStream {
     stopping: CancellationToken,
     /// The effect of the current plan on the built-in proxy.
     delivery: Delivery,
-    /// Set only if the proxy announced that it applies deltas. Any other would silently skip them.
+    /// Set only if the proxy announced that it applies deltas. Other proxies would silently skip
+    /// them.
     codec: Option<DeltaCodec>,
 }
 

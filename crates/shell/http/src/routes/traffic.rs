@@ -31,7 +31,8 @@ pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
     };
     let (mut list, mut meta) = call.read_non_blocking(&query).await?.into_parts();
     if list.pairs_without_peer_reply > 0 {
-        // The first read has made the server ask the peers.
+        // The first read has made the server ask the peers, so wait for their replies and read
+        // again.
         let inquiries = list.pairs_without_peer_reply.min(MAX_AWAITED_INQUIRIES);
         tokio::time::sleep(INQUIRY_TIME * (inquiries + 1)).await;
         (list, meta) = call.read_non_blocking(&query).await?.into_parts();

@@ -11,8 +11,8 @@ use super::{
 use crate::{call::Call, error::HttpError, response::reply::Reply};
 
 /// `GET /v1/agent/troubleshoot/call`. Requires no permission: the hops that the token may not read
-/// are reported as unknown. Only `PUT` takes a path, so
-/// that the restrictions on writes apply to it.
+/// are reported as unknown. `?path=` sends a request, so it requires `PUT`, to which the
+/// restrictions on writes apply.
 pub(super) async fn trace(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     call.identity()?;

@@ -170,7 +170,7 @@ impl Subscription {
         };
         let events = changed.into_iter().map(ui::Part::to_event).collect();
         self.last_sent = Some((view, identity));
-        // The Topology page evaluates every call of the cluster.
+        // Slow down the Topology page, because each update evaluates every call of the cluster.
         let is_costly = self.page.topic == PageKind::Mesh(MeshPage::Topology);
         let now = Instant::now();
         let pause = if is_costly { (now - started_at) * PAUSE_FACTOR } else { Duration::ZERO };

@@ -19,7 +19,8 @@ use super::turns::Schedule;
 const MAX_STREAM_RATE: f64 = 256.0;
 /// Maximum number of reports per second from all of them.
 const MAX_TOTAL_RATE: f64 = 2_048.0;
-/// Reports per second of each Envoy that are outside that limit, so that others cannot silence it.
+/// Reports per second of each Envoy that are exempt from [`MAX_TOTAL_RATE`], so that other Envoys
+/// cannot silence it.
 const RESERVED_RATE: f64 = 8.0;
 /// Maximum number of idle connections that one key authorizes. Each worker has one or two.
 const MAX_CONNECTIONS: usize = 256;
@@ -46,7 +47,7 @@ type Streams = HashMap<String, (ReportSink, [TokenBucket; 2])>;
 /// The access that a key grants.
 #[derive(Clone, Debug)]
 pub struct ReportSink {
-    /// An empty report proves that Envoy reaches the agent.
+    /// The queue to the xDS stream. An empty report only proves that Envoy reaches the agent.
     pub reports: mpsc::Sender<Vec<u8>>,
     /// Permits for connections that stay open between reports. It closes with the stream.
     pub connections: Arc<Semaphore>,

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::configs::{ConfigWatch, ProxySource};
 
-/// A time in which each busy worker of an Envoy sends a report.
+/// Time within which each busy worker of an Envoy sends a report.
 const PERIOD: Duration = Duration::from_millis(1_500);
 /// Time after which an Envoy that has not reached an address is given the next.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,7 +33,8 @@ pub struct ReportingEnvoy {
     pub keys: Arc<ReportKeys>,
     /// The minor number of its version.
     pub minor: u32,
-    /// The addresses of this agent to try, last first. Empty if the bootstrap has its cluster.
+    /// This agent's addresses for Envoy to try, in reverse order. Empty if Envoy's bootstrap
+    /// already has a cluster for the reports.
     pub addresses: Vec<SocketAddr>,
     /// Set if the xDS stream arrived with TLS, which reports then need too.
     pub tls: Option<Arc<ListenerTls>>,
@@ -49,7 +50,7 @@ pub(super) struct Reports {
     /// rejected it.
     is_withheld: bool,
     has_accepted: bool,
-    /// The time of the last report or health check, unless it is too long ago.
+    /// The time of the last report or health check; `None` once that is too long ago.
     heard_at: Option<Instant>,
     next_address_at: Instant,
     /// Changes at each reload, which may replace the certificate.
@@ -58,14 +59,15 @@ pub(super) struct Reports {
     sampler: Sampler,
     measured_since: Option<Instant>,
     phase: Phase,
-    /// The failures during a wait. Without the next successes they would look like an outage.
+    /// Failures that arrived while the proxy waited for its turn, with the time until which they
+    /// are held back. Recorded without the successes that follow, they would look like an outage.
     held: Option<(Instant, Vec<Batch>)>,
 }
 
 impl ReportingEnvoy {
     fn target(&self) -> Target {
         let Some(&address) = self.addresses.last() else { return Target::Bootstrap };
-        // If the certificate was removed, no certificate matches.
+        // If a reload has removed the certificate, pin a fingerprint that matches no certificate.
         let certificate = self.tls.as_ref().map(|it| it.grpc_fingerprint().unwrap_or_default());
         Target::Address { address, certificate }
     }
@@ -112,7 +114,8 @@ impl Reports {
     pub(super) fn resume(&mut self, request: &DeltaDiscoveryRequest) {
         let clusters = &request.initial_resource_versions;
         self.has_accepted = clusters.contains_key(Log::Failures.cluster());
-        // The listeners of an Envoy that comes from Consul are replaced in any case.
+        // Withhold reporting only to avoid draining our own listeners. Those of an Envoy that comes
+        // from Consul are replaced in any case.
         let is_ours = clusters.values().any(|version| Version::parse(version).is_some());
         self.is_withheld = is_ours && !self.has_accepted;
     }
@@ -181,7 +184,8 @@ impl Reports {
         let decoded = self.decoder.decode(report, plan, self.phase.scale(), &mut self.sampler)?;
         let was_paused = self.phase.pauses_calls();
         if matches!(source, ProxySource::Catalog(_)) {
-            // Entries that are no failures keep no permit, but during a wait they need a limit too.
+            // A failure log without any failure does not extend a permit. During a wait it counts
+            // as a failure all the same, so that such reports are limited too.
             let is_failure = decoded.is_failure_log && (was_paused || !decoded.batches.is_empty());
             self.phase.on_report(&self.issued.keys.schedule, is_failure, now);
         }
@@ -194,7 +198,8 @@ impl Reports {
         None
     }
 
-    /// The xDS stream itself proves that the bootstrap's cluster works.
+    /// Returns `true` if Envoy is known to reach this agent with its reports. For the bootstrap's
+    /// cluster, the xDS stream itself proves that.
     const fn is_reachable(&self) -> bool {
         self.envoy.addresses.is_empty() || self.heard_at.is_some()
     }

@@ -15,9 +15,10 @@ use tokio::{
 const MAX_CONTINUOUS: usize = 128;
 /// Maximum number of further proxies that report continuously because calls fail.
 const MAX_FAILING: usize = 64;
-/// Envoy's interval between reports, so a turn has one from each worker.
+/// Length of a turn. It equals Envoy's interval between reports, so each worker reports once.
 const TURN: Duration = Duration::from_secs(1);
-/// Time between the starts of two turns. Each of 5,000 proxies gets one within the window.
+/// Time between the starts of two turns. At this rate, each of 5,000 proxies gets a turn within the
+/// 60 s window of recent calls.
 const TURN_SPACING: Duration = Duration::from_millis(9);
 /// Time for which a proxy keeps its permit without using it.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(10);

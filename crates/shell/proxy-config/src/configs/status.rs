@@ -64,7 +64,7 @@ pub(super) struct StatusBoard {
     stopping: CancellationToken,
     /// Has a single waiter, which reports to the servers.
     pub(super) changed: Notify,
-    /// Like `changed`, for the state of a flow.
+    /// Like `changed`, but notified when the state of a flow changes.
     pub(super) traffic_changed: Notify,
     /// The origin of the times in the windows of calls.
     started_at: Instant,
@@ -84,7 +84,7 @@ struct StillRunning {
     service: (Tenancy, ServiceName),
     /// Fingerprint of its token.
     token: Str,
-    /// Extended by each of its attempts to reconnect.
+    /// Time until which it counts as running. Each of its attempts to reconnect extends it.
     until: Instant,
 }
 
@@ -113,7 +113,8 @@ struct Record {
 struct Rotation {
     /// The stream that the rejection ended.
     stream: u64,
-    /// The proxy tries its old token once more before it reads its token file again.
+    /// Set after the second rejection, which is expected: the proxy tries its old token once more
+    /// before it reads its token file again.
     has_retried: bool,
 }
 
@@ -428,7 +429,8 @@ impl Reporter {
             StreamError::UnknownToken(_) => StreamDenial::UnknownToken,
             StreamError::NotRegistered(_) => return,
         };
-        // The caller chooses the name, so only a registered proxy gets a new record.
+        // Create a record only for a registered proxy. The caller chooses the name, and could
+        // otherwise create any number of records.
         if matches!(&self.proxy, ProxyKey::Local(id) if self.board.local.has_proxy(id)) {
             self.board.record(records, &self.proxy);
         }

@@ -49,9 +49,10 @@ pub struct ConfigWatch {
     /// Closes when the registration changes.
     registration: Option<Receiver<()>>,
     config: Receiver<Arc<AgentConfig>>,
-    /// A server that restarts with another default wakes no blocked read, because no index changes.
+    /// The servers' default denial of calls. It is watched separately, because a server that
+    /// restarts with another default changes no index, and so wakes no blocked read.
     servers_deny: Receiver<bool>,
-    /// The resolved token, on a server. Shared feeds do not check it.
+    /// The resolved token, on a server. The stream watches it, because shared feeds do not.
     identity: Option<Arc<Identity>>,
     reporter: Option<Reporter>,
     warn_at: Option<Instant>,
@@ -259,7 +260,7 @@ impl ConfigWatch {
         if !shared.is_server || self.identity.as_ref().is_some_and(|it| it.is_current()) {
             return;
         }
-        // The plan's feed decides whether an unknown token ends the stream.
+        // Ignore an unknown token here, because the plan's feed decides whether it ends the stream.
         self.identity = shared.cluster.identify(self.assembly.subscriber().caller()).ok();
         self.assembly
             .set_authorizer(self.identity.as_ref().and_then(|it| it.authorizer().cloned()));

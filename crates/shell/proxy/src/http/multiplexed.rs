@@ -75,7 +75,8 @@ impl Multiplexed {
         self.streams.acquire(Some(self.max_streams()))
     }
 
-    /// If the server allows no stream, one request waits, instead of opening connections forever.
+    /// Returns the limit on concurrent requests. It is at least 1, so that a request waits for a
+    /// server that allows no stream instead of opening connections forever.
     fn max_streams(&self) -> u64 {
         match *self.protocol.borrow() {
             ServerProtocol::Http2 { max_streams } => max_streams.clamp(1, MAX_STREAMS).into(),

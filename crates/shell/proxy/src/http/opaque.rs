@@ -49,7 +49,7 @@ enum Detected {
     Http,
     /// With the upstream connection, if it is already open.
     Other(Option<Box<Upstream>>),
-    /// Without an error, the upstream accepted the connection and then failed.
+    /// The upstream is unusable. Holds `None` if it accepted the connection and then failed.
     Unreachable(Option<DialError>),
 }
 
@@ -79,7 +79,8 @@ impl Undetected<'_> {
             return false;
         };
         let flows = &connections.counters.flows;
-        // A client that has sent nothing may be a probe, or may have connected in advance.
+        // Count a failed call only if the client has sent something. A silent client may be a
+        // probe, or may have connected in advance.
         let has_sent = !stream.peeked().is_empty();
         let upstream = upstream.map_err(|error| {
             let error = error.map_or_else(|| failure(Reason::Reset, ""), |it| it.to_failure());

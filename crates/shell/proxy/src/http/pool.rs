@@ -124,7 +124,7 @@ pub(super) struct Lease {
 enum Sender {
     /// A pooled HTTP/1 connection. A new one also reports the protocol of the server's reply.
     Http1(http1::SendRequest<RequestBody>, Option<watch::Receiver<ServerProtocol>>),
-    /// The connection may outlive hyper's task, so the lease holds its permit.
+    /// A connection outside the pool. It may outlive hyper's task, so the lease holds its permit.
     Dedicated {
         sender: http1::SendRequest<RequestBody>,
         _permit: ClusterPermit,
@@ -220,7 +220,8 @@ impl Pool {
             let is_reused = shared.initialized();
             let opened = shared.get_or_init(|| Box::pin(self.open_http2(dialer, target))).await;
             let Some(connection) = opened.as_ref().map_err(DialError::clone)? else { break };
-            // The server's limit may be below the number of requests that waited for it.
+            // Try another connection if this one is full: more requests may have waited for it than
+            // the server's limit allows.
             if let Some(_stream) = connection.reserve_stream() {
                 let sender = connection.sender.clone();
                 return Ok((Sender::Http2 { sender, shared, _stream }, is_reused));

@@ -18,7 +18,8 @@ pub(super) struct Tunnel {
     pub(super) upstream: OnUpgrade,
     /// The request as it was authorized. The tunnel lasts only while it remains allowed.
     pub(super) head: Parts,
-    /// Set if `head` lacks the real target, so that any rule about requests ends the tunnel.
+    /// Set if the target was forwarded verbatim. `head` then lacks it and cannot be authorized
+    /// again, so any new rule about requests ends the tunnel.
     pub(super) is_verbatim: bool,
     pub(super) idle_timeout: Option<Duration>,
     pub(super) lease: Lease,

@@ -94,7 +94,7 @@ async fn trusted_pem(remote: &RemoteKeys) -> Result<String, String> {
     if pem.is_empty() { Err("it is empty or not set".into()) } else { Ok(pem) }
 }
 
-/// Like Envoy, uses no forward proxy and follows no redirect.
+/// Fetches the key set. Like Envoy, it uses no forward proxy and follows no redirect.
 async fn fetch_once(uri: &str, roots: &str) -> Result<Bytes, String> {
     let request = Request::get(uri).body(Full::default()).map_err(|error| error.to_string())?;
     let system_roots = || rustls_native_certs::load_native_certs().certs;

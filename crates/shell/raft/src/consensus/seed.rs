@@ -24,7 +24,7 @@ pub enum SeedError {
     /// The log is as it was.
     #[error("{0}")]
     Unchanged(String),
-    /// The cluster exists if the server has a snapshot at its next start.
+    /// The outcome is unknown. The cluster exists if the server has a snapshot at its next start.
     #[error("{0}; fix the cause and restart this server")]
     Unknown(String),
 }
@@ -58,7 +58,8 @@ impl Consensus {
             if node.inbound.join(cluster).await.map_err(SeedError::Unknown)? != cluster {
                 return Err(unknown(&"this server has joined another cluster"));
             }
-            // A log without a vote counts as lost if there is a snapshot.
+            // Save a vote before the snapshot, because at startup a snapshot without a vote means
+            // that the log was lost.
             let saved = node.log.save_cluster_id_with_vote(cluster, Some(vote)).await;
             saved.map_err(|it| unknown(&it))?;
             // The snapshot must be durable before any other server hears of this cluster.

@@ -72,7 +72,8 @@ impl AclResolver {
         }
         let key = fingerprint(secret.unwrap_or(ANONYMOUS_SECRET));
         if !self.replica.gate().is_open() {
-            // A standby knows neither the tokens nor the rules of the anonymous one.
+            // A standby has no ACL data, not even the anonymous token's rules, so it accepts only
+            // the configured management token.
             let management = self.replica.options().acl.initial_management.as_ref();
             let is_known =
                 secret.is_some() && management.is_some_and(|it| fingerprint(it.expose()) == key);

@@ -19,7 +19,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum number of archives that are written concurrently; further requests wait. Each running
 /// save occupies a thread and keeps a version of the store in memory.
 const MAX_CONCURRENT_SAVES: usize = 8;
-/// The same limit for Consul's format, which is encoded in memory.
+/// Like [`MAX_CONCURRENT_SAVES`], for Consul's format, which is encoded in memory.
 const MAX_CONCURRENT_EXPORTS: usize = 2;
 
 /// A request to save a snapshot.

@@ -46,7 +46,8 @@ struct SaveHeader {
     index: u64,
     warning: Option<String>,
     contact: LeaderContact,
-    /// Repeats the request, because earlier releases ignore the format.
+    /// Echoes the requested format, so that the caller can detect an earlier release, which ignores
+    /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     consul: Option<ConsulFormat>,
 }

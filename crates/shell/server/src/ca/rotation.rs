@@ -26,8 +26,9 @@ pub struct SetCa {
 pub struct SetVaultCa(pub SetCa);
 
 impl SetVaultCa {
-    /// Requires `acl:write` in addition for a new login. A login sends a file of the leader to the
-    /// given address, and that file could hold the management token.
+    /// Requires `operator:write`, and also `acl:write` if the Vault login changes. A login sends
+    /// one of the leader's files to the given address, and that file could hold the management
+    /// token.
     pub(crate) fn required_permissions(&self, ca: Option<&CaState>) -> Required {
         let write = |resource| Permission::unnamed(resource, Write, &Tenancy::default());
         let login = |it: &VaultSettings| {

@@ -12,7 +12,8 @@ const MAX_SHARED_MILLIS: u64 = 300_000;
 
 pub(super) async fn next(replica: &Replica, now_millis: u64) -> u64 {
     let is_idle = now_millis.saturating_sub(replica.store().now()) > MAX_SHARED_MILLIS;
-    // An empty batch changes no row. A failure must not keep other agents from renewing.
+    // Raise the index with an empty batch, which changes no row. A failure is only logged, because
+    // it must not keep other agents from renewing.
     if is_idle && let Err(error) = replica.command(Command::CoordinatesPut(Vec::new())).await {
         tracing::warn!("Consul's agents may ignore a renewed certificate: {error}");
     }

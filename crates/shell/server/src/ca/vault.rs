@@ -106,7 +106,8 @@ impl VaultProvider {
         let ca = ca.as_deref();
         let settings = self.settings(ca).filter(|_| self.replica.is_leader())?;
         let signer = ca.and_then(CaState::active_root).and_then(external_ca::signing_intermediate);
-        // An invalid address from a snapshot may contain a password.
+        // Show the address only if it is valid: an invalid one from a snapshot may contain a
+        // password.
         let vault = settings.vault.as_ref().filter(|vault| vault.validate().is_ok());
         let checked = self.status.lock().clone();
         Some(VaultStatus {
@@ -226,7 +227,8 @@ impl VaultProvider {
                 ca.vault = Some(state);
             }
         }
-        // If the index is outdated, the change that outdated it triggers another check.
+        // No retry is needed if the check-and-set fails, because the competing change triggers
+        // another check.
         if ca != *stored
             && let Err(error) = self.replica.command(Command::CaReplace { ca, index }).await
         {
@@ -284,7 +286,8 @@ impl VaultProvider {
         Box::pin(async move {
             let mut signed = self.sign_once(request, csr_pem).await?;
             if matches!(signed, Err(LeafError::Discarded(ExternalCaError::OtherRoot))) {
-                // A rotation has replaced the intermediate, and is about to store its root.
+                // A rotation has replaced the intermediate. Wait until it has stored its root, and
+                // sign again.
                 drop(self.lock_changes().await);
                 signed = self.sign_once(request, csr_pem).await?;
             }
@@ -298,7 +301,7 @@ impl VaultProvider {
         })
     }
 
-    /// Returns the outer error if Vault was not called.
+    /// Has Vault sign the request. An outer error means that Vault was not called.
     async fn sign_once(
         &self,
         request: &LeafCsr,
@@ -321,7 +324,8 @@ impl VaultProvider {
         request: SetCa,
     ) -> BoxFuture<'a, Result<Option<CaState>, RpcError>> {
         Box::pin(async move {
-            // The check runs after the update, and repairs the mount if the update was not stored.
+            // Request a check, which runs after the update and repairs the mount if the update was
+            // not stored.
             self.request_check();
             *self.replace_after.lock() = None;
             if request.settings.vault.is_some() {
@@ -354,7 +358,8 @@ impl VaultProvider {
         if root.id == active.id {
             root = CaRoot { root_cert: root.root_cert, ..active.clone() };
         } else if !request.without_cross_signing {
-            // This comes before the intermediate, so that a failure leaves the mount as it was.
+            // Cross-sign before replacing the intermediate, so that a failure leaves the mount
+            // unchanged.
             self.cross_sign(ca, &mut root).await?;
         }
         let previous = ca.settings();

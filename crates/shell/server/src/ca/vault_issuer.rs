@@ -80,7 +80,8 @@ impl VaultIssuer {
 
     pub(super) async fn replace_intermediate(&self, root: &mut CaRoot) -> Result<(), String> {
         let signer = PkiMount::root(&self.client);
-        // An intermediate of another root would displace the one that still works.
+        // Check Vault's root first, because an intermediate of another root would displace the one
+        // that still works.
         let found = signer.certificate().await?.unwrap_or_default();
         if !pki::describe_certificate(&found).is_ok_and(|found| found.id == root.id) {
             return Err(

@@ -128,7 +128,8 @@ impl Executor {
             check_caller_kind(caller, &command.required_permissions(&EMPTY_STORE))?;
         }
         gateway_certificate::validate_inline_certificate(command)?;
-        // An earlier attempt may still be in the log, so only the log can reject a repeated one.
+        // Skip the trial for a repeated request. Its earlier attempt may still be in the log, so
+        // only applying the log may reject it.
         if matches!(command, Command::ConfigPut { .. } | Command::ConfigDelete { .. })
             && !submission.is_repeat
         {

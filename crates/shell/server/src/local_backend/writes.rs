@@ -29,7 +29,8 @@ impl LocalBackend {
         self.route_command(caller, command).await
     }
 
-    /// Commits a command here or forwards it. Only another server that receives it validates it.
+    /// Commits a command here or forwards it to the leader. It is validated only if it is
+    /// forwarded, by the server that receives it.
     pub(crate) async fn route_command(
         &self,
         caller: &Caller,
@@ -128,8 +129,8 @@ impl LocalBackend {
             }
         };
         let served = once.run(&LeaderRoute(&self.replica), attempt).await?;
-        // A command that reuses a transaction's request ID gets that transaction's cached results,
-        // which are not filtered by ACLs.
+        // Reject a command that reuses a transaction's request ID. It would get that transaction's
+        // cached results, which are not filtered by ACLs.
         if matches!(served.response, LeaderResponse::Command(Accepted::Results(_))) {
             let message = "the request ID belongs to a transaction; use a new ID";
             return Err(RpcError::InvalidRequest(message.into()));

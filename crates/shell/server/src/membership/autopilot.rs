@@ -186,7 +186,8 @@ impl Autopilot {
                 Admission::Keep => Ok(()),
                 Admission::AddLearner if self.was_just_removed(server.raft_id) => Ok(()),
                 Admission::AddLearner => {
-                    // The log gives the server the agent CA's key.
+                    // Record the server before adding it, because the log gives it the agent CA's
+                    // key.
                     if let Err(error) = crate::agent_ca::record_server(&self.replica, name).await {
                         tracing::warn!(%name, %error, "failed to record a new server; retrying");
                         continue;

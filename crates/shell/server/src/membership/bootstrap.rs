@@ -55,7 +55,8 @@ async fn form_cluster(replica: &Replica, probe: &ServerProbe) {
     let elects_itself = options.bootstrap == Bootstrap::Expect(1);
     loop {
         let mut servers = other_servers(&members, &options.node_name);
-        // The only server of a cluster is being replaced.
+        // Ignore a failed server that elected itself and is the only other one: this server is
+        // replacing it.
         if elects_itself
             && let [only] = &servers[..]
             && only.status == MemberStatus::Failed
@@ -87,7 +88,7 @@ async fn form_cluster(replica: &Replica, probe: &ServerProbe) {
                 if has_searched {
                     continue;
                 }
-                // Cloud providers limit the rate of discovery.
+                // Search less often over time, because cloud providers limit the rate of discovery.
                 pause = elapsed.clamp(ROUND_INTERVAL, MAX_SEARCH_INTERVAL);
             }
             Decision::Propose(voters) => {

@@ -90,7 +90,8 @@ pub(super) async fn auto_configure(
     }))
 }
 
-/// Returns the members in the Raft configuration. Any member can claim a server's tags.
+/// Returns the members that are in the Raft configuration. Tags alone would not do, because any
+/// member can claim to be a server.
 pub(super) fn admitted_servers(replica: &Replica) -> Vec<Arc<Member>> {
     let members = replica.options().links.gossip.members().borrow().clone();
     let configuration = replica.consensus().configuration();

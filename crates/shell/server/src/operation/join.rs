@@ -120,7 +120,8 @@ fn rpc_addresses(replica: &Replica) -> Vec<SocketAddr> {
     std::iter::once(own).chain(others).take(JoinToken::MAX_SERVERS).collect()
 }
 
-/// Serves a new host. An outer error may be transient, and is left to the forwarder.
+/// Serves a new host. The inner error is final; an outer error may be transient, and is left to the
+/// forwarder.
 pub(super) async fn join(
     replica: &Replica,
     request: RequestId,
@@ -185,7 +186,7 @@ async fn admit(
     if params.check_only {
         return Ok(accepted);
     }
-    // Sign first, so that a malformed CSR takes no use.
+    // Sign before committing, so that a malformed CSR does not consume a use of the join token.
     let seconds = now.0.unsigned_abs() / 1_000_000_000;
     let signed = params.server_csr_pem.map(|csr| pki::agent_ca::sign_server_csr(ca, &csr, seconds));
     let server_cert_pem = signed.transpose().map_err(invalid_request)?;
@@ -276,7 +277,8 @@ impl IssueHostTokens {
         replica: &Replica,
         request: RequestId,
     ) -> Result<Vec<HostToken>, RpcError> {
-        // Without ACLs nothing was authorized, and the tokens would become valid later.
+        // Issue no tokens without ACLs: the request was not authorized, and the tokens would become
+        // valid once ACLs are enabled.
         if !replica.options().acl.enabled {
             return Err(invalid_request("ACL support disabled"));
         }
@@ -296,7 +298,8 @@ impl IssueHostTokens {
 pub struct RemoveHost {
     pub partition: Str,
     pub node: NodeName,
-    /// Keeps the node, which the leader would register again.
+    /// Set if the host's agent still runs. Its node is then kept, because the leader would register
+    /// it again.
     pub is_running: bool,
     pub dry_run: bool,
 }
@@ -329,7 +332,8 @@ impl RemoveHost {
         let Self { partition, node, is_running, dry_run } = self;
         replica.wait_ready().await?;
         let mut removal = state::join::plan_removal(&replica.store(), &partition, &node);
-        // Autopilot would keep a pruned member as a voter, because it no longer sees it as left.
+        // Remove a server from Raft here. Autopilot would keep a pruned member as a voter, because
+        // it no longer sees it as left.
         let mut peers = replica.consensus().replication();
         peers.retain(|it| !is_running && &*partition == DEFAULT && node.matches(&it.server.name));
         removal.has_ca_key |=
@@ -340,7 +344,8 @@ impl RemoveHost {
                 return Err(invalid_request("the host is the leader; run `consul leave` there"));
             }
             for peer in &peers {
-                // The server may predate a CA that came from a snapshot.
+                // Record that the server has the CA's key. A CA that came from a snapshot may not
+                // list it yet.
                 crate::agent_ca::record_server(replica, &peer.server.name).await?;
                 autopilot.remove_server(&peer.server).await?;
             }

@@ -363,7 +363,8 @@ impl PeerStreamHandler {
                 *takeovers = Takeovers::default();
                 Ok(())
             }
-            // An attempt that was cancelled may have promoted this secret already.
+            // Accept a secret that is already active, because a cancelled attempt may have promoted
+            // it.
             Err(RpcError::Rejected(ApplyError::InvalidStreamSecret))
                 if self.is_active_secret(id, &presented) =>
             {

@@ -305,7 +305,8 @@ fn is_transport_error(code: Code) -> bool {
 
 /// Records a failed attempt, and returns the delay before the next one in milliseconds.
 fn next_delay(backoff: &mut Backoff, code: Code, was_open: bool, is_deleted: bool) -> u64 {
-    // A deleted peering has no imports to refresh, and its peer may never return.
+    // Use the backoff for unreachable peers only for a live peering. A deleted one has no imports
+    // to refresh, and its peer may never return.
     if is_transport_error(code) && !was_open && !is_deleted {
         backoff.on_unreachable()
     } else {

@@ -26,7 +26,7 @@ use crate::{replica::Replica, tasks::Tasks};
 #[derive(Debug)]
 pub(super) struct Dispatcher {
     replica: Replica,
-    /// Locked after `state`.
+    /// The registry of streams. Its lock is taken after that of `state`.
     streams: Arc<StreamRegistry>,
     /// `None` without streams, so that commits then cost nothing.
     state: Mutex<Option<State>>,
@@ -94,7 +94,8 @@ impl Dispatcher {
         let dispatching = async {
             loop {
                 self.activated.notified().await;
-                // Only a signal. The batches are read under the lock, by any task that needs them.
+                // This subscription only wakes the loop. `catch_up` reads the batches under the
+                // lock, in whichever task needs them first.
                 let mut commits = self.replica.consensus().subscribe();
                 while self.catch_up() && commits.next().await.is_some() {}
             }
@@ -224,7 +225,7 @@ impl Inbox {
         let Some(state) = state.as_mut() else { return };
         if is_waiting {
             state.awaiting_capacity.insert(self.slot);
-            // Capacity may have been freed since the stream read it.
+            // Wake the stream once, because capacity may have been freed since it read the quota.
             self.wake.notify_one();
         } else {
             state.awaiting_capacity.remove(&self.slot);

@@ -29,7 +29,7 @@ pub(super) struct ImportDriver {
     offload: Arc<Offload>,
     /// `None` while the writer is on the blocking pool.
     writer: Option<Box<ImportWriter>>,
-    /// The step that the writer returned there.
+    /// The step that the writer returned on the blocking pool, until it is taken.
     planned: Option<Box<ImportStep>>,
     running: Option<BoxFuture<'static, Outcome>>,
 }

@@ -31,7 +31,8 @@ pub(crate) const STATUS_METHOD: &str = "peering.status";
 const MAX_WAIT: Duration = Duration::from_secs(2);
 /// Age at which a report no longer shows that a stream is up. Also the timeout of a request.
 const MAX_AGE: Duration = Duration::from_secs(5);
-/// Minimum time between requests that no reader waits for. Every frame changes the status.
+/// Minimum time between requests that no reader waits for. Without it, a follower would ask after
+/// every frame of a stream, because each changes the status.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 

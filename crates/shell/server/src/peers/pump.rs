@@ -221,7 +221,8 @@ impl Pump {
     /// Handles a whole service of many instances, which only a peer without deltas sends.
     async fn handle_large_frame(&mut self, frame: ReplicationMessage) -> Result<(), Status> {
         let now = self.peerings.replica.clock().millis();
-        // The placeholder is never used: the stream ends unless its link returns.
+        // Move the link to the blocking pool. Its placeholder is never used, because the stream
+        // ends unless the link comes back.
         let options =
             LinkOptions { role: Role::Acceptor, peer_name: "".into(), partition: "".into() };
         let mut link = std::mem::replace(&mut self.link, Link::new(options, now));

@@ -11,7 +11,7 @@ use troubleshoot::peerings::{DialOutcome, ImportedEndpoint, imported_endpoints};
 
 use crate::{links::PeerDial, replica::Replica};
 
-/// Maximum number of endpoints dialed for one peering. The others make its status unknown.
+/// Maximum number of endpoints dialed for one peering. If it has more, its status is unknown.
 const MAX_ENDPOINTS: usize = 1_024;
 const MAX_CONCURRENT_DIALS: usize = 16;
 /// Timeout of the connection and of the handshake, which allows for one SYN retransmission.
@@ -58,7 +58,8 @@ async fn connect(dial: &PeerDial, endpoint: &ImportedEndpoint) -> DialOutcome {
         Reaction::Tls => DialOutcome::Responded,
         Reaction::NotTls => DialOutcome::NoHandshake { reason: "the response is not TLS".into() },
         Reaction::Closed if has_sni => DialOutcome::Closed,
-        // A gateway closes a connection without SNI, but Envoy may be able to send this name.
+        // The name could not be sent as SNI, so a gateway closes this connection in any case. That
+        // proves nothing, because Envoy may be able to send the name.
         Reaction::Closed => DialOutcome::Skipped,
         Reaction::Silent => {
             DialOutcome::NoHandshake { reason: format!("no response within {STEP_TIMEOUT:?}") }

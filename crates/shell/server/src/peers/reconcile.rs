@@ -43,7 +43,8 @@ pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
     loop {
         let mut ids = peerings.streams.take_unreconciled();
         ids.append(&mut failed);
-        // The store is read last, so that it contains every change that named an ID.
+        // Collect the IDs before reading the store, so that the store contains every change that
+        // named one.
         while let Some(change) = change.take().or_else(|| changes.try_next()) {
             match change {
                 Change::Batch(batch) => {
@@ -141,7 +142,8 @@ fn update_dial_loop(
 ) {
     let desired = DialConfig::load(store, id);
     if let Some(running) = dialing.get(id).filter(|running| !running.stop.is_cancelled()) {
-        // The acceptor retires the previous secret only when a stream presents the new one.
+        // Replace the stream if the secret has changed, because the acceptor retires the previous
+        // secret only when a stream presents the new one.
         if desired.as_ref().is_some_and(|dial| dial.has_new_secret(&running.dial)) {
             peerings.streams.send_control(id, Control::Replaced);
         }

@@ -88,7 +88,8 @@ impl ReadBarrier {
                     if !self.has_only_stored_state() {
                         return None;
                     }
-                    // Stale reads must not fail again between an election and catching up.
+                    // Remember the fallback, so that stale reads do not fail again after an
+                    // election, while this server catches up.
                     self.has_confirmed.store(true, Ordering::Release);
                 }
                 Some(Passed::Stale)
@@ -112,7 +113,8 @@ impl ReadBarrier {
             return false;
         }
         let raft_id = consensus.identity().server.raft_id;
-        // A voter had caught up before its promotion, even if a later change is not committed.
+        // A voter's store was complete, because it had to catch up before its promotion. That holds
+        // even if a later change of the configuration is not committed.
         let is_complete = |is_voter: bool| {
             is_voter || consensus.applied_index() >= consensus.stats().configuration_index
         };

@@ -33,7 +33,7 @@ const ENTRY_COST: usize = 16;
 const IDLE_TTL: Duration = Duration::from_secs(11 * 60);
 /// Time for which a replaced version can be the base of a delta.
 const VERSION_TTL: Duration = Duration::from_secs(60);
-/// Memory that a version does not share with the next one besides its changes, in rows.
+/// Fixed overhead of a replaced version, in rows. Its changed rows are counted in addition.
 const VERSION_COST: usize = 32;
 /// Total cost that the replaced versions of even the smallest result may have.
 const MIN_VERSIONS_COST: usize = 8 * VERSION_COST;
@@ -44,7 +44,7 @@ pub(crate) struct History {
     pub(super) derived: Derived,
     /// The version that client agents last read.
     served: Option<Patchable>,
-    /// The versions that they read before, oldest first.
+    /// The versions that client agents read before `served`, oldest first.
     replaced: VecDeque<Replaced>,
     /// Sum of the costs of `replaced`.
     replaced_cost: usize,
@@ -104,7 +104,8 @@ impl History {
         if let Some((_, bytes)) = self.encoded.as_ref().filter(|(cached, _)| *cached == digests) {
             return Some(bytes.clone());
         }
-        // The index also rises for a change to an instance that a tag or an ACL rule excludes.
+        // The agent's version may equal `output`, because the index also rises for a change to an
+        // instance that a tag or an ACL rule excludes. The delta is then empty.
         let base = if known == output.digest() {
             output
         } else {
@@ -122,7 +123,8 @@ impl History {
             Some(Latest { output, .. }) => query.row_count(output.output()) + self.replaced_cost,
             None => self.served.as_ref().map_or(0, Patchable::row_count) + self.replaced_cost,
         };
-        // The caller chooses the length of the query's names and tags.
+        // Count the size of the query too, because the caller chooses the length of its names and
+        // tags.
         let mut bytes = ByteCounter(self.encoded.as_ref().map_or(0, |(_, delta)| delta.len()));
         query.hash_into(&mut bytes);
         ENTRY_COST + rows + bytes.0 / BYTES_PER_ROW

@@ -5,8 +5,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use raft::rt::{self, Instant, channel::watch};
 
-/// Commands within [`WINDOW`] from which an agent is busy. The cluster's write throughput thus
-/// bounds the number of agents that move to the leader at a time.
+/// Number of commands within [`WINDOW`] at which an agent counts as busy. The cluster's write
+/// throughput thus bounds the number of agents that move to the leader at a time.
 pub(super) const BUSY_WRITES: u32 = 200;
 const WINDOW: Duration = Duration::from_secs(1);
 

@@ -1,4 +1,4 @@
-//! The Raft directories of a migration (docs/operations/data-directory.md). All functions block.
+//! The Raft directories of a migration (docs/reference/files.md). All functions block.
 //!
 //! Each exchange of `raft/` takes two renames. The directory that moves in shows the intent, by its
 //! pledge or by its name, so that [`Directories::recover`] can complete an interrupted exchange.
@@ -25,13 +25,13 @@ const STAGED: &str = "raft.export";
 const SEALED: &str = "raft.sealed";
 const PLEDGE_FILE: &str = "pledge.json";
 const EXPORT_FILE: &str = "proconsul-export.json";
-/// Consul writes this file with every log backend.
+/// The file that identifies Consul's Raft data. Consul writes it with every log backend.
 const CONSUL_FILE: &str = "peers.info";
 
 /// A promise to form a cluster with one coordinator; see [`migration::pledge`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Pledge {
-    /// A node ID.
+    /// The coordinator's node ID.
     pub(super) coordinator: Str,
     /// Set if Consul's data was set aside for this pledge, and returns when it is withdrawn.
     pub(super) has_moved: bool,
@@ -70,14 +70,15 @@ impl Directories {
     /// Completes what a crash has interrupted. Raft must not be running.
     pub(super) fn recover(&self, node_id: &str) -> io::Result<Layout> {
         if self.0.join(RAFT).is_file() {
-            // Opening the log fails next, with an error that names the file.
+            // Leave the error to the opening of the log, which fails next and names the file.
             return Ok(Layout::default());
         }
         self.install_export()?;
         if !self.has(RAFT)? && self.read::<Pledge>(STANDBY, PLEDGE_FILE)?.is_some() {
             self.rename(STANDBY, RAFT)?;
         }
-        // The first snapshot is a coordinator's commit. Without it, the log has at most a vote.
+        // Undo this server's own attempt as the coordinator unless it was committed. The first
+        // snapshot is the commit, and without it the log has at most a vote.
         if let Some(pledge) = self.read::<Pledge>(RAFT, PLEDGE_FILE)?
             && *pledge.coordinator == *node_id
             && !self.has_snapshot()?
@@ -85,7 +86,8 @@ impl Directories {
             if pledge.has_moved {
                 self.withdraw(&pledge)?;
             } else {
-                // The directory itself may be a mount point. The pledge goes last.
+                // Delete the files instead of the directory, which may be a mount point. The pledge
+                // is removed last, so that a crash repeats this step.
                 for entry in fs::read_dir(self.0.join(RAFT))? {
                     let entry = entry?;
                     if entry.file_name().to_string_lossy().starts_with("raft.db") {
@@ -95,7 +97,8 @@ impl Directories {
                 self.remove_pledge(RAFT)?;
             }
         }
-        // The new log has a new Raft ID, which shows that Consul may have run in the meantime.
+        // Discard the standby's log. The next one gets a new Raft ID, which tells a coordinator
+        // that Consul may have run in the meantime.
         self.remove(STANDBY)?;
         self.layout()
     }

@@ -72,7 +72,7 @@ impl Shared {
                 tracing::info!(index, voters = voters.len(), "formed a cluster from a snapshot");
                 imported.warnings.iter().for_each(|it| tracing::warn!("snapshot import: {it}"));
             }
-            // The invitation stands, so that no server puts Consul's data back.
+            // Keep the invitation: the cluster may exist, so no server may put Consul's data back.
             Err(RpcError::OutcomeUnknown(_)) => return formed,
             Err(_) => {}
         }
@@ -126,7 +126,8 @@ impl Shared {
         may_pledge(&self.report(), pledged_to, coordinator)
             .map_err(|cause| RpcError::Conflict(cause.into()))?;
         if self.replica.gate().is_open() {
-            // An ordinary empty server has nothing to set aside.
+            // An ordinary empty server stores no pledge, because it has no data of Consul's to set
+            // aside.
             return Ok(());
         }
         let has_moved = layout.is_consul || layout.pledge.is_some_and(|it| it.has_moved);
@@ -206,7 +207,8 @@ impl Shared {
         let local = self.report();
         if let Some(leader) = reports.iter().find(|other| may_join(&local, other)) {
             self.require_no_consul_leader().await?;
-            // Consul's data is outdated by now, and must never return.
+            // Pledge without `has_moved`, so that Consul's data, which is outdated by now, is never
+            // put back.
             let pledge = Pledge { coordinator: leader.node_id.clone(), has_moved: false };
             if self.facts.lock().layout.pledge.as_ref() != Some(&pledge) {
                 self.store_pledge(pledge).await?;

@@ -70,7 +70,8 @@ impl Standby {
         Box::pin(self.0.decode(Box::new(archive), RestoreOptions::for_cutover()))
     }
 
-    /// Checks that the disk can take this state, which the commit finds out only after the fence.
+    /// Checks that the disk has space for this state. The commit would find that out only after the
+    /// fence has stopped Consul's writes.
     pub fn check_space(&self, imported: &Imported) -> BoxFuture<'_, Result<(), RpcError>> {
         let bytes = imported.bytes;
         Box::pin(self.0.on_disk(move |directories| directories.check_space(bytes)))
@@ -111,7 +112,8 @@ impl Shared {
             let state::Restored { mut store, warnings, losses } =
                 options.read(&archive).map_err(invalid_request)?;
             let own_row = store.agent_node(DEFAULT, &identity.server.name);
-            // Servers that are replaced in place keep their rows, and peers their addresses.
+            // Remove the former servers' rows, unless the servers are replaced in place: their rows
+            // and the addresses that peers know then stay valid.
             if own_row.is_none_or(|row| row.node.id != identity.server.node_id) {
                 state::restore::replace_servers(&mut store, Vec::new());
             }
@@ -172,7 +174,8 @@ impl Shared {
         if let JoinOutcome::Rejected(cause) = options.links.gossip.search().await {
             return Err(RpcError::Conflict(format!("a running agent refuses this one: {cause}")));
         }
-        // The servers that are absent must be too few to run Consul.
+        // Require a majority of the former servers, so that the absent ones are too few to run
+        // Consul.
         let is_in_place = self.phase() != ServerPhase::Joining;
         let needs_majority = is_in_place || options.bootstrap == Bootstrap::Join;
         let former = if needs_majority { former_servers(&imported.store).len() } else { 0 };

@@ -106,7 +106,8 @@ impl Shared {
         let members = self.members();
         let servers = self.replica.consensus().configuration().into_iter();
         let servers = servers.map(|(server, _)| RollbackServer {
-            // A server that waits for its promotion gets the same data as the voters.
+            // Every server but a read replica becomes a voter. One that still waits for its
+            // promotion gets the same data as the voters.
             is_voter: members
                 .get(&server.name)
                 .is_none_or(|it| it.tag(tag::READ_REPLICA).is_none()),
@@ -193,7 +194,8 @@ impl Shared {
         Ok(true)
     }
 
-    /// Returns `true` if a majority runs Consul again, so that none may be left to report the seal.
+    /// Returns `true` if a majority of the servers run Consul again. There may then be no server
+    /// left that could report the seal to this one.
     fn is_left_behind(&self, rollback: &Rollback) -> bool {
         let members = self.members();
         let servers = rollback.servers.iter().filter_map(|server| members.get(&server.name));
@@ -211,7 +213,8 @@ impl Shared {
             let snapshot = export.raft_snapshot(&voters);
             let staged =
                 directories.stage_export(&record, &snapshot.id, &snapshot.meta, &export.state);
-            // On a full disk, the log needs the space to cancel the rollback.
+            // Discard a partial export, because on a full disk the log needs that space to cancel
+            // the rollback.
             staged.inspect_err(|_| drop(directories.discard_export())).map(|()| record)
         });
         let record = staged.await?;
@@ -249,7 +252,8 @@ fn absent_servers_warning(former: &[Str], servers: &[RollbackServer]) -> Option<
     })
 }
 
-/// Matches the address too, because any member can claim a node ID in gossip.
+/// Finds a server's report by node ID and address, because any member can claim a node ID in
+/// gossip.
 fn report_of<'r>(server: &RollbackServer, reports: &'r [ServerReport]) -> Option<&'r ServerReport> {
     reports.iter().find(|report| {
         report.node_id == server.node_id && report.address.to_string() == server.address

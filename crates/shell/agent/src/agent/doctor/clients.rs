@@ -32,7 +32,8 @@ const MAX_CACHED_AGE: Duration = Duration::from_secs(10);
 
 type Outcomes = Arc<Vec<(Arc<Member>, Outcome)>>;
 
-/// The last survey and its end. It is locked during a survey, which concurrent diagnoses share.
+/// The last survey and the time at which it ended. The lock is held during a survey, so that
+/// concurrent diagnoses share it.
 pub(super) type SurveyCache = Mutex<Option<(Instant, Outcomes)>>;
 
 fn is_client(member: &Member) -> bool {
@@ -87,7 +88,8 @@ async fn ask_all(agent: &Agent, allow_cached: bool) -> Outcomes {
     }
     let mut members: Vec<Arc<Member>> =
         agent.pool().members().values().filter(|it| is_client(it)).cloned().collect();
-    // If time runs out, the agents that are known to have a problem have been asked.
+    // Ask the agents that are marked as stale first, so that they are included even if the survey
+    // times out.
     members.sort_by_key(|member| member.tag(tag::STALE).is_none());
     let deadline = Instant::now() + SURVEY_TIMEOUT;
     // Calls that shared one task would also share its scheduling budget, which starves some.
@@ -147,8 +149,8 @@ async fn serve(state: &DoctorState, request: &[u8]) -> Result<Value, String> {
     member_calls::dispatch(&agent, &ticket.method, request).await
 }
 
-/// Describes this agent. Until the ticket is redeemed, the requester may be any member of the pool.
-/// It then learns of no finding but the kind of error that keeps the agent from the servers.
+/// Describes this agent. Unless the ticket can be redeemed, the requester may be any member of the
+/// pool, so the findings are replaced by the kind of error that keeps the agent from the servers.
 async fn report(agent: &Agent, ticket: &Ticket) -> AgentReport {
     let name = &ticket.node;
     let mut report = own_report(agent, &Caller::Agent, TokenLookup::Cached).await;

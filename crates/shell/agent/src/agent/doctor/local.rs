@@ -80,7 +80,8 @@ pub(crate) fn clock_ms() -> i64 {
 
 pub(super) async fn report(agent: &Agent, caller: &Caller, lookup: TokenLookup) -> AgentReport {
     let Inspection { status, mut findings, .. } = inspect(agent, caller, lookup).await;
-    // This scans the catalog, which is too costly for the gauges.
+    // These findings scan the catalog, so they are not part of `inspect`, which also runs for the
+    // gauges.
     if let Some(server) = agent.server().filter(|_| status.as_ref().is_some_and(is_leader)) {
         findings.extend(troubleshoot::cluster::catalog::findings(&server.store(), &|required| {
             agent.cluster().require(caller, required).is_ok()

@@ -43,7 +43,8 @@ pub(super) fn failing_proxies(agent: &Agent) -> Option<Finding> {
     listing(Finding::warning("failure.proxy", summary), &lines, "consul troubleshoot proxies")
 }
 
-/// Reports the proxies that have never connected to an agent to which Envoy cannot connect.
+/// Warns if this agent has no gRPC port, which Envoy needs, and has a proxy that has never
+/// connected.
 pub(super) fn missing_grpc_port(agent: &Agent) -> Option<Finding> {
     let listeners = &agent.startup_config().listeners;
     if !listeners.grpc.is_empty() || !listeners.grpc_tls.is_empty() {

@@ -26,10 +26,10 @@ use super::{
 use crate::{Agent, agent::member_calls::REDEEM_METHOD};
 
 const METHOD: &str = "agent.doctor";
-/// These take the same request, and respond with a [`ClientSurvey`] in JSON.
+/// The survey methods take the same request as [`METHOD`], and return a [`ClientSurvey`] in JSON.
 const SURVEY_METHOD: &str = "agent.survey";
 const CACHED_SURVEY_METHOD: &str = "agent.survey.cached";
-/// Responds at once, which shows that a server is reachable and has the survey.
+/// A method that responds at once, which shows that a server is reachable and supports the survey.
 const PING_METHOD: &str = "agent.ping";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(4_500);
@@ -108,7 +108,8 @@ pub(super) fn survey_clients<'a>(
         if agent.server().is_some() {
             return clients::survey(agent, caller, allow_cached).await;
         }
-        // Without such a server, other findings say that they are unreachable or too old.
+        // If no server responds, return an empty survey. Other findings report that the servers are
+        // unreachable or too old.
         let Ok(Some(server)) = tokio::time::timeout(RESPONSE_TIMEOUT, first_server(agent)).await
         else {
             return ClientSurvey::default();
@@ -147,8 +148,8 @@ async fn first_server(agent: &Agent) -> Option<SocketAddr> {
     }
 }
 
-/// Returns the errors of this server's connections to the others, by node ID. They are new ones,
-/// because an election may need those, and a firewall may pass only established ones.
+/// Connects to each other server, and returns the errors by node ID. The test opens new
+/// connections, because an election may need them and a firewall may pass only established ones.
 pub(super) async fn test_servers(agent: &Agent) -> BTreeMap<String, String> {
     if agent.server().is_none() {
         return BTreeMap::new();

@@ -14,7 +14,8 @@ pub(in crate::agent) fn check_at_startup(agent: &Agent) {
         }
         Err(error) => tracing::warn!(%error, "failed to check the datacenter of the stored data"),
     }
-    // A server with the wrong datacenter may never find its leader.
+    // Log this without waiting for a leader, because a server with the wrong datacenter may never
+    // find one.
     log(other_datacenter(agent));
     let task = agent.clone();
     agent.spawn(async move {

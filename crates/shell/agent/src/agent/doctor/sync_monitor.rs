@@ -16,7 +16,7 @@ const RECONNECT_INTERVAL: Duration = Duration::from_secs(3);
 const TEST_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Time for which a problem must last. Each change of the tag is gossiped and committed.
 const GRACE: Duration = Duration::from_secs(2);
-/// The same for a failing sync, which an election also causes.
+/// Like [`GRACE`], for a failing sync. It is longer, because syncs also fail during an election.
 const SYNC_GRACE: Duration = Duration::from_secs(10);
 
 /// Runs until gossip stops.
@@ -28,7 +28,7 @@ pub(in crate::agent) async fn run(agent: &Agent) {
     let mut was_connected = true;
     let mut was_stale = false;
     let mut had_leader = false;
-    // A lone agent runs no timer.
+    // Wait for a second member before polling, so that a lone agent runs no timer.
     while members.wait_for(|members| members.len() > 1 || was_stale).await.is_ok() {
         sleep(if was_stale && !was_connected { RECONNECT_INTERVAL } else { INTERVAL }).await;
         let is_disconnected = test_connection(agent).await;
@@ -42,7 +42,8 @@ pub(in crate::agent) async fn run(agent: &Agent) {
         let rows = control.blocked_rows();
         let is_blocked = !is_disconnected && is_token_unusable(agent).await
             || rows.iter().any(|row| row.effect == Effect::FalselyHealthy || row.kind == "node");
-        // Without a leader every client agent fails, and no mark could be written.
+        // A client agent does not become stale for a sync that fails without a leader: all client
+        // agents fail then, and no leader could mark their nodes.
         let is_failing = if agent.server().is_some() {
             control.is_failing() || !has_leader && had_leader
         } else {
@@ -68,13 +69,14 @@ pub(in crate::agent) async fn run(agent: &Agent) {
     }
 }
 
-/// Returns `true` if a client agent may not write its node. Syncs show that only after a change.
+/// Returns `true` if a client agent's token may not write its node. A sync would reveal that only
+/// once there is a change to write.
 async fn is_token_unusable(agent: &Agent) -> bool {
     if agent.server().is_some() || !agent.cluster().acls_enabled() {
         return false;
     }
     let caller = agent.agent_tokens().agent_caller();
-    // This asks a server only when the cached token has expired.
+    // Refresh the token. `prepare` contacts a server only if the cached token has expired.
     let _ = timeout(TEST_TIMEOUT, agent.cluster().prepare(&caller)).await;
     matches!(agent.cluster().identify(&caller), Err(server::RpcError::TokenNotFound { .. }))
         || super::local::is_node_denied(agent)

@@ -43,7 +43,7 @@ impl Observed {
 pub(super) fn choose<'a>(own: Option<&ClusterInfo>, servers: &'a [Observed]) -> Choice<'a> {
     let clusters = || servers.iter().filter_map(Observed::cluster);
     let joined = only(servers.iter().filter(|it| it.is_joined).filter_map(Observed::cluster));
-    // A server that states nothing may be one of this agent's.
+    // A server that has not named its cluster may belong to this agent's cluster, so wait for it.
     let is_uncertain = servers.iter().any(|it| !matches!(it.statement, Statement::Cluster(_)));
     let undecided =
         if is_uncertain || clusters().next().is_none() { Choice::Wait } else { Choice::Stranded };
@@ -64,7 +64,7 @@ pub(super) fn choose<'a>(own: Option<&ClusterInfo>, servers: &'a [Observed]) -> 
     joined.map_or(undecided, Choice::Follow)
 }
 
-/// Returns the cluster that all of the statements name.
+/// Returns the first cluster if all the others have the same ID, or else `None`.
 fn only<'a>(mut clusters: impl Iterator<Item = &'a ClusterInfo>) -> Option<&'a ClusterInfo> {
     clusters.next().filter(|first| clusters.all(|other| other.id == first.id))
 }

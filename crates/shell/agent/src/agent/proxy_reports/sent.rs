@@ -11,9 +11,10 @@ use server::ReportProxies;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 const MIN_REFRESH: Duration = Duration::from_secs(1);
-/// Every status is repeated about this often anyway.
+/// Maximum interval between figures. Every status is repeated about this often anyway.
 const MAX_REFRESH: Duration = Duration::from_secs(15);
-/// Readers ignore the failures of a proxy whose last call seems much older than another's.
+/// Maximum interval between the figures of a proxy with failing calls. It is short, because readers
+/// ignore the failures of a proxy whose last call seems much older than another's.
 const MAX_FAILING_REFRESH: Duration = Duration::from_secs(3);
 /// Time that each proxy of the cluster adds to the interval between figures.
 const REFRESH_PER_PROXY: Duration = Duration::from_millis(5);
@@ -25,10 +26,11 @@ const BATCH_FLOWS: usize = 512;
 pub(super) type Report<K> = (K, ProxyStatus, Option<Traffic>);
 
 struct Entry {
-    /// Without the time of the last acknowledgement, which changes too often to be worth a report.
+    /// The status that was sent, without the time of the last acknowledgement, which changes too
+    /// often to be worth a report.
     status: ProxyStatus,
     states: Option<Vec<(FlowState, Option<Reason>)>>,
-    /// `None` without recent calls.
+    /// Time at which the next figures are due; `None` if the proxy has no recent calls.
     refresh_at: Option<Instant>,
 }
 
@@ -91,7 +93,8 @@ impl<K: Clone + Ord> Sent<K> {
             });
             self.entries.insert(id, entry);
         }
-        // Readers list a withdrawn proxy although the catalog lacks it, so its report is replaced.
+        // Send an empty status for each withdrawn proxy that is gone. Readers list a withdrawn
+        // proxy although the catalog lacks it, so they would keep showing it.
         let withdrawn = previous.into_iter().filter(|(_, it)| it.status.withdrawn.is_some());
         due.extend(withdrawn.map(|(id, _)| (id, ProxyStatus::default(), None)));
         due

@@ -55,7 +55,8 @@ impl Requester {
         let response =
             introduce(self.anonymous_client()?, server, client, &self.id, &csr_pem).await?;
         self.persist(client, ResponseFile::new(&self.id, &response, key)).await;
-        // Loading applies the precedence of an agent token in the operator's files.
+        // Load the whole configuration again, so that an agent token in the operator's files keeps
+        // its precedence over the new one.
         let args = args.clone();
         match spawn_blocking(move || load(&args).ok()).await {
             Ok(Some((config, _))) => self.tokens.set_configured(&config.agent_tokens),
@@ -67,7 +68,8 @@ impl Requester {
         Ok(response.leaf)
     }
 
-    /// Returns `None` if the servers reject the certificate or the token. An outage is an error
+    /// Has the CSR signed with the agent token. Returns `None` if the servers reject the
+    /// certificate or the token, so that the caller uses the intro token. An outage is an error
     /// instead, because each use of the intro token creates another ACL token.
     async fn sign_with_agent_token(&self, csr_pem: String) -> Result<Option<SignedLeaf>, String> {
         let sign = async {
@@ -75,7 +77,8 @@ impl Requester {
                 Ok(leaf) => Ok(Some(leaf)),
                 Err(error) if error.is_denial() => Ok(None),
                 Err(error) => {
-                    // The cause may be a rejection that is still being confirmed.
+                    // Give `wait_for_rejection` time to win: the error may come from a rejected
+                    // certificate that it has yet to confirm.
                     sleep(MIN_RENEWAL_INTERVAL).await;
                     Err(error.to_string())
                 }
@@ -87,7 +90,8 @@ impl Requester {
         }
     }
 
-    /// A full disk must not keep the agent from using its new certificate, so errors are logged.
+    /// Saves the response. Errors are only logged, because a full disk must not keep the agent from
+    /// using its new certificate.
     async fn persist(&self, client: &AutoConfigClient, file: ResponseFile) {
         *self.response.lock() = Some(file.clone());
         let path = client.response_file.clone();

@@ -52,7 +52,8 @@ impl RegistryFiles {
             normalize_names(&self.services, services, |it| ScopedId::from_service(&it.row))?;
         let checks = read_all(&self.checks, StoredCheck::decode, &mut damaged)?;
         let checks = normalize_names(&self.checks, checks, |it| ScopedId::from_check(&it.row))?;
-        // Those releases also wrote the default tenancy, which Consul rejects.
+        // Rewrite the checks that name the default tenancy. Releases before 0.4.0 wrote those
+        // fields, and Consul rejects them.
         let outdated = checks.values().filter(|check| {
             check
                 .definition

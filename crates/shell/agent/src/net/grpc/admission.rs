@@ -28,7 +28,8 @@ impl GrpcCall {
         extensions: &http::Extensions,
     ) -> Result<Self, Status> {
         let client = extensions.get::<GrpcClient>().copied();
-        // Peers reach that endpoint, also through mesh gateways, and need no client certificate.
+        // Reject connections that were served with the peering certificate: peers reach that
+        // endpoint, also through mesh gateways, and need no client certificate.
         let client = client.filter(|client| !client.has_peering_certificate).ok_or_else(|| {
             Status::failed_precondition(format!(
                 "{service} is not served with the peering certificate; set tls.grpc.cert_file in \
@@ -87,7 +88,8 @@ pub fn to_status(error: RpcError) -> Status {
         }
         RpcError::InvalidRequest(_) | RpcError::TooLarge(_) => Code::InvalidArgument,
         RpcError::Rejected(_) | RpcError::Conflict(_) => Code::FailedPrecondition,
-        // `RESOURCE_EXHAUSTED` would move the client, but every server has the same leader.
+        // Rate limits do not map to `RESOURCE_EXHAUSTED`. The client would change servers in vain,
+        // because every server forwards to the same leader.
         RpcError::RateLimited(_)
         | RpcError::RpcRateExceeded
         | RpcError::NoLeader

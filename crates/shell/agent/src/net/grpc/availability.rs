@@ -20,8 +20,8 @@ use server::{Server, ServerStatus};
 use tokio::sync::watch;
 use tonic::Status;
 
-/// Age of the local store at which streams end. It exceeds an election, because a client's backoff
-/// grows with each move.
+/// Age of the local store at which streams end. It is longer than an election, because each change
+/// of servers lengthens a client's backoff.
 const MAX_STORE_AGE: Duration = Duration::from_secs(15);
 const OBSERVATION_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -38,7 +38,7 @@ enum State {
     CatchingUp,
     Serving,
     NoLeader,
-    /// Final: the server is leaving or stopping.
+    /// The server is leaving or stopping. This state is final.
     Withdrawn,
 }
 
@@ -100,7 +100,7 @@ impl Availability {
         self.state().check()
     }
 
-    /// Like [`Self::check`], but passes a server that has lost its leader.
+    /// Like [`Self::check`], but succeeds on a server that has lost its leader.
     pub(crate) fn check_stale(&self) -> Result<(), Status> {
         match self.state() {
             State::NoLeader => Ok(()),
@@ -142,7 +142,7 @@ impl Availability {
 
     fn state(&self) -> State {
         let state = *self.0.state.borrow();
-        // A rejection lengthens the client's backoff, so it must not rest on an old observation.
+        // Observe again before rejecting a client, because each rejection lengthens its backoff.
         if state != State::Serving {
             self.refresh();
         }

@@ -34,7 +34,7 @@ impl JwtCheck {
         let problem = match self {
             Self::UnusableProvider(problem) => problem,
             Self::Intentions(service) => {
-                // With a source, the query needs only `service:read`.
+                // Name a source, so that the query needs only `service:read`.
                 let source = Some(Caller { peer: PeerName::local(), service: service.clone() });
                 let query = CallersQuery { service, source };
                 let options = call.read_options().ok()?.non_blocking();

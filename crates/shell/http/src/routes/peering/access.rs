@@ -30,7 +30,8 @@ impl AccessFields {
         if self.exports.is_empty() && self.callers.is_empty() {
             return Ok(self.dry_run.then(PeerAccess::default));
         }
-        // This endpoint must not make the writes that `block_endpoints` rules out.
+        // Apply `block_endpoints` for config entries and intentions, or this endpoint would bypass
+        // it.
         let blocks = |path: &[u8]| call.api.agent().startup_config().http_access.blocks(path);
         if blocks(b"/v1/config")
             || !self.callers.is_empty() && blocks(b"/v1/connect/intentions/exact")

@@ -84,7 +84,8 @@ fn list(kind: &str, names: impl Iterator<Item = String>) -> Option<String> {
     (!listed.is_empty()).then(|| format!("{kind} {}", listed.join(", ")))
 }
 
-/// Returns an empty result on failure, because a warning must not fail or delay the request.
+/// Runs a stale read, and returns an empty result on failure, because a warning must not fail or
+/// delay the request.
 async fn read<Q: RpcQuery<Output: Default>>(call: &Call, query: &Q) -> Q::Output {
     let response = call.cluster().query(&call.caller, query, ReadOptions::STALE).await;
     response.map(|response| response.result.into_value()).unwrap_or_default()

@@ -33,7 +33,8 @@ fn render_metrics(gauges: &[Gauge], readings: &[Reading], names: &MetricNames) -
         page.write_header(name, "gauge");
         page.write_sample("", &labels.iter().cloned().collect(), value);
     }
-    // `increase` and `rate` miss the first event of a counter that does not start at 0.
+    // Export unused counters as 0, because Prometheus's `increase` and `rate` miss the first event
+    // of a counter that does not start at 0.
     let unused = GROUPS.iter().flat_map(|group| group.metrics).filter(|metric| {
         metric.kind == MetricType::Counter
             && metric.labels.is_empty()

@@ -19,7 +19,8 @@ impl Record {
         let is_overdue = stream.is_some_and(|it| it.ack_key.is_some())
             && now > self.reported_at + REPORT_TIMEOUT;
         if is_overdue {
-            // Earlier successes say nothing about the calls that the proxy fails to report.
+            // Keep only the failing flows, because earlier successes say nothing about the calls
+            // that the proxy has failed to report.
             traffic.flows.retain(|flow| flow.latest.main_reason().is_some());
             traffic.is_truncated = true;
         }

@@ -15,7 +15,8 @@ pub(crate) struct ConfigTrial(Arc<Mutex<()>>);
 impl ConfigTrial {
     pub(super) async fn run(&self, replica: &Replica, command: &Command) -> Result<(), RpcError> {
         let turn = Arc::clone(&self.0).lock_owned().await;
-        // Only under the lease does the store have every write on which the entry may rely.
+        // Skip the trial without the lease, because the store may then lack writes on which the
+        // entry relies.
         let has_lease = replica.consensus().has_lease();
         let store = replica.store();
         if !has_lease || command.since() > store.apply_version() {

@@ -25,7 +25,7 @@ async fn check(replica: &Replica) -> Result<(), RpcError> {
     }
     let commands = rt::run_blocking(move || route_status::check_pending_routes(&store)).await;
     for command in commands.map_err(|error| RpcError::internal(&error))? {
-        // A verdict is outdated only after another write, which wakes this task again.
+        // An outdated verdict needs no retry: the write that outdated it wakes this task again.
         replica.command(command).await?;
     }
     Ok(())

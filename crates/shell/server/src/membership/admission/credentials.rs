@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ServerOptions, acl::AclResolver, replica::Replica};
 
-/// Hexadecimal digits of a token's fingerprint that are sent. The whole of it reads the token.
+/// Number of hexadecimal digits of a token's fingerprint that are sent. The whole fingerprint would
+/// suffice to read the token.
 const HINT_DIGITS: usize = 8;
 /// Limit on the offers of one server, and on the tokens that are tried for one offer.
 const MAX_ATTEMPTS: usize = 16;
@@ -81,7 +82,8 @@ fn is_operator(acl: &AclResolver, token: &Secret<String>) -> bool {
         names: Names::Unnamed,
         tenancy: Tenancy::default(),
     };
-    // The anonymous token's secret is public, and its identity has no token.
+    // Require a token to exclude the anonymous one, whose secret is public and whose identity has
+    // none.
     acl.resolve(&Caller::Client(Some(token.clone())))
         .is_ok_and(|identity| identity.token().is_some() && identity.allows(&permission))
 }

@@ -129,7 +129,8 @@ impl ServerAdmission {
         let is_unguarded =
             |member: &ServerInfo| obstacles.get(&member.raft_id) == Some(&Obstacle::Unguarded);
         let is_open = members.is_empty() || members.iter().any(|(member, _)| is_unguarded(member));
-        // A server of another cluster is never added, and its presence must be reported.
+        // Always tolerate a server of another cluster: it is never added, and its presence must be
+        // reported.
         self.is_foreign(cluster) || is_open && !self.holder.is_enforced()
     }
 
@@ -288,12 +289,14 @@ impl ServerAdmission {
         responses: &Responses,
     ) -> bool {
         let voters = self.replica.consensus().identity().voters.len();
-        // Servers of an older release do not name their cluster here.
+        // Count the non-members of an older release as one rival, because they do not name their
+        // cluster.
         let older = responses.iter().filter(|(address, response)| {
             matches!(response, Err(Failure::OlderRelease))
                 && members.iter().all(|(_, member)| *member != Some(**address))
         });
-        // A server that a recovery has left behind still counts this cluster's voters as its own.
+        // A server that a recovery has left behind is no rival. It is recognized by listing this
+        // cluster's voters as its own.
         let own = self.replica.consensus().identity().voters;
         let is_own = |voter: &ServerInfo| own.iter().any(|it| it.raft_id == voter.raft_id);
         let identities = responses.values().flatten().map(|it| &it.status.identity);
@@ -340,7 +343,7 @@ impl ServerAdmission {
             }
         }
         if !members.is_empty() && self.other_members() != members {
-            // The next round includes the new member.
+            // The members have changed meanwhile, so leave the enforcement to the next round.
             return Ok(());
         }
         grant.secret.is_enforced = true;

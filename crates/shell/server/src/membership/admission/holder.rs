@@ -19,7 +19,8 @@ pub(crate) const CHALLENGE: &str = "admission.challenge";
 /// Method that takes a [`Grant`].
 pub(crate) const GRANT: &str = "admission.grant";
 
-/// Apply version of the first release with admission. A lower limit keeps a downgrade possible.
+/// Apply version of the first release with admission. A lower `max_apply_version` disables
+/// admission, so that a downgrade stays possible.
 const ADMISSION_VERSION: u32 = 7;
 const SECRET_DIGITS: usize = 64;
 
@@ -76,7 +77,8 @@ impl Holder {
                 rt::run_blocking(move || store.load()).await.map_err(|it| it.to_string())??;
         }
         let consensus = holder.replica.consensus();
-        // The secret belongs to a log. Without one, this server may be meant for a new cluster.
+        // Delete a secret whose log is gone, because this server may now be meant for a new
+        // cluster.
         if stored.take_if(|_| consensus.has_new_log() || !consensus.identity().has_log).is_some() {
             holder.save(None).await?;
         }
@@ -169,7 +171,8 @@ impl Holder {
         if inquiry.needs_approval && !is_enforced && self.log.is_due("approval", rt::now()) {
             tracing::warn!("this server is not admitted to the cluster: {}", remedy(address));
         }
-        // Any host can write to an empty log. This server's credentials must not vouch for that.
+        // Make no offers with a log that this process has only just received. Any host can write to
+        // an empty log, and this server's credentials must not vouch for its content.
         let has_unproven_log = identity.has_log && self.replica.consensus().has_new_log();
         let offers =
             if is_enforced || has_unproven_log { Vec::new() } else { challenge.offers(options) };
@@ -189,7 +192,8 @@ impl Holder {
     async fn install(&self, changes: &mut Changes, secret: &ClusterSecret) -> Result<(), RpcError> {
         let starts_enforcing = secret.is_enforced && !self.is_enforced();
         if changes.is_unsaved || starts_enforcing || !self.holds(&secret.value) {
-            // Stays set if the call is cancelled, which leaves the file's content unknown.
+            // Set the flag first, so that it stays set if the call is cancelled and the file's
+            // content is unknown.
             changes.is_unsaved = true;
             self.save(Some(secret.clone())).await.map_err(RpcError::Unavailable)?;
             changes.is_unsaved = false;

@@ -114,7 +114,8 @@ fn removal_cause(peer: &Peer, peers: &[Peer], config: &AutopilotConfig) -> Optio
     let staying = |it: &&Peer| it.is_voter && it.is_healthy && it.presence == Presence::Present;
     let has_enough = peers.iter().filter(staying).count() >= sufficient_voters(config)
         && !PlantedBug::DeadVoterStays.is_planted();
-    // An even number of voters tolerates one more failure without the dead one.
+    // With an even number of voters, removing the dead one lets the cluster tolerate one more
+    // failure.
     let is_even = voters.is_multiple_of(2) && voters > MIN_REDUNDANT_VOTERS;
     let is_removable = peer.is_voter && may_expire(peer, peers, config);
     match peer.presence {

@@ -58,7 +58,8 @@ impl Partition {
         if commit.export_list {
             self.reload(store, name, deliver);
         }
-        // Gateways can change the list and the synthetic proxies of any peer.
+        // Notify every stream, because gateways can change any peer's export list and synthetic
+        // proxies.
         if commit.gateways || commit.proxies {
             for slot in self.slots.values().flatten() {
                 deliver(*slot, &|pending| pending.add_partition_changes(commit));

@@ -20,7 +20,8 @@ impl Pending {
 
     pub(super) const fn add_cluster_changes(&mut self, commit: &Affected) {
         self.affected.roots |= commit.roots;
-        // SNIs and SPIFFE IDs contain the trust domain.
+        // A change of roots also affects the proxies, whose SNIs and SPIFFE IDs contain the trust
+        // domain.
         self.affected.proxies |= commit.roots;
         self.affected.addresses |= commit.addresses;
     }

@@ -30,7 +30,8 @@ use crate::{
 
 /// Maximum number of peerings diagnosed concurrently.
 const MAX_CONCURRENT_PROBES: usize = 32;
-/// Age up to which a peer's reply is reused, so that polling leaves inquiries to traces.
+/// Age up to which a peer's reply is reused, so that a polled diagnosis leaves the peer's rate
+/// limit to traces.
 const MAX_REPLY_AGE: Duration = Duration::from_secs(2);
 
 /// A request to diagnose peerings.
@@ -236,7 +237,8 @@ async fn probe_connection(peerings: &PeeringManager, row: &StoredPeering) -> Con
         ConnectionProbe::Responsive
     } else {
         let mut failures = peerings.streams.dial_failures(id);
-        // The first finding becomes the summary, and a direct dial is only a fallback.
+        // List the failures at local gateways first, because the first finding becomes the summary
+        // and a direct dial is only a fallback.
         let order = dial_order_of(&peerings.replica.store(), row);
         failures.sort_by_key(|failure| {
             !order.iter().any(|it| it.is_local_gateway && it.address == failure.address)

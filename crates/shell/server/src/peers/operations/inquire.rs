@@ -33,7 +33,8 @@ impl InquireOfPeer {
 pub struct DialFromGateways(pub DestinationQuery);
 
 impl DialFromGateways {
-    /// The result names the nodes and addresses of any service to which a chain leads.
+    /// Also requires read access to the catalog, because the result names the nodes and addresses
+    /// of any service to which a chain leads.
     pub(crate) fn required_permissions(&self) -> Required {
         let catalog = catalog_permissions(&self.0.destination.tenancy.partition);
         Required::All(vec![self.0.required_permissions(KeyListPolicy::Disabled), catalog])

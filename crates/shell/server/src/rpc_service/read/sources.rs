@@ -143,7 +143,8 @@ impl Source for QuerySource {
             let patchable = self.sends_deltas.then(|| Patchable::of(result.output())).flatten();
             let (digest, body) = match patchable {
                 Some(output) => {
-                    // If the permissions changed during the read, either set may have filtered it.
+                    // Use the history only if the permissions are unchanged. Otherwise it is
+                    // unknown which set of them has filtered the result.
                     let identity = identify().filter(|later| {
                         earlier_identity.is_some_and(|earlier| {
                             earlier.index() == later.index()
@@ -182,9 +183,10 @@ impl Source for QuerySource {
                     () = watch.changed() => {}
                     () = identity.changed() => {}
                 },
-                // The token became known during the read, which must be repeated to watch it.
+                // The token became known during the read, so return at once: the next read watches
+                // it.
                 None if backend.identify(&caller).is_ok() => {}
-                // Public data is served for an unknown token too.
+                // Watch only the result, because public data is served for an unknown token too.
                 None => watch.changed().await,
             }
         })
