@@ -12,8 +12,8 @@ pub(crate) fn parse_ip(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse::<IpAddr>().ok().map(|ip| ip.to_canonical())
 }
 
-/// Returns `true` for a link-local address, which no diagnosis dials. A peer or a service's token
-/// chooses the address, and on a cloud machine that range holds the metadata service.
+/// Returns `true` for a link-local address. No diagnosis dials one, because a peer or a service's
+/// token can choose the address, and on a cloud machine that range holds the metadata service.
 pub(crate) fn is_link_local(host: &str) -> bool {
     match parse_ip(host) {
         Some(IpAddr::V4(ip)) => ip.is_link_local(),
@@ -50,8 +50,8 @@ impl ServerMachines {
         Self(servers.iter().map(|server| server.node.address.clone()).collect())
     }
 
-    /// Returns `true` if peers dial `instance` at a loopback address, and it is on another machine
-    /// than the servers. The clusters then do not all run on one machine.
+    /// Returns `true` if `instance` has a loopback address but is not on a server's machine. The
+    /// clusters then span several machines, so a peer cannot rely on that address.
     pub(crate) fn is_stray_loopback(&self, instance: &CheckServiceNode) -> bool {
         has_loopback(instance) && self.is_elsewhere(&instance.node.address)
     }
@@ -61,7 +61,8 @@ impl ServerMachines {
     }
 
     /// Returns `true` if `instance` has a loopback address although the clusters span several
-    /// machines. A dialer can also tell that from the peer's server addresses.
+    /// machines, as shown by the instance's node or by the addresses of the peer's servers in
+    /// `row`.
     pub(crate) fn is_misdirected(&self, instance: &CheckServiceNode, row: &StoredPeering) -> bool {
         let is_remote = |it: &Str| it.rsplit_once(':').is_some_and(|it| self.is_elsewhere(it.0));
         let servers = row.dial_addresses();

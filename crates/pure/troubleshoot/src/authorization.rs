@@ -1,7 +1,7 @@
 //! The effect of the intentions on a call, for the trace, the peering doctor and the topology.
 //!
-//! The default policy is an agent's setting, whereas a server reads the intentions. A [`Verdict`]
-//! therefore leaves it open, and [`Verdict::effect`] applies it.
+//! A server reads the intentions, but the default policy is a setting of each agent. A [`Verdict`]
+//! therefore excludes the default policy, and [`Verdict::effect`] applies it later.
 
 use mesh::Rule;
 use model::{
@@ -83,8 +83,8 @@ pub(crate) fn needs_jwt(rule: &Rule) -> bool {
 
 /// Returns `true` if a destination's `rules` admit any service of `peer`.
 pub(crate) fn admits_peer(rules: &[Rule], peer: &PeerName, allows_by_default: bool) -> bool {
-    // The peer's services are not known here. The candidates are the sources that a rule admits,
-    // which a rule of higher precedence may still deny, and one that no rule names.
+    // The peer's services are not known here, so test each source that a rule admits (a rule of
+    // higher precedence may still deny it), and one source that no rule names.
     let named = rules
         .iter()
         .filter(|it| {

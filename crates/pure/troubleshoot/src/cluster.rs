@@ -67,7 +67,7 @@ pub struct ClusterReport {
     /// Number of voters that can fail without loss of quorum; `None` without a leader.
     pub failure_tolerance: Option<usize>,
     pub servers: Vec<ServerSummary>,
-    /// Agents that have left. They are not findings, or a cluster that scales down would warn.
+    /// Agents that have left. They cause no finding, because scaling down is not a problem.
     pub left: Vec<String>,
     /// The problems, most severe first.
     pub findings: Vec<Finding>,

@@ -52,7 +52,8 @@ impl Filters {
     }
 }
 
-/// A protective extension that cannot be applied refuses every call.
+/// Returns `true` if the extension can refuse calls: it adds a filter, or it is protective and
+/// cannot be applied, in which case every call is refused.
 fn can_refuse(extension: &EnvoyExtension) -> bool {
     match extension.actions() {
         Ok(parsed) => parsed.actions.iter().any(|it| matches!(it.change, Change::Filter(_))),

@@ -22,7 +22,8 @@ pub fn proxy_traffic(
     proxy: &CheckServiceNode,
 ) -> Option<Traffic> {
     let mut traffic = leader.proxy_traffic(proxy)?;
-    // Any service's token can register a mesh gateway, but only an authorized one gets calls.
+    // Discard the flows of an unauthorized mesh gateway. Any service's token can register one, but
+    // it gets no calls.
     if proxy.service.kind == ServiceKind::MeshGateway {
         let authorized = reader.mesh_gateways(&proxy.service.partition);
         if !authorized.iter().any(|it| {
@@ -40,7 +41,8 @@ pub fn proxy_traffic(
         let FlowKey { direction, source, destination } = &flow.key;
         let is_visible = source.iter().chain(destination).all(|end| may_read(reader, end));
         reader.mark_filtered(!is_visible);
-        // Any other next hop can be any instance or gateway, which the proxy's text may name too.
+        // The error's endpoint and text may name any instance or gateway, so they require read
+        // access to the whole catalog, unless the next hop is the sidecar's own application.
         let ends_at_application =
             *direction == Direction::Inbound && proxy.service.kind == ServiceKind::ConnectProxy;
         if let Some(error) = flow.last_error.as_mut().filter(|_| !ends_at_application) {

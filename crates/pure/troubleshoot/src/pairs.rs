@@ -65,7 +65,8 @@ impl PairFlows {
             let row = &proxy.service;
             let traffic = proxy_traffic(reader, leader, &proxy);
             this.proxies += 1;
-            // The calls of a proxy that has stopped fail without being counted.
+            // Count a disconnected proxy as not reporting, because calls through a stopped proxy
+            // fail without being counted.
             let is_gone = leader.proxy_status(&proxy).is_some_and(|it| !it.status.connected);
             if is_gone || traffic.as_ref().is_none_or(|it| it.is_truncated) {
                 let name = if row.kind.is_gateway() {
@@ -105,8 +106,9 @@ impl PairFlows {
         this
     }
 
-    /// A source names the start of a discovery chain, and a sidecar its own service. Moves the
-    /// flows of the latter to the pair that the source reports.
+    /// Moves the flows of each chain's targets to the pair that the source reports. A source
+    /// reports a call under the service at the start of the discovery chain, whereas the
+    /// destination's sidecar reports it under its own service.
     fn follow_chains(&mut self, reader: &Reader<'_>, datacenter: &Str) {
         let starts = self
             .flows
@@ -200,8 +202,8 @@ pub struct TrafficQuery {
     pub partition: Str,
     /// The agent's datacenter, which the store does not record.
     pub datacenter: Str,
-    /// Each of these selects the pairs with such an end, unless it is empty. A service is given by
-    /// its name alone, or as the result formats it.
+    /// The first of five filters, each of which selects the pairs that have a matching end. An
+    /// empty filter selects all. A service is given by its name alone, or as the result formats it.
     pub namespace: Str,
     pub service: Str,
     pub source: Str,
@@ -227,7 +229,8 @@ pub struct TrafficList {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct PairTraffic {
-    /// As `consul troubleshoot call` takes it. `None` if the proxy did not learn the caller.
+    /// The caller, in the form that `consul troubleshoot call` accepts. `None` if the proxy did not
+    /// identify it.
     pub source: Option<String>,
     /// `None` for calls that matched no service.
     pub destination: Option<String>,
@@ -253,7 +256,7 @@ pub struct PairTraffic {
 impl PairTraffic {
     /// Returns `None` for a pair without calls.
     fn new((source, destination): &Pair, found: Assessment) -> Option<Self> {
-        // A port scan also fails its handshake, or matches no service.
+        // Such failures without a known source may come from a port scan and not from real calls.
         let may_be_no_call = source.is_none()
             && found.status() == Status::Broken
             && found
@@ -313,7 +316,8 @@ impl Query for TrafficQuery {
                 (pair, assess_pair(reader, leader, &all, pair, &mut pairs_without_peer_reply))
             })
             .collect();
-        // The failed calls of unknown sources are probably those that a source reports.
+        // Omit a destination's failures from unknown sources if a known source reports failed calls
+        // to it, because they are probably the same calls.
         let explained: BTreeSet<_> = found
             .iter()
             .filter(|(_, it)| it.recent.failed() > 0)
@@ -354,7 +358,7 @@ impl Query for TrafficQuery {
     }
 }
 
-/// Includes what a peer has said about failed calls to its service.
+/// Assesses a pair's calls, including a peer's cached report if the destination is in a peer.
 fn assess_pair(
     reader: &Reader<'_>,
     leader: &dyn LeaderView,
@@ -363,7 +367,8 @@ fn assess_pair(
     without_reply: &mut u32,
 ) -> Assessment {
     let own = assess(all.of(pair));
-    // A proxy that relays bytes does not see every failure behind it.
+    // A TCP proxy does not see every failure at later hops, so its calls may fail even if it
+    // reports none.
     let may_fail = own.cause.is_some() || !own.is_http;
     let (Some(source), Some(destination), true) = (&pair.0, &pair.1, may_fail) else {
         return own;

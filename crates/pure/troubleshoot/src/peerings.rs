@@ -90,8 +90,8 @@ pub struct Observations {
 struct Findings {
     /// Findings that decide the verdict, unless they are informational.
     conclusive: Vec<Finding>,
-    /// These also occur in systems that work as intended. Scripts depend on the verdict, so they
-    /// never change it, but they change the [`label`] and appear in the summary.
+    /// Findings that also occur in systems that work as intended. They change the [`label`] and
+    /// appear in the summary, but never change the verdict, because scripts depend on it.
     inconclusive: Vec<Finding>,
 }
 
@@ -147,7 +147,8 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         let breaks_dns = is_dns_denied && observed.is_dns_required;
         found.conclusive.extend(breaks_dns.then_some(Finding::DnsTokenDenied));
         delivery::add_findings(&reader, input, &mut found);
-        // A gateway may retry at another instance, so only failed calls change the verdict.
+        // A failed test connection is inconclusive, because a gateway may retry at another
+        // instance. Only failed calls change the verdict.
         found.inconclusive.extend(observed.unreachable_exports.clone());
         calls = calls::add_findings(&reader, input, &mut found);
         if found.conclusive.iter().all(is_informational) { Verdict::Ok } else { Verdict::Impaired }
@@ -172,7 +173,8 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         exported: &exported,
     };
     let Report { mut summary, mut details, steps } = report::render(verdict, &found, &context);
-    // The details of a peering without findings are printed only on request.
+    // Put the caveat in the summary, because the details of a peering without findings are printed
+    // only on request.
     if verdict == Verdict::Ok
         && found.inconclusive.is_empty()
         && let Some(caveat) = calls.as_ref().and_then(|it| it.caveat)
@@ -205,7 +207,8 @@ struct ReportContext<'a> {
     remote_partition: &'a str,
     local_name: &'a str,
     is_dialer: bool,
-    /// `true` if the peer is connected and sends no proofs, so it lacks Proconsul's commands too.
+    /// `true` if the peer is connected but sends no proofs. It then runs Consul, and must not be
+    /// advised to use Proconsul's commands.
     is_peer_consul: bool,
     is_dns_denied: bool,
     broken_for_ms: Option<u64>,

@@ -56,7 +56,7 @@ pub fn import_hop(
     let subject = format!("the import quota for {peer}");
     let finding = hop(live.import_quota.as_deref()?, &subject, service, Some(has_instances))?;
     let mut finding = refer_to_doctor(finding, peer, service);
-    // This hop replaces that of the peering, and must not hide another problem of the stream.
+    // This finding replaces the peering's own hop, so include any other error of the stream.
     if live.trouble != live.quota_trouble() {
         finding.details.extend(live.trouble.iter().map(|error| format!("Last error: {error}")));
     }
@@ -66,7 +66,8 @@ pub fn import_hop(
 /// Returns the hop of a call from `peer` to the local `service`, if the peer's quota may affect it.
 pub fn export_hop(live: &LiveStatus, peer: &str, service: &Service) -> Option<Finding> {
     let quota = live.export_quota.as_deref()?;
-    // The peer does not report which instances it has, unless it has none at all.
+    // The peer reports only its total of imported instances, so whether it has any of this service
+    // is known only if that total is zero.
     let has_instances = (quota.usage.instances == 0).then_some(false);
     let finding = hop(quota, &format!("the import quota of {peer}"), service, has_instances)?;
     Some(refer_to_doctor(finding, peer, service))

@@ -18,7 +18,8 @@ use crate::report::Status;
 /// Maximum difference between the ages that two proxies report for the same call.
 const MAX_SKEW: Duration = Duration::from_secs(5);
 
-/// Number of calls from which one proxy's failures count apart from the sum.
+/// Minimum number of failed calls for one proxy to mark the hop as failing although the other
+/// proxies' calls succeed.
 const MIN_CALLS: u64 = 3;
 
 /// The position of a proxy on the path of a call.
@@ -81,14 +82,16 @@ pub fn assess<'f>(flows: impl IntoIterator<Item = (Hop, &'f Flow)>) -> Assessmen
         cause = first.cause().and(cause);
     }
     let mut state = first.state();
-    // Failures long after the first hop's last call come from probes, or from calls that hang.
+    // Ignore a later hop whose last call is far in time from the first hop's, because it has seen
+    // only probes. Newer canceled calls do count, because they may be calls that hang.
     let is_relevant = |Sum { total, .. }: &&Sum<'_>| {
         total.last_call_age.abs_diff(age) <= MAX_SKEW
             || (total.last_call_age < age && total.latest.failed_for(Reason::Canceled) > 0)
     };
     for sum in later.iter().filter(is_relevant) {
-        // A proxy that relays bytes cannot see that the call failed behind it. One that reads the
-        // responses can, so it must have retried.
+        // If the first hop is a TCP proxy, it cannot see a later failure, so the call may be
+        // failing. An HTTP proxy would see it, so it must have retried: at worst the call is
+        // degraded.
         let limit = if first.total.is_http { FlowState::Degraded } else { FlowState::Failing };
         if sum.state().min(limit) > state && !sum.has_only_error_responses() {
             state = sum.state().min(limit);
@@ -230,7 +233,7 @@ impl Cause {
     fn may_follow_from(self, reason: Reason) -> bool {
         use Reason::{CallerTls, ConnectFailed, ConnectTimeout, ConnectionLimit, Denied};
         match self.reason {
-            // A rejection comes at once, so no caller waits for it.
+            // A caller cancels only after waiting, so an immediate rejection cannot be the cause.
             Reason::Canceled => matches!(
                 reason,
                 Reason::Canceled
@@ -244,7 +247,8 @@ impl Cause {
             Reason::Reset | Reason::Protocol | Reason::Other => {
                 !matches!(reason, Reason::Canceled | Reason::Application)
             }
-            // Envoy dials the next hop of a TCP service before the caller's handshake ends.
+            // Envoy dials the next hop of a TCP service before the caller's handshake ends, so a
+            // failure there can look like a failed handshake or connection.
             Reason::Tls | ConnectFailed => matches!(
                 reason,
                 CallerTls
@@ -288,8 +292,8 @@ struct Sum<'f> {
 impl<'f> Sum<'f> {
     fn of(flows: impl Iterator<Item = &'f Seen<'f>> + Clone) -> Option<Self> {
         let newest = flows.clone().min_by_key(|it| it.flow.last_call_age)?;
-        // An instance that no longer gets calls says nothing about the next one, whereas a caller
-        // that has paused will call again.
+        // Count only the flows with recent calls. An instance that no longer gets calls does not
+        // predict the next call, but a paused caller will call again, so it counts for longer.
         let floor = if newest.hop == Hop::Source { CURRENT_AGE } else { Duration::ZERO };
         let max_age = newest.flow.last_call_age.saturating_add(MAX_SKEW).max(floor);
         let errors = flows.clone().filter_map(|it| it.flow.last_error.as_ref());
@@ -325,7 +329,8 @@ impl<'f> Sum<'f> {
             _ if self.hop == Hop::Source && self.current.iter().any(is_cut_off) => {
                 FlowState::Failing
             }
-            // Callers also give up for reasons of their own, and such calls are reported late.
+            // A few canceled calls are not a failing hop, because callers also cancel for their own
+            // reasons, and such calls are reported late.
             FlowState::Failing if canceled == latest.failed() && canceled <= latest.calls / 4 => {
                 FlowState::Degraded
             }
@@ -334,7 +339,7 @@ impl<'f> Sum<'f> {
     }
 
     fn cause(&self) -> Option<Cause> {
-        // The mesh's failures come first if they alone make the flow fail.
+        // Ignore the application's errors if the mesh's own failures are enough to fail the flow.
         let blames_mesh = self.total.state() > FlowState::ApplicationErrors;
         let failures = self.total.latest.failures.iter().filter(|(_, count)| **count > 0);
         let failures = failures.filter(|(it, _)| !blames_mesh || **it != Reason::Application);
@@ -358,10 +363,12 @@ impl<'f> Sum<'f> {
         let Flow { recent, latest, .. } = &mut self.total;
         for (own, theirs) in [(recent, &destination.recent), (latest, &destination.latest)] {
             let Some(mut count) = own.failures.remove(&Reason::ErrorResponse) else { continue };
-            // The destination counts the application's own 4xx responses as successes.
+            // Do not count the application's own 4xx responses as failures, because the
+            // destination's proxy counts them as successes.
             if status.is_some_and(is_client_error) && theirs.client_errors > 0 {
                 let scaled = |it: u64| it.saturating_mul(own.calls).div_ceil(theirs.calls.max(1));
-                // The two periods differ, so the shares agree only roughly.
+                // Allow twice the destination's share, because the two proxies report different
+                // periods.
                 let plausible = scaled(theirs.client_errors).saturating_mul(2);
                 let ordinary = count.saturating_sub(scaled(theirs.failed())).min(plausible);
                 own.client_errors = own.client_errors.saturating_add(ordinary);
@@ -382,7 +389,8 @@ fn root_cause(mut cause: Cause, age: Duration, all: &[Seen<'_>]) -> Cause {
         let failures = flows.filter(|it| may_explain(it.flow, age)).flat_map(|seen| {
             seen.flow.latest.failures.iter().map(move |(reason, count)| (seen, *reason, *count))
         });
-        // A proxy that sends a response has completed the handshake, and so knows the caller.
+        // An error response can come only from a proxy that has completed the handshake, so ignore
+        // the flows without a known source.
         let needs_identity = cause.reason == Reason::ErrorResponse;
         let found = failures
             .filter(|(seen, ..)| seen.is_identified() || !needs_identity)

@@ -75,7 +75,8 @@ impl Client {
         if self.has_token() {
             return is_filtered.then_some("ACLs hide results that this token may not read.");
         }
-        // The anonymous token is never told that a result was filtered.
+        // Warn whenever the default policy is deny, because the response to an anonymous request
+        // does not say that it was filtered.
         (is_filtered || response.header("x-consul-default-acl-policy") == Some("deny")).then_some(
             "No ACL token was sent, so ACLs may hide the results; set CONSUL_HTTP_TOKEN or use \
              -token-file.",

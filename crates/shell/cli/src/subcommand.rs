@@ -22,7 +22,8 @@ use syntax::flags::FlagError;
 pub(crate) enum PositionalArgs {
     /// Positional arguments are passed to the subcommand.
     Accepted,
-    /// Like `Accepted`, but flags may also follow them. Consul's commands do not allow that.
+    /// Like `Accepted`, but flags may also follow the arguments, which Consul's commands do not
+    /// allow.
     Interspersed,
     /// Positional arguments are ignored, as in Consul, but a warning is printed to stderr.
     Ignored,

@@ -82,8 +82,8 @@ impl Dials<'_> {
         stuck.filter(|_| self.is_local_gateway).map(|(address, _)| address)
     }
 
-    /// Reports a handshake that stalls behind a local gateway that responds. These are the direct
-    /// dials to the gateway's next hops, of which `frozen` does not react at all.
+    /// Reports a handshake that stalls although the local mesh gateway responds. `self` holds the
+    /// direct dials to the gateway's next hops, and `frozen` is a hop that does not react at all.
     pub fn behind_gateway(&self, frozen: Option<&HostPort>) -> Verdict {
         let target = self.target;
         let all = |test: fn(&Outcome) -> bool| {

@@ -24,8 +24,8 @@ pub enum DnsAccess {
     UnknownToken,
 }
 
-/// Evaluates the DNS token of the agent on `node`. A transparent proxy may also be called by
-/// another address, so without `is_required` a fault is only a warning.
+/// Evaluates the DNS token of the agent on `node`. A fault is only a warning unless DNS
+/// `is_required`, because an application behind a transparent proxy may call without using DNS.
 pub fn token(target: &Target, node: &str, access: DnsAccess, is_required: bool) -> Finding {
     let subject = format!("the DNS token of node {node}");
     let summary = match access {

@@ -38,7 +38,7 @@ pub struct Circumstances {
     pub instances: Vec<CheckServiceNode>,
     /// The local mesh gateways.
     pub gateways: Vec<CheckServiceNode>,
-    /// The findings about those of the gateways whose status shows a cause.
+    /// Findings about the gateways whose proxy status shows the cause of their failure.
     pub gateway_faults: Vec<Finding>,
     /// The destination's resolver, splitter and router, if it has healthy endpoints of its own.
     pub entries: Vec<Arc<ConfigEntry>>,
@@ -97,7 +97,7 @@ pub fn usable(member: &Member, endpoints: &Endpoints) -> Finding {
     }
 }
 
-/// Reports the endpoints that get the calls of a cluster that prefers those near the caller.
+/// Reports how near to the caller the endpoints in use are, if the cluster routes by locality.
 pub fn locality(member: &Member, found: &Endpoints) -> Option<Finding> {
     let own = member.cluster.preferred_locality.as_ref()?;
     let used = found.endpoints.nearest(own)?;

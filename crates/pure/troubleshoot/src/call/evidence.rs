@@ -20,7 +20,7 @@ use crate::{
     traffic::{Assessment, Cause, Hop, assess},
 };
 
-/// Age of the last failure beyond which a probe that succeeds suggests a repair.
+/// Time since the last failure after which a successful probe suggests that the fault was fixed.
 const REPAIR_AGE: Duration = Duration::from_secs(5);
 /// Findings that name a possible cause, each with the reasons that confirm it.
 const SUSPICIONS: [(&str, &[Reason]); 9] = [
@@ -39,7 +39,8 @@ const SUSPICIONS: [(&str, &[Reason]); 9] = [
 pub struct Evidence {
     /// The flows of the source's proxies, each with a description of its proxy.
     pub outbound: Vec<(Flow, String)>,
-    /// The flows of the local mesh gateways to the destination, likewise.
+    /// The flows from the local mesh gateways to the destination, each with a description of its
+    /// gateway.
     pub local_gateways: Vec<(Flow, String)>,
     /// The calls to a gateway that matched no service.
     pub unrouted: Vec<Flow>,
@@ -58,7 +59,8 @@ pub struct Evidence {
     pub settings: Settings,
 }
 
-/// Returns `true` if a mesh gateway could not pass calls on. Its other failures are effects.
+/// Returns `true` if a mesh gateway could not forward the calls of `flow`. A gateway's other
+/// failures are only effects of a fault at another hop.
 pub fn is_not_forwarded(flow: &Flow) -> bool {
     matches!(
         flow.latest.main_reason(),
@@ -83,7 +85,8 @@ fn hop_of(finding: &Finding) -> &str {
 impl Evidence {
     pub fn assess(&self) -> Assessment {
         let seen = assess(self.flows());
-        // The connections that only later proxies saw are the probes of traces.
+        // Ignore connections that the source's proxies did not report, because they are probably
+        // the probes of traces and not real calls.
         let is_source_idle = self.listener.is_some()
             && self.unreported.is_empty()
             && seen.measured_at != Some(Hop::Source);
@@ -137,7 +140,8 @@ impl Evidence {
     pub fn conclude(&self, request: &CallRequest, mut findings: Vec<Finding>) -> Vec<Finding> {
         let seen = self.assess();
         let is_explained = seen.status() == Status::Broken && !seen.cause.is_some_and(is_effect);
-        // Callers that give up are one more effect of a stalled handshake.
+        // A canceled call does not explain a stalled handshake, because callers cancel as a result
+        // of the stall.
         let is_behind = |cause: Cause| cause.hop != Hop::Source && cause.reason != Reason::Canceled;
         if is_explained && seen.cause.is_some_and(is_behind) {
             findings.pop_if(|last| is_unexplained(last));
@@ -163,7 +167,8 @@ impl Evidence {
                 self.client_errors(&seen).unwrap_or_else(|| self.without_failure(request, &seen))
             }
         };
-        // Failures that this trace has disproved settle nothing about the unchecked hops.
+        // Drop the suspected causes once the observed calls show the real one. Keep them if this
+        // trace has disproved the failures, in which case the verdict is not broken.
         if let Some(cause) = seen.cause.filter(|_| is_explained && verdict.is_broken()) {
             findings.retain(|finding| {
                 let suspicion = SUSPICIONS.iter().find(|(code, _)| *code == finding.code);
@@ -176,7 +181,8 @@ impl Evidence {
         let mut added = Vec::from_iter(self.unreported());
         added.extend(self.unrouted(&seen));
         match self.exchange.as_ref().map(|it| it.finding(&self.settings)) {
-            // One request among many that succeed is enough, because the operator asked for it.
+            // The operator asked for this request, so its failure breaks the verdict even if most
+            // other calls succeed.
             Some(sent) if sent.is_broken() && seen.cause.is_some() && seen.is_now() => {
                 verdict.status = Status::Broken;
                 verdict.details.insert(0, format!("{}.", sent.summary));
@@ -191,7 +197,8 @@ impl Evidence {
         findings
     }
 
-    /// Reports the network of the other machines, if current calls of each proxy have crossed it.
+    /// Reports the network from the source's proxies on other machines as OK, if the current calls
+    /// of each of those proxies succeed.
     fn remote_network(&self) -> Option<Finding> {
         let has_succeeded = |proxy: &String| {
             self.outbound.iter().any(|(flow, name)| {
@@ -209,7 +216,8 @@ impl Evidence {
         self.remote.iter().all(has_succeeded).then(|| Finding::ok("reach", summary))
     }
 
-    /// Compares a broken hop with the calls.
+    /// Adjusts the finding of a broken hop to the observed calls. Its status becomes unknown if
+    /// they succeed although they pass through that hop.
     fn revise(&self, broken: &mut Finding, seen: &Assessment) {
         let tls = self.settings.find(TLS_KEYS);
         let is_negotiation = ["ProtocolVersion", "HandshakeFailure", "incompatible"]
@@ -222,7 +230,8 @@ impl Evidence {
             broken.details = tls;
             broken.details.push(TLS_ADVICE.to_owned());
         }
-        // A call that does not reach the source's proxy leaves no evidence.
+        // Successful calls cannot disprove a fault at these hops, because a call that fails before
+        // it reaches the source's proxy is not counted.
         let is_observable = !matches!(hop_of(broken), "source" | "proxy" | "upstream" | "dns");
         let has_failed = self.exchange.as_ref().is_some_and(Exchange::has_failed);
         if seen.is_succeeding_now() && is_observable && !has_failed {
@@ -262,7 +271,8 @@ impl Evidence {
             finding.details.extend(self.settings.find(REWRITE_KEYS));
         }
         let is_old = seen.last_call_age.is_some_and(|age| age > REPAIR_AGE);
-        // A caller that retries until its destination has started leaves such a mixture.
+        // A mix of failures and successes may come from a caller that retried until its destination
+        // had started.
         let has_successes = seen.latest.failed() < seen.latest.calls;
         if (is_old || has_successes) && self.is_disproved(cause, earlier) {
             finding.status = if finding.is_broken() && !has_successes {
@@ -294,7 +304,7 @@ impl Evidence {
             && self.outbound.iter().all(|(flow, _)| is_past(flow))
     }
 
-    /// Returns `true` if an earlier hop has just tested what `cause` says to fail.
+    /// Returns `true` if this trace has just passed the hop at which `cause` says that calls fail.
     fn is_disproved(&self, cause: Cause, earlier: &[Finding]) -> bool {
         let hop = match (cause.hop, cause.reason) {
             (Hop::Source, Reason::NoHealthyEndpoint)
@@ -376,7 +386,8 @@ impl Evidence {
     fn unrouted(&self, routed: &Assessment) -> Option<Finding> {
         let seen = assess(self.unrouted.iter().map(|flow| (Hop::Source, flow)));
         let cause = seen.cause.filter(|_| seen.state == FlowState::Failing)?;
-        // Any client can send a gateway such calls, so they matter only in place of routed ones.
+        // Any client can send a gateway calls that match no route, so report them only if no routed
+        // call is current or more recent.
         if routed.is_now() || routed.last_call_age.is_some_and(|it| Some(it) < seen.last_call_age) {
             return None;
         }
@@ -385,12 +396,13 @@ impl Evidence {
     }
 }
 
-/// Returns `true` if `cause` is only what the source's proxy sees of a failure behind it.
+/// Returns `true` if `cause` is only a symptom, at the source's proxy, of a failure at a later hop.
 fn is_effect(cause: Cause) -> bool {
     cause.hop == Hop::Source && matches!(cause.reason, Reason::ErrorResponse | Reason::Reset)
 }
 
-/// Makes a sidecar's suspect `bind_address` the cause, once a connection to a sidecar has failed.
+/// Replaces a mesh gateway's failure to reach a sidecar with the finding about a sidecar's
+/// `bind_address`, if there is one. That finding was only a suspicion, and the failure confirms it.
 fn confirm_bind_address(findings: &mut Vec<Finding>) {
     let is_effect = |it: &mut Finding| it.is_broken() && it.code == "gateway.cannot-reach";
     if let Some(position) = findings.iter().position(|it| it.code == "sidecar.bind-address")

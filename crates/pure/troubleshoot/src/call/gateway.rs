@@ -48,7 +48,8 @@ pub fn probe_address(
     })
 }
 
-/// Removes what only the chain's `service-router` leads to, because an API gateway skips it.
+/// Removes the nodes and targets that only the routes of a `service-router` lead to, because an API
+/// gateway ignores that router.
 pub fn without_router(mut chain: Chain) -> Chain {
     let mut pending = vec![chain.start_node.clone()];
     let mut unused = std::mem::take(&mut chain.nodes);
@@ -134,7 +135,8 @@ impl GatewayFacts<'_> {
         }
         let finding = Finding::ok("upstream", format!("gateway {source} routes to {destination}"));
         let finding = with_lines(finding, ways);
-        // A gateway cannot override a backend's protocol, so none is named for comparison.
+        // Report the protocol as TCP, so that `protocol_conflict` finds none: a gateway cannot
+        // override the protocol of a backend.
         Some(Found {
             finding,
             conditions,
@@ -187,7 +189,8 @@ impl GatewayFacts<'_> {
         let mut has_any = false;
         let resolve = |name| Branch::new(self.plan, name, String::new(), self.known);
         for mut branch in clusters.into_iter().filter_map(resolve) {
-            // Calls for the destination also take its failover.
+            // Keep the failover members if the primary member serves the destination. Otherwise
+            // keep only the members that serve the destination itself.
             let primary = branch.members.first();
             if !primary.is_some_and(|first| self.known.iter().any(|it| first.is_for(it))) {
                 branch.members.retain(|member| member.is_for(self.destination));

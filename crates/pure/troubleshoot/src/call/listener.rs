@@ -20,7 +20,8 @@ pub struct Entrance {
 }
 
 impl Entrance {
-    /// `domain` is that of a virtual host, and may have wildcards.
+    /// Describes the entrance through `listener`. `domain` is the domain of a virtual host, and may
+    /// have wildcards.
     pub(super) fn new(listener: &Listener, chain: &FilterChain, domain: &str) -> Self {
         Self {
             address: listener.address.clone(),
@@ -74,8 +75,9 @@ pub fn missing_socket(path: &str) -> Finding {
         .detail("Restart the sidecar to create it again, unless it has a file system of its own.")
 }
 
-/// Reports a listener that shares its address through `SO_REUSEPORT`. A proxy opens the same number
-/// of `sockets` for each of its listeners, so any beyond those of its `public_port` are another's.
+/// Reports a listener that shares its address with another process through `SO_REUSEPORT`. A proxy
+/// opens the same number of sockets for each listener, so if more `sockets` listen on `bound` than
+/// on its `public_port`, the extra ones belong to another process.
 pub fn shared(bound: SocketAddr, public_port: u16, sockets: &[SocketAddr]) -> Option<Finding> {
     let own = sockets.iter().filter(|it| it.port() == public_port).count();
     (own > 0 && sockets.iter().filter(|it| **it == bound).count() > own).then(|| {

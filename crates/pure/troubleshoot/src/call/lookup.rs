@@ -55,7 +55,8 @@ pub struct Lookup<'l> {
     /// `dns_config.only_passing`.
     pub only_passing: bool,
     pub instances: &'l [CheckServiceNode],
-    /// Unset if the DNS token may see addresses that the token of the trace may not.
+    /// `false` if the answer's addresses must be withheld, because the DNS token may see addresses
+    /// that the trace's token may not.
     pub shows_addresses: bool,
 }
 
@@ -80,7 +81,7 @@ impl Lookup<'_> {
             }
         };
         let records = [&aliases[..], &addresses[..]].concat();
-        // The answer for a name with a dot is about another service.
+        // DNS splits a name at its dots, so the records for such a name belong to another service.
         let has_dot = self.target.service.name.contains('.');
         let result = match code {
             NO_ERROR if records.is_empty() => "no address".to_owned(),

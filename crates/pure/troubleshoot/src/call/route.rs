@@ -155,7 +155,8 @@ pub fn only_target<'t>(
     ))
 }
 
-/// Reports an unusable failover member: one that proxies skip now, or a standby.
+/// Reports a failover member that cannot be called: either a preferred member that proxies skip
+/// now, or a standby that they could not fail over to.
 pub fn failover_warning(member: &Member, active: &Member, is_standby: bool, why: &str) -> Finding {
     let member = &member.cluster.description;
     let active = &active.cluster.description;

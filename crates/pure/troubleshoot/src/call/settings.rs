@@ -11,7 +11,7 @@ const MAX_LISTED: usize = 6;
 /// The documents that configure the caller's side of a path, as far as the token may read them.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
-    /// Each with the name under which an operator finds it.
+    /// The config entries and registrations as JSON, each with the name that is shown for it.
     documents: Vec<(String, Value)>,
 }
 
@@ -34,7 +34,8 @@ impl Settings {
         for mut entry in entries.iter().filter_map(|it| serde_json::to_value(&**it).ok()) {
             let name = format!("{}/{}", text(&entry, "Kind"), text(&entry, "Name"));
             let name = if name == "mesh/" { "The mesh entry".to_owned() } else { name };
-            // `UpstreamConfig` is about a service's own calls, and the rest about calls to it.
+            // `UpstreamConfig` applies to a service's outbound calls, and the other fields to its
+            // inbound calls. Keep the former only for the caller, and the latter for the rest.
             let is_caller =
                 text(&entry, "Kind") == "service-defaults" && !is_destination(text(&entry, "Name"));
             if let Some(fields) = entry.as_object_mut() {

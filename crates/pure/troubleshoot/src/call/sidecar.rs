@@ -93,8 +93,8 @@ impl SidecarFacts<'_> {
 
     fn adapt(&self, finding: &mut Finding) {
         match finding.code.as_str() {
-            // The gateway's token may see less than that of the trace, whose plan then has a route
-            // that the gateway lacks.
+            // The trace's token may see more than the gateway's, so the trace may have planned a
+            // route that the gateway lacks. The warning is therefore inconclusive.
             "proxy.closed" | "proxy.unsupported"
                 if self.is_gateway() && finding.status == Status::Warning =>
             {
@@ -128,7 +128,8 @@ impl SidecarFacts<'_> {
             ),
             "proxy.token-rejected" => {
                 self.downgrade_if_running(finding);
-                // A dataplane logs in, and a gateway needs more than a service identity.
+                // Suggest a new service token only for an agent's sidecar. A dataplane gets its
+                // token by logging in, and a gateway needs more than a service identity.
                 if finding.commands.is_empty()
                     && !self.is_gateway()
                     && self.status.is_none_or(|it| it.server.is_none())

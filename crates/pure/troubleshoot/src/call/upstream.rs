@@ -56,7 +56,8 @@ pub struct Found {
     pub protocol: Protocol,
     /// `None` for a transparent proxy.
     pub entrance: Option<Entrance>,
-    /// The name under which the proxy counts the calls, unless that also covers other services.
+    /// The upstream under which the proxy counts these calls. `None` if that count includes calls
+    /// to other services.
     pub upstream: Option<Target>,
 }
 
@@ -84,7 +85,8 @@ impl Found {
         let last = status.last_rejection.iter().map(|rejection| &rejection.message);
         let message = status.problem.iter().chain(last).find(names_listener)?;
         let cause = Cause::of_rejection(message);
-        // Envoy does not start without its access log, so it has rejected a later change.
+        // Envoy does not start if it cannot open its access log. It has therefore rejected a later
+        // change, and the previous listener may still work.
         let finding = if cause == Cause::AccessLogPath {
             let summary = format!("the sidecar's listener on {address} is outdated or missing");
             Finding::unknown("upstream.rejected", summary)

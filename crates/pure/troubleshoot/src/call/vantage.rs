@@ -35,7 +35,7 @@ impl Vantage<'_> {
     }
 
     /// Reports those of the source's `nodes` whose network this agent cannot test. `agentless`
-    /// lists nodes on which the command is known not to be available.
+    /// lists the nodes without an agent, on which the operator cannot repeat the trace.
     pub fn untested<'n>(
         self,
         request: &CallRequest,

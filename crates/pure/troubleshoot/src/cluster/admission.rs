@@ -10,7 +10,8 @@ use crate::report::Finding;
 
 const WRONG_KEY: &str =
     "Set encrypt to the pool's key, delete serf/local.keyring in its data_dir, and restart it.";
-/// A server answers gossip before it has loaded its data and serves RPC.
+/// Remedy for a server that responds to gossip but not to RPC. It mentions startup, because a
+/// server gossips while it is still loading its data.
 const PORT_BLOCKED: &str = "Unless the server is still starting, the RPC port (ports.server, 8300) \
                             is blocked. Allow TCP connections to it in the firewalls on the way.";
 const NO_CERTIFICATE: &str = "It has no certificate from auto_encrypt yet, which needs a leader. It \
@@ -21,7 +22,8 @@ const NO_CERTIFICATE: &str = "It has no certificate from auto_encrypt yet, which
 pub struct AdmissionErrors {
     pub join: Option<String>,
     pub auto_encrypt: Option<String>,
-    /// The error of the RPC connection to a server that responds to gossip, if all such fail.
+    /// The error of an RPC connection. Set only if every server that responds to gossip is
+    /// unreachable over RPC.
     pub connection: Option<String>,
 }
 
@@ -35,14 +37,17 @@ impl AdmissionErrors {
         self.join.is_none() && self.auto_encrypt.is_none() && self.connection.is_none()
     }
 
-    /// Describes an agent that reaches the servers only through gossip. It quotes no error.
+    /// Reports an agent that reaches the servers through gossip but not over RPC. The finding does
+    /// not quote the error's text.
     pub fn disconnected(&self, name: &str) -> Option<Finding> {
         let error = self.connection.as_ref()?;
-        // The error of auto_encrypt may be a server's response, or precede that server's start.
+        // Blame the port only if the connection failed in the network. The auto_encrypt error
+        // cannot show that: it may be a server's response, or date from before the server started.
         let fallback = if is_network_error(error) { PORT_BLOCKED } else { NO_CERTIFICATE };
         let remedy = match self.auto_encrypt.as_deref() {
             Some(error) => match JoinCause::of(error) {
-                // The connection's cause says which certificate is at fault.
+                // Classify the error as a connection failure, which tells whose certificate is at
+                // fault.
                 Some(JoinCause::Handshake) | None => {
                     ConnectionCause::of(error).map_or(fallback, ConnectionCause::remedy).to_owned()
                 }

@@ -11,7 +11,8 @@ const OVERDUE: &str = "backup.overdue";
 /// The codes for which every agent reports a gauge.
 pub const GAUGE_CODES: [&str; 2] = [FAILING, OVERDUE];
 
-/// Bounds of the delay after which a backup is overdue. Within them, it is one interval.
+/// Bounds of the delay after which a backup is overdue. The delay is one backup interval, clamped
+/// to these bounds.
 const MIN_DELAY: Duration = Duration::from_secs(5);
 const MAX_DELAY: Duration = Duration::from_secs(600);
 

@@ -11,7 +11,7 @@ use super::{
 use crate::report::Finding;
 
 const NOT_CHECKED: &str = "agent.not-checked";
-/// Number of agents for which the findings of one code are given in full.
+/// Maximum number of findings with the same code that are shown in full. The rest are summarized.
 const MAX_DETAILED: usize = 3;
 
 /// The living client agents that run Proconsul and that the caller may read.
@@ -67,7 +67,7 @@ pub(super) fn findings(survey: &ClientSurvey, asked: &str) -> Vec<Finding> {
 fn silence(probe: &Probe, server: &str) -> Option<Finding> {
     let name = &probe.name;
     match &probe.outcome {
-        // `version.skew` names the agents of an older release.
+        // An agent that does not support the request is already reported by `version.skew`.
         Outcome::Responded { .. } | Outcome::Unsupported => None,
         Outcome::Rejected(cause) => {
             Some(Finding::unknown(NOT_CHECKED, format!("{name} was not checked: {cause}")))

@@ -40,7 +40,8 @@ pub(super) enum JoinCause {
     Handshake,
 }
 
-/// The side that cannot verify the other's certificate sends an alert.
+/// Part of the error when the remote side rejects the TLS handshake, for example because it cannot
+/// verify this side's certificate.
 const ALERT_RECEIVED: &str = "received fatal alert";
 const INVALID_CERTIFICATE: &str = "invalid peer certificate";
 
@@ -70,7 +71,7 @@ const JOIN_CAUSES: [(&str, JoinCause); 10] = [
     (phrase::AUTO_ENCRYPT_SETTING, JoinCause::AutoEncryptDisabled),
     (phrase::HANDSHAKE_FAILED, JoinCause::Handshake),
 ];
-/// Parts of the errors of a connection that reached no server, in lowercase.
+/// Lowercase phrases which show that a connection reached no server.
 const NETWORK_ERRORS: [&str; 5] =
     ["refused", "no response", "timed out", "unreachable", "no route"];
 

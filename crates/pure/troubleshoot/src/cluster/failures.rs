@@ -15,13 +15,15 @@ use self::kinds::{Kind, Rule};
 use super::{format_span, one_line};
 use crate::report::Finding;
 
-/// Maximum number of entries of one kind. Other hosts influence the subjects.
+/// Maximum number of entries of one kind. It bounds memory, because other hosts can cause failures
+/// with any number of subjects.
 const MAX_ENTRIES: usize = 32;
 const MAX_QUOTED: usize = 5;
 const MIN_REPEATS: u32 = 3;
 /// Duration up to which repeated errors are expected, as during an election.
 const MIN_SPAN: Duration = Duration::from_secs(5);
-/// Bounds of the silence that ends a repeating failure. Some sites log only once a minute.
+/// Bounds of the time without an event after which a repeating failure has ended. The maximum
+/// allows for sites that log only once a minute.
 const MIN_SILENCE: Duration = Duration::from_secs(10);
 const MAX_SILENCE: Duration = Duration::from_secs(150);
 /// Time for which [`Rule::Recent`] reports an event.
@@ -78,7 +80,8 @@ impl FailureLog {
         entries.retain(|_, entry| !entry.has_ended(kind.rule, now));
         let mut subject = one_line(event.subject);
         if kind.rule == Rule::Repeating {
-            // One site may log unrelated incidents. Addresses, IDs and times vary within one.
+            // Add the text to the subject, because one site may log unrelated incidents. Omit words
+            // with digits, because addresses, IDs and times vary within one incident.
             let text = one_line(event.text);
             subject.extend(
                 text.split(' ').filter(|word| !word.contains(|it: char| it.is_ascii_digit())),

@@ -7,7 +7,8 @@ use crate::report::Finding;
 
 /// Number of voters up to which every combination of failures is tried.
 const MAX_VOTERS: usize = 12;
-/// Number of recent probes that only TCP acknowledged, below which packet loss explains them.
+/// Minimum number of recent gossip probes that only TCP acknowledged for UDP to count as blocked.
+/// Ordinary packet loss can explain fewer.
 const MIN_UDP_FAILURES: usize = 3;
 
 fn error<'a>(from: &'a Probe, to: &Probe) -> Option<&'a String> {

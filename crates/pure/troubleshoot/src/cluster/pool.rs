@@ -74,8 +74,9 @@ pub struct KeySpread {
     pub missing: Vec<String>,
 }
 
-/// Evaluates the pool. The unreachable ones of the `servers` have their own findings, and so have
-/// the members whose silence `is_explained`.
+/// Evaluates the gossip pool. Unreachable `servers` are not reported as failed members, because
+/// they have their own findings. Likewise, a member that did not list its keys is not reported if
+/// `is_explained` returns `true` for it.
 pub(super) fn findings(
     pool: &PoolFacts,
     servers: &[&Probe],

@@ -149,14 +149,15 @@ fn assess_configuration(facts: &ClusterFacts, reference: Reference<'_>) -> Quoru
         let is_working = findings.iter().all(|finding| finding.status == Status::Unknown)
             && probe.raft().is_none_or(|raft| raft.can_write);
         if network::is_blocked(reference.source, probe) && leader.is_some() {
-            // `server.link` has the cause of the lag.
+            // Do not report the lag, because the `server.link` finding reports its cause.
             findings.retain(|finding| finding.code != "server.lagging");
             blocked.push(server.name.as_str());
         }
         if pool.failed.iter().any(|member| member.name == server.name)
             && server.problem.as_ref().is_some_and(|problem| problem.missing_entries == 0)
         {
-            // Autopilot also counts a failure in gossip, which has its own finding.
+            // Autopilot marks a server as unhealthy if it has failed in gossip, even if its log is
+            // current. That failure has its own finding.
             findings.retain(|finding| finding.code != "server.lagging");
         }
         voters += usize::from(server.is_voter);
@@ -216,7 +217,8 @@ fn summarize(probe: &Probe, role: &str) -> ServerSummary {
     }
 }
 
-/// Evaluates a server of the configuration. `is_heard` is set if other servers vouch for it.
+/// Evaluates one server of the Raft configuration. `is_heard` is set if Raft shows that the server
+/// runs: it is the leader, or the leader reports no problem with it.
 fn server_findings(
     agent: &str,
     server: &RaftServer,

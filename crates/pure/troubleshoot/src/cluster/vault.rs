@@ -54,8 +54,9 @@ pub fn finding(vault: &VaultStatus, now: Timestamp) -> Option<Finding> {
     Some(finding.detail(expiry("The intermediate certificate", intermediate)))
 }
 
-/// A leaf certificate is renewed by 90% of its lifetime, so each had at least 10% left when signing
-/// began to fail. A leader knows only of failures in its own term, so that may have been earlier.
+/// Estimates how long the existing leaf certificates stay valid. Each is renewed by 90% of its
+/// lifetime, so it had at least 10% left when signing began to fail. The estimate may be too long,
+/// because a leader knows only of the failures in its own term.
 fn leaf_outlook(vault: &VaultStatus, now: Timestamp) -> String {
     let elapsed = vault.failing_since.map_or(0, |since| seconds_between(since, now));
     let first = (vault.leaf_ttl_secs / 10).saturating_sub(elapsed);

@@ -127,7 +127,7 @@ fn describe_permission(permission: &IntentionPermission) -> String {
         conditions.extend(paths.map(|(kind, path)| format!("{kind} {path}")));
         conditions.extend(http.header.iter().map(|header| format!("header {}", header.name)));
     }
-    // A permission that denies applies with or without the token.
+    // Only an allow permission requires its JWT. A denial applies with or without one.
     let jwt = permission.jwt.iter().filter(|_| permission.action == Some(Action::Allow));
     conditions.extend(jwt.filter(|it| !it.providers.is_empty()).map(mesh::jwt::describe));
     let effect = if permission.action == Some(Action::Allow) { "Allows" } else { "Denies" };

@@ -19,11 +19,12 @@ pub(super) struct Clue {
     pub(super) setting: Setting,
     pub(super) origin: Origin,
     pub(super) number: Option<u64>,
-    /// Never sent to a peer.
+    /// Details for this cluster's operator. They are never sent to a peer.
     pub(super) evidence: Option<String>,
 }
 
-/// The names are part of the protocol between peers.
+/// The setting that may cause a failure. The variants' names are part of the protocol between
+/// peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Setting {
     RequestTimeout,
@@ -84,7 +85,8 @@ impl Setting {
 }
 
 impl Clue {
-    /// The caller may read `proxy` and `service`, and therefore their config entries.
+    /// Finds the setting that may make `proxy` fail calls for `reason`. The token must be able to
+    /// read `proxy` and `service`, which also entitles it to their config entries.
     pub(super) fn read(
         reader: &Reader<'_>,
         proxy: &Proxy,
@@ -145,7 +147,8 @@ impl Config<'_, '_> {
         let central = (in_defaults.map(|it| (Origin::ServiceDefaults, it)))
             .or_else(|| global.map(|it| (Origin::ProxyDefaults, it)))
             .unwrap_or_default();
-        // An agent may have merged the central value into the registration.
+        // Attribute the value to the registration only if it differs from the central one, because
+        // an agent may have merged the central value into the registration.
         match self.proxy.row.service.proxy.config.get(key) {
             Some(own) if *own != central.1 && self.proxy.kind == PathKind::Sidecar => {
                 (Origin::Registration, own.clone())
@@ -190,7 +193,8 @@ impl Config<'_, '_> {
                 format!("local_service_port is {port}, and the instance's port is {registered}.");
             return Some(Clue::noting(Setting::OtherPort, text));
         }
-        // The check of an application that has just stopped also passes, so this is only likely.
+        // The application probably listens only on the node's address. That is not certain, because
+        // its checks also keep passing for a while after it stops.
         let text = format!("Its checks pass at {}.", self.proxy.row.node.address);
         (self.proxy.is_in_service && self.proxy.is_checked_only_at_node_address)
             .then(|| Clue::noting(Setting::NodeAddress, text))

@@ -1,4 +1,4 @@
-//! The rules of the trace, for the reports that cover many calls at once.
+//! Applies the trace's checks of a destination for the reports that cover many calls at once.
 
 use mesh::DefaultPolicy;
 use model::{

@@ -33,7 +33,7 @@ pub struct Inquiry {
     /// A service of the sender. The stream, not the inquiry, determines its peer.
     pub source: QualifiedName,
     pub destination: QualifiedName,
-    /// `true` if the peer need not open connections for its reply.
+    /// `true` if the peer should reply without making test connections.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_passive: bool,
 }

@@ -40,7 +40,7 @@ impl Facts {
         self.gateways.in_service > 0
     }
 
-    /// Returns the facts with the ages that their calls have `elapsed` later.
+    /// Returns the facts with `elapsed` added to the age of each call and error.
     #[must_use]
     pub fn aged(mut self, elapsed: Duration) -> Self {
         for flow in self.observations.listed.iter_mut().map(|it| &mut it.flow) {
@@ -56,7 +56,8 @@ impl Facts {
         self.reachability = reachability;
     }
 
-    /// A source that the intentions deny must not cause a connection, or learn its result.
+    /// Lists the test connections from the mesh gateways to the targets that admit the source. A
+    /// source that the intentions deny must not cause a connection, or learn its result.
     pub(super) fn gateway_dials(&self, proxies: &Proxies) -> GatewayDials {
         let targets =
             self.targets.iter().zip(&proxies.targets).filter(|(it, _)| it.admits_source());
@@ -154,7 +155,8 @@ fn is_delivering(flow: &Flow) -> bool {
     flow.state() == FlowState::Succeeding && flow.last_call_age <= CURRENT_AGE / 4
 }
 
-/// Removes the faults that only say that the store cannot show whether `proxy` delivers calls.
+/// Clears the inconclusive faults of `proxy`, which mean only that the store cannot show whether it
+/// delivers calls.
 fn clear_inconclusive_fault(target: &mut Target, proxy: &Proxy) {
     for path in &mut target.paths.listed {
         let is_same = path.internal.as_ref().is_some_and(|it| it.proxy_id == proxy.row.service.id)

@@ -12,8 +12,8 @@ use super::{
 use crate::report::Finding;
 
 impl Facts {
-    /// Explains the failures for `reason` in one of [`Self::flows`]. The finding is broken; the
-    /// caller knows whether enough calls failed for that.
+    /// Explains the failures for `reason` in the flow at `index` in [`Self::flows`]. The finding's
+    /// status is always broken, so the caller must lower it if too few calls failed.
     pub fn explain(&self, subject: &Subject, index: usize, reason: Reason) -> Option<Finding> {
         let seen = self.observations.listed.get(index)?;
         let destination = &subject.destination;
@@ -55,7 +55,8 @@ impl Facts {
         };
         let (code, mut summary) = failure.describe();
         let setting = describe_setting(&clue, &service);
-        // A reset has other likely causes, so its summary must not blame the protocol.
+        // For these reasons the setting is only one of several likely causes, so it goes in the
+        // details and not in the summary.
         let is_cause = !matches!(reason, Reason::Reset | Reason::Other | Reason::InvalidRequest);
         let mut details = Vec::new();
         match setting {

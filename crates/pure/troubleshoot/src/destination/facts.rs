@@ -274,7 +274,8 @@ impl Facts {
         }
     }
 
-    /// Records that `refused`, a loopback address, has a listener on `host`'s own address instead.
+    /// Records that an application which refused a connection at the loopback address `refused`
+    /// accepts one at the same port of `host`'s address.
     pub fn record_listener_at_node_address(&mut self, host: &Host, refused: SocketAddr) {
         let paths = self.targets.iter_mut().flat_map(|target| &mut target.paths.listed);
         for path in paths.filter(|path| path.fault == Some(Fault::Refused)) {

@@ -69,7 +69,8 @@ impl View<'_> {
             ));
         }
         findings.extend(facts.targets.iter().flat_map(|target| self.target(target, &name)));
-        // A known fault of a proxy is the reason why a gateway cannot reach it, so this is last.
+        // Report reachability after the proxies, because a known fault of a proxy explains why a
+        // gateway cannot reach it.
         findings.extend(facts.reachability.finding(&name));
         if facts.has_more_targets {
             let summary = format!("the discovery chain of {name} has too many targets to check");
@@ -316,7 +317,8 @@ fn evaluate(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
     };
     let mut findings = vec![Finding::ok(kind.hop(), healthy)];
     let status = Availability { in_service: paths.in_service, total: paths.total }.status();
-    // A peer supplies the counts, and they must not make a fault that it lists look OK.
+    // Report a listed fault as at least a warning, because the counts may come from a peer and may
+    // contradict the fault.
     let status = status.worse(Status::Warning);
     findings.extend(idle.map(|finding| Finding { status, ..finding }));
     if paths.stale > 0 {

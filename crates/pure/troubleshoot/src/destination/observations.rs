@@ -12,9 +12,11 @@ use super::{clues::Clue, names::plain_name, proxies::PathKind};
 
 /// Maximum number of observations of one kind of proxy, with and without a source.
 const MAX_PER_GROUP: usize = 4;
-/// Allows for mesh gateways, sidecars and terminating gateways.
+/// Maximum number of observations: two groups for each of mesh gateways, sidecars and terminating
+/// gateways.
 const MAX_LISTED: usize = 6 * MAX_PER_GROUP;
-/// Age beyond the newest call at which a proxy no longer adds to a sum's latest calls.
+/// Maximum difference between the ages of two proxies' last calls for their latest counts to be
+/// summed. Beyond it, only the newer counts are used.
 const MAX_LAG: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,7 +35,8 @@ pub(super) struct Observation {
     pub(super) node: NodeName,
     /// `true` if the source's peer imports `node`.
     pub(super) is_replicated: bool,
-    /// `false` if a discovery chain leads here from another name.
+    /// `true` if the service behind the proxy is the destination itself, and not another target of
+    /// its discovery chain.
     pub(super) is_destination: bool,
     /// The service behind the proxy. Never sent to a peer.
     pub(super) service: Option<QualifiedName>,
@@ -79,7 +82,8 @@ impl Observation {
         self.node = NodeName::default();
     }
 
-    /// Lists every field, so that a new one is not disclosed by default.
+    /// Returns the part of the observation that a peer may see. Every field is listed, so that a
+    /// new one is not disclosed by default.
     fn restricted(&self) -> Self {
         let flow = &self.flow;
         let is_own = flow.key.source.is_some();
@@ -100,7 +104,7 @@ impl Observation {
             endpoint: Str::default(),
             detail: Str::default(),
         };
-        // The peer named the source itself.
+        // Leave the source's name empty, because the peer gave it in the inquiry.
         let source = is_own.then(|| FlowEnd::new(&PeerName::local(), "", "", ""));
         let latest = counts(&flow.latest);
         let clues = self.clues.iter().filter(|(reason, _)| latest.failed_for(**reason) > 0);

@@ -58,7 +58,7 @@ impl Paths {
 }
 
 impl<'r> Rows<'r> {
-    /// Describes a proxy without an application, as a mesh gateway is.
+    /// Describes a mesh gateway, which has no application behind it.
     pub(super) fn of_proxy(proxy: &'r CheckServiceNode, leader: &'r dyn LeaderView) -> Self {
         Self {
             kind: PathKind::MeshGateway,
@@ -212,7 +212,8 @@ impl<'r> Rows<'r> {
         let problem = status.problem.as_ref();
         if let Some(linked) = self.application.filter(|_| self.kind == PathKind::TerminatingGateway)
         {
-            // The proxy's agent reports this only as text.
+            // Search the warnings, because the status names an unserved linked service only in
+            // text.
             let is_about = |warning: &&String| {
                 warning
                     .split_once(NOT_SERVED)
@@ -226,12 +227,14 @@ impl<'r> Rows<'r> {
         match status.state {
             ConfigState::Unresponsive => found(Fault::Unresponsive, None),
             ConfigState::Disconnected => found(Fault::Disconnected, None),
-            // A gateway reports the earliest of its certificates, which this call may not need.
+            // A gateway reports the certificate that expires first, which may belong to another
+            // service than this call's. Its expiry is therefore inconclusive.
             _ if has_expired && self.proxy.service.kind.is_gateway() => {
                 found(Fault::ConfigWarning, None)
             }
             _ if has_expired => found(Fault::LeafExpired, None),
-            // An agent reports the other faults through a check, which a server does not add.
+            // If the proxy has an agent, a health check already shows the remaining faults. A
+            // server adds no such check.
             _ if !has_no_agent => None,
             ConfigState::Denied => found(Fault::ProxyConfig, problem),
             _ if status.problem_is_critical => found(Fault::ProxyConfig, problem),

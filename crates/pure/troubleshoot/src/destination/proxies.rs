@@ -14,7 +14,7 @@ pub(super) enum PathKind {
 #[derive(Default)]
 pub(super) struct Proxies {
     pub(super) gateways: Vec<Proxy>,
-    /// In the order of the facts' targets.
+    /// The proxies of each target, in the order of the targets in the facts.
     pub(super) targets: Vec<Vec<Proxy>>,
 }
 

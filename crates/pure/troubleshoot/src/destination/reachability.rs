@@ -57,7 +57,7 @@ struct FailedDial {
     gateway: NodeName,
     node: NodeName,
     is_replicated: bool,
-    /// Never sent to a peer.
+    /// The address that was dialed. It is never sent to a peer.
     address: Option<SocketAddr>,
     result: DialResult,
 }
@@ -65,7 +65,8 @@ struct FailedDial {
 impl GatewayDials {
     pub const MAX_ADDRESSES: usize = MAX_PROXIES + MAX_GATEWAYS;
 
-    /// Each proxy comes with whether its service is the exported one.
+    /// Lists the connections from `gateways` to `proxies`. Each proxy is paired with `true` if its
+    /// service is the exported one.
     pub(super) fn new<'p>(
         gateways: &[Proxy],
         proxies: impl Iterator<Item = (&'p Proxy, bool)>,
@@ -73,7 +74,8 @@ impl GatewayDials {
         let gateways = gateways.iter().filter(|it| it.is_in_service).map(|it| &it.row);
         let proxies: Vec<_> = proxies.filter(|(it, _)| it.is_in_service).collect();
         let pairs = gateways.clone().count().saturating_mul(proxies.len());
-        // A gateway with an address of its own has another network than its node's agent.
+        // A gateway's agent dials in its place, so skip the gateways that have no agent, and those
+        // with their own address, whose network may differ from the agent's.
         let gateways = gateways.filter(|it| shares_node_address(it) && !is_synthetic(&it.node));
         let endpoints = proxies.into_iter().filter_map(|(proxy, is_exported)| {
             let (host, port) = proxy.row.dial_address(false);
@@ -99,7 +101,8 @@ impl GatewayDials {
         self.endpoints.keys().copied().chain(self.listeners.iter().map(|it| it.1)).collect()
     }
 
-    /// Takes each node's results in the order of the addresses. Missing results are untested.
+    /// Summarizes `results`, which has one list for each node, in the order of the dialed
+    /// addresses. A connection without a result counts as untested.
     pub fn evaluate(&self, results: &[Vec<DialResult>]) -> Reachability {
         let mut found = Reachability { pairs: self.pairs, ..Reachability::default() };
         for (gateway, results) in self.nodes.iter().zip(results) {

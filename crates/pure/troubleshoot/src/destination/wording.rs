@@ -91,7 +91,7 @@ fn add_remedy(finding: &mut Finding, path: &Path, cause: Cause, owner: Owner<'_>
     if let Some(internal) = &path.internal {
         finding.commands.clone_from(&internal.commands);
     } else if cause.is_token() {
-        // A peer withholds the names of its proxies, so this cluster has only a template.
+        // A peer withholds the names of its proxies, so show an example and not a command to run.
         let (kind, name) = match path.kind {
             PathKind::MeshGateway => (ServiceKind::MeshGateway, "GATEWAY"),
             PathKind::TerminatingGateway => (ServiceKind::TerminatingGateway, "GATEWAY"),
@@ -104,7 +104,8 @@ fn add_remedy(finding: &mut Finding, path: &Path, cause: Cause, owner: Owner<'_>
     }
 }
 
-/// Describes a proxy that fails its checks. One with a known cause is running.
+/// Returns the code and the summary for a proxy that fails its checks. A proxy whose status shows a
+/// cause is running, so it is not described as down.
 fn describe_down(path: &Path, proxy: &str, service: &str) -> (String, String) {
     let hop = path.kind.hop();
     let own = if path.kind == PathKind::Sidecar { service } else { "the gateway's name" };
@@ -122,7 +123,7 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (String, String, String
     let hop = path.kind.hop();
     let kind = path.kind.label();
     let (node, on_node) = match &*path.node {
-        // A peer is not told which of the two nodes has the fault.
+        // A peer's reply does not say whether the service's node or the gateway's has the fault.
         "" if path.kind == PathKind::TerminatingGateway => {
             ("the service's node or the gateway's".to_owned(), String::new())
         }

@@ -19,7 +19,7 @@ pub(super) fn findings(facts: &Facts, pause_secs: u64) -> Vec<Finding> {
         let services = services.into_iter().filter(|service| !service.service.is_consul());
         services.map(move |service| format!("{} on {}", service.service, server.node))
     });
-    // A session's ID is a credential for its locks.
+    // Omit a session's ID, because it is a credential for the session's locks.
     let describe =
         |session: &model::Session| format!("session {:?} on {}", session.name, session.node);
     let expired_root = store.ca_state().and_then(|ca| ca.active_root().map(|root| root.not_after));

@@ -84,7 +84,8 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
 fn peer_calls(facts: &Facts, intentions: &Intentions<'_>) -> [Option<Finding>; 2] {
     let mut agents = facts.settings.iter().flatten().peekable();
     let status = if agents.peek().is_some() { Status::Broken } else { Status::Unknown };
-    // An explicit default applies to peers in both programs.
+    // Only an implicit default of allow changes for peers. An explicit `default_intention_policy`
+    // applies to them in both Consul and Proconsul.
     if status == Status::Broken
         && !agents.any(|it| it.allows_by_default() && it.default_intention_policy.is_empty())
     {
@@ -151,7 +152,8 @@ fn peer_calls(facts: &Facts, intentions: &Intentions<'_>) -> [Option<Finding>; 2
     ]
 }
 
-/// Lists the callers that may reach every service, with the destinations that deny every caller.
+/// Lists the calls for which two intentions conflict: one allows the caller to reach `*`, and the
+/// destination's own intention for the source `*` does not allow it.
 fn overridden_calls(intentions: &Intentions<'_>) -> Vec<String> {
     let callers = intentions.get("*").into_iter().flat_map(|entry| &entry.sources);
     let mut calls = Vec::new();

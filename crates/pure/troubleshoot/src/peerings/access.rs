@@ -68,7 +68,7 @@ impl AccessSubject {
         let next_command = if is_established {
             peering_command(store, "doctor", partition, peer)
         } else {
-            // Unlike a datacenter's name, a peer's cannot contain an underscore.
+            // Suggest this datacenter as the peer's name, which cannot contain an underscore.
             let name = datacenter.replace('_', "-");
             format!("consul peering establish -name {} -peering-token TOKEN", quoted(&name))
         };

@@ -84,7 +84,8 @@ pub fn imported_endpoints(
         parse_ip(&proxy.node.address) == Some(leader_address) && shares_node_address(proxy)
     };
     let has_gateway_on_leader = gateways.iter().any(|gateway| is_on_leader(&gateway));
-    // If there is a mesh gateway, a firewall may keep the sidecars from dialing a peer themselves.
+    // Count a sidecar as a direct caller only if there is no mesh gateway. With one, a firewall may
+    // intentionally keep sidecars from dialing the peer.
     let direct = sidecars.iter().filter(|_| gateways.is_empty()).filter(is_on_leader);
     let called: Vec<&ServiceName> = (direct.flat_map(|sidecar| &sidecar.service.proxy.upstreams))
         .filter(|upstream| upstream.destination_peer.matches(&peering.name))

@@ -30,7 +30,7 @@ const MAX_FINDINGS: usize = 10;
 /// The use that the mesh has recently made of a peering.
 pub(super) struct Activity {
     pub(super) line: String,
-    /// The reason that the absence of failures says little, if there is one.
+    /// The reason why the absence of failures is weak evidence, such as `no recent calls`.
     pub(super) caveat: Option<&'static str>,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct Activity {
 struct Crossing {
     pair: Pair,
     subject: Subject,
-    /// Without the peer's observations.
+    /// The verdict on the calls from this cluster's proxies alone, without the peer's observations.
     assessment: Assessment,
 }
 
@@ -170,13 +170,14 @@ fn local_facts(reader: &Reader<'_>, input: &DiagnosisInput<'_>, subject: &Subjec
 
 impl Crossing {
     fn failure(&self, flows: &PairFlows, facts: Option<&Facts>) -> Option<(Finding, bool)> {
-        // The facts come first, so that a cause's position is also one among their flows.
+        // Put the flows of `facts` first, so that `cause.flow` is also a valid index into them.
         let remote: Vec<_> = facts.into_iter().flat_map(Facts::flows).collect();
         let repeats_facts = self.subject.peer.is_local() && !remote.is_empty();
         let found =
             assess(remote.into_iter().chain(flows.of(&self.pair).filter(|_| !repeats_facts)));
         let cause = found.cause.filter(|_| found.status() != Status::Ok)?;
-        // The doctor requires read access only in the default namespace.
+        // Explain the failure only if both ends are in the default namespace, because the doctor
+        // checks the token's read access only there.
         let ends = [&self.subject.source.service, &self.subject.destination];
         let is_readable = ends.iter().all(|it| &*it.tenancy.namespace == model::tenancy::DEFAULT);
         let explanation = facts.filter(|_| is_readable).and_then(|facts| {

@@ -72,7 +72,7 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
     }
     if uses_gateways {
         unhealthy.add(&gateways, input.leader);
-        // A gateway that registered itself without a mesh rule is not among those in use.
+        // Also list the gateways whose token lacks the mesh permission, which `gateways` omits.
         let scope = Scope::local(partition);
         let mut denied = reader.query(&InstancesOfKind { scope, kind: ServiceKind::MeshGateway });
         denied.retain(|it| {

@@ -62,7 +62,7 @@ impl Report {
     /// Appends the details and steps of `other`, skipping duplicates.
     fn merge(mut self, other: Self) -> Self {
         for detail in other.details {
-            // An indented line belongs to the one before it.
+            // Keep a repeated line if it is indented, because it continues the line before it.
             if detail.starts_with("  ") || !self.details.contains(&detail) {
                 self.details.push(detail);
             }

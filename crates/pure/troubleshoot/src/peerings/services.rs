@@ -59,10 +59,10 @@ pub(super) fn exported_service_health(
 pub(super) fn service_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<Finding> {
     let imported = imported_instances(reader, input);
     let exported = exported_instances(reader, input);
-    // A quota has its own finding.
+    // Ignore trouble that a quota causes, because the quota has its own finding.
     let live = input.row.live.as_ref().filter(|live| live.trouble != live.quota_trouble());
     let trouble = live.and_then(|live| live.trouble.clone());
-    // A peer that cannot write has its own finding, and is the cause of the trouble.
+    // Also ignore trouble while the peer cannot write, because that cause has its own finding.
     let trouble = trouble.filter(|_| !input.observed.peer_cannot_write);
     let rejected = trouble.map(|reason| Finding::ResourceRejected { reason });
     let critical = |by_service: &InstancesByService| -> Vec<UnhealthyService> {

@@ -40,7 +40,8 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
     if !outside_mesh.is_empty() {
         found.conclusive.push(Finding::ImportsOutsideMesh { services: outside_mesh });
     }
-    // Scripts wait for a healthy peering before the first export, so this keeps the verdict.
+    // A missing import must not change the verdict, because scripts wait for a healthy peering
+    // before they export the first service.
     if !not_imported.is_empty() {
         found.inconclusive.push(Finding::UpstreamsNotImported { services: not_imported });
     }
@@ -64,7 +65,8 @@ fn destinations(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> BTreeSet<Qua
     let mut at_peer = BTreeSet::new();
     let mut local = BTreeSet::new();
     for sidecar in reader.query(&query::InstancesOfKind { scope, kind }) {
-        // A peering belongs to one partition, and a prepared query selects its own targets.
+        // Skip upstreams in other partitions, which cannot use this peering, and prepared queries,
+        // which select their own targets.
         let upstreams = sidecar.service.proxy.upstreams.iter().filter(|upstream| {
             let target = &upstream.destination_partition;
             (target.is_empty() || target.eq_ignore_ascii_case(partition))

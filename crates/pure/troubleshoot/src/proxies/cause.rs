@@ -11,7 +11,8 @@ use model::{
 use serde::{Deserialize, Serialize};
 use syntax::shell::quoted;
 
-/// The names are part of the protocol between peers.
+/// The reason that a proxy does not run its configuration. The variants' names are part of the
+/// protocol between peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cause {
     /// The token lacks `service:write` on the proxy's service.
@@ -25,10 +26,10 @@ pub enum Cause {
     BindPermission,
     SocketPath,
     AccessLogPath,
-    /// A file for TLS to a service outside the mesh.
+    /// Envoy cannot load a file for TLS to a service outside the mesh.
     ServiceTlsFile,
     ListenerCertificate,
-    /// A file that a listener's filter loads.
+    /// Envoy cannot read a file that a listener's filter needs.
     FilterFile,
     CipherSuites,
     Lua,
@@ -75,7 +76,7 @@ impl Cause {
             (_, Some(StreamDenial::UnknownToken)) => Some(Self::UnknownToken),
             (_, Some(StreamDenial::MissingPermission)) => Some(Self::ServicePermission),
             (ConfigState::Rejected, _) => {
-                // The last rejection may concern another resource than the one at fault.
+                // Prefer `problem`, because the last rejection may concern a different resource.
                 let last = status.last_rejection.as_ref().map(|it| &it.message);
                 let problem = problem.filter(|it| it.starts_with(ENVOY_REJECTED));
                 problem.or(last).map(|it| Self::of_rejection(it))
@@ -93,7 +94,8 @@ impl Cause {
         REJECTIONS.iter().find(|row| matches(row.0)).map_or(Self::Other, |row| row.1)
     }
 
-    /// Completes "its token …", or returns `None` if the token is not the cause.
+    /// Returns the phrase that follows "its token" in a summary, or `None` if the token is not the
+    /// cause.
     pub fn token_defect(self, service: &str) -> Option<String> {
         match self {
             Self::ServicePermission => Some(format!("lacks service:write on {service}")),

@@ -113,7 +113,8 @@ fn silence(facts: &Facts<'_>) -> Finding {
 /// Evaluates the configuration, and adds the remedy for the cause of its failure.
 fn explained_configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
     let mut finding = configuration(facts, status);
-    // A proxy that another agent configures may work, whichever stream this agent has denied.
+    // Name no cause for a proxy that another agent configures, because it may work even if this
+    // agent has denied its stream.
     let Some(cause) = Cause::of(status).filter(|_| finding.code != "proxy.unmanaged") else {
         return finding;
     };
@@ -186,7 +187,8 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
             let details = status.last_rejection.iter().map(|one| one.message.clone()).collect();
             return Finding { details, ..new(Status::Broken, "proxy.rejected", "cannot listen") };
         }
-        // The calls of an upstream fail without its listener, although the check only warns.
+        // A rejected listener fails the calls to its upstream, so report it as broken although the
+        // proxy's health check only warns.
         ConfigState::Rejected
             if status.last_rejection.as_ref().is_some_and(|it| it.resource_type == "Listener") =>
         {

@@ -43,7 +43,7 @@ pub struct Call {
     pub may_hide_sidecars: bool,
     /// `true` if the token lacks `peering:read`.
     pub may_hide_peering: bool,
-    /// The hops at the destination that a trace without dials does not find OK.
+    /// The destination's hops that are not OK, as a trace finds them without dialing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub delivery_faults: Vec<DeliveryFault>,
     /// The effect of the import quota of the source's cluster.
@@ -198,7 +198,8 @@ impl<'l> Calls<'l> {
         let mut chains = Chains::new(&self.datacenter);
         for service in services {
             for (from, to) in self.flows.pairs(reader, service) {
-                // A mesh gateway routes a peer's calls from an export to targets that are not.
+                // Skip a peer's calls to a service that is not exported. They are the second leg of
+                // a call, which a mesh gateway routes from an export to a target of its chain.
                 let is_second_leg = !from.peer.is_local() && !self.is_exported(reader, &from, &to);
                 if is_second_leg || !known.insert((from.key(), to.key())) {
                     continue;
@@ -218,7 +219,8 @@ impl<'l> Calls<'l> {
         let destination = self.directory.get(reader, &link.destination);
         let mut source = self.party(reader, &link.source);
         if !link.source.peer.is_local() && !matches!(source.presence, Presence::Known { .. }) {
-            // A peer need not export the services that call this cluster.
+            // A peer's caller is not missing just because it is not imported, since a peer need not
+            // export the services that call this cluster.
             source.presence = Presence::Untracked;
         }
         let to = &link.destination;
@@ -302,7 +304,8 @@ impl<'l> Calls<'l> {
         let to = &link.destination;
         let ServiceRef { partition, peer, .. } =
             [&link.source, to].into_iter().find(|end| !end.peer.is_local())?;
-        // Every reader of imports sees this cluster's quota. The peer's needs `peering:read`.
+        // Any token that may read imports may see this cluster's quota, but seeing the peer's quota
+        // requires `peering:read`.
         let is_hidden = to.peer.is_local() && self.may_hide_peering;
         if is_hidden || !to.is_in_catalog() || !to.is_readable(reader) {
             return None;
@@ -334,7 +337,8 @@ impl<'l> Calls<'l> {
             verdict,
             Verdict::Hidden | Verdict::Elsewhere | Verdict::NotInMesh | Verdict::NotExported
         );
-        // The rules cover all instances, and one outside the link's subsets gets none of its calls.
+        // Skip a link that is limited to subsets: the trace's rules cover all instances, including
+        // those that get none of the link's calls.
         if !arrives || !to.is_in_catalog() || !link.subsets.is_empty() {
             return Vec::new();
         }
@@ -396,7 +400,7 @@ impl<'l> Calls<'l> {
         });
         exports.get(&to.key()).is_some_and(|consumers| match &*from.peer {
             "" => consumers.partitions.contains(&from.partition),
-            // The exporter matches a consumer exactly, and a peering's name is in lowercase.
+            // Compare case-sensitively, as the exporter does. A peering's name is always lowercase.
             peer => consumers.peers.contains(peer),
         })
     }

@@ -163,7 +163,7 @@ impl InstanceState {
         Self { status: Health::worst(&row.checks), gets_calls: gets_calls(row, only_passing) }
     }
 
-    /// Includes the instance's sidecars.
+    /// Returns the combined state of an instance and its sidecars.
     fn behind(instance: &CheckServiceNode, sidecars: &Sidecars<'_>) -> Self {
         let own = sidecars.for_instance(instance);
         let checks = instance.checks.iter().chain(own.iter().flat_map(|it| &it.checks));
@@ -278,7 +278,7 @@ impl Party {
 #[derive(Debug)]
 pub struct Listing {
     pub party: Party,
-    /// The health of all that accept its mesh connections, if any is visible.
+    /// The health of the service's mesh endpoints. `None` if none is visible.
     pub endpoints: Option<Presence>,
     /// Set if the service has instances, but no visible one that accepts mesh connections.
     pub missing_sidecars: Option<Presence>,

@@ -1,8 +1,8 @@
-//! Evaluates a call. The calls that the proxies observe decide, and the catalog, the config
-//! entries, the proxies' status and the peerings explain.
+//! Evaluates a call. The traffic that the proxies observe decides its state. The catalog, the
+//! config entries, the proxies' status and the peerings supply the reasons.
 //!
-//! Without recent calls, the best result says that no known fact stands against the call, not that
-//! the call works. Every fact that is missing or hidden makes such a call unknown.
+//! Without recent traffic, the best result means only that no known fact prevents the call, not
+//! that the call works. Any fact that is missing or hidden makes such a call unknown.
 
 use model::{PeeringState, mesh::traffic::FlowState};
 
@@ -100,14 +100,15 @@ pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
         }));
         reasons.extend(call.source.proxy_fault.iter().map(|it| proxy_reason(it, fault(call))));
     }
-    // The sort is stable: within one state, a denial comes first and any other decision last.
+    // Insert a denial first and any other decision last. The sort below is stable, so it keeps that
+    // order among the reasons of one state.
     let authorization = authorization(call, context.allows_by_default);
     let is_denial = authorization.as_ref().is_some_and(|it| it.state < Unknown);
     let position = if is_denial { 0 } else { reasons.len() };
     reasons.splice(position..position, authorization);
     add_peer_reasons(call, &mut reasons);
     apply_recent_calls(call, &mut reasons);
-    // A call that nothing attempts and that is denied anyway does not get worse with other faults.
+    // Sort blocking reasons first, so that a denied, unused call is shown as blocked.
     reasons.sort_by_key(|it| (it.state != Blocked, it.state));
     reasons.dedup_by(|a, b| a.text == b.text);
     // Inconclusive reasons would distract from a known fault.
@@ -144,8 +145,9 @@ fn apply_recent_calls(call: &Call, reasons: &mut Vec<Reason>) {
         reasons.retain(|it| it.label != PEER_DECIDES);
     }
     if recent.is_succeeding {
-        // The calls may precede the fault, or use open connections. One that does not reach the
-        // source's proxy leaves no evidence.
+        // Downgrade a predicted fault to unknown, not to OK, because the calls may precede it or
+        // use open connections. Keep a proxy's fault, because a call that does not reach the
+        // source's proxy is not counted.
         for predicted in
             reasons.iter_mut().filter(|it| it.state == Broken && it.label != PROXY_FAULT)
         {
@@ -164,7 +166,8 @@ fn apply_recent_calls(call: &Call, reasons: &mut Vec<Reason>) {
         FlowState::Degraded => "Some fail",
         _ => "Calls fail",
     };
-    // A rule that predicts the failure names its cause, so it stays first.
+    // Insert an observed failure last, so that a rule that predicts it, and so names its cause,
+    // stays first.
     let position = if state == Unknown { 0 } else { reasons.len() };
     reasons.insert(position, reason(state, label, sentence(&recent.summary)));
 }
@@ -176,7 +179,7 @@ fn delivery_reasons(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
     if !call.destination.service.is_hidden() {
         reasons.extend(destination_reason(call, context));
     }
-    // A broken hop is the last, and makes the others redundant.
+    // Iterate in reverse, because a broken hop comes last and makes the others redundant.
     for DeliveryFault { status, summary } in call.delivery_faults.iter().rev() {
         let (label, effect) = match status {
             Status::Broken => ("Calls fail", "Calls fail"),
@@ -184,7 +187,8 @@ fn delivery_reasons(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
             Status::Unknown | Status::Ok => ("Unknown", "Calls may fail"),
         };
         let found = reason(state_of(call, *status), label, format!("{effect}: {summary}."));
-        // A missing or unhealthy hop has a more specific label, and is usually the same fault.
+        // Add the fault only if it is worse than every reason so far. Those have more specific
+        // labels, and usually describe the same fault.
         if reasons.iter().all(|it| it.state > found.state) {
             reasons.push(found);
         }
@@ -276,7 +280,8 @@ fn peering(call: &Call, context: &CallContext<'_>) -> Option<Reason> {
     let has_instances = match call.destination.presence {
         Presence::Known { .. } if is_outbound => true,
         Presence::Absent if is_outbound => false,
-        // The caller's imports are not visible here. A failing peering has probably left some.
+        // The caller's imports are not visible here. Assume that it still has instances if the
+        // peering is failing, because imports outlast an outage.
         _ => state == PeeringState::Failing,
     };
     let text = format!("The peering with {peer} is {}", state.as_str().to_ascii_lowercase());
@@ -315,8 +320,9 @@ fn gateway_reasons(call: &Call, gateway: &Gateway) -> Vec<Reason> {
     health.into_iter().chain(status).collect()
 }
 
-/// Describes the status of proxies that receive the call. One that stops fails its checks, so its
-/// status alone breaks no call, and does not override a trace that is inconclusive.
+/// Describes a fault in the status of the proxies that receive the call. It is at worst degraded,
+/// because a proxy that has stopped also fails its checks, which is a separate reason. It is
+/// unknown if the trace's rules are inconclusive.
 fn receiver_reason(call: &Call, fault: &ProxyFault) -> Reason {
     let mut found = proxy_reason(fault, Degraded);
     if call.delivery_faults.iter().any(|it| it.status == Status::Unknown) {
@@ -375,7 +381,8 @@ fn destination_reason(call: &Call, context: &CallContext<'_>) -> Option<Reason> 
             let text = format!("A check of {name} warns, but every instance gets calls.");
             Some(reason(Available, "Check warns", text))
         }
-        // A peer knows more about its instances than their imported checks.
+        // Missing checks matter only without a reply from the peer, which knows more about its
+        // instances than the imported checks show.
         Presence::Known { status: Health::Unchecked, .. } if call.peer_decision.is_none() => {
             Some(unknown(format!("{name} has no health checks.")))
         }

@@ -84,8 +84,8 @@ pub struct ProxyFault {
 
 impl ProxyFault {
     pub(super) fn of(proxies: impl IntoIterator<Item = ProxyRow>) -> Option<Self> {
-        // An ignored setting that protects traffic closes the listener, which is another finding.
-        // The warnings of an API gateway are about routes that do not work.
+        // An unsupported setting does not affect calls: if it protects traffic, the listener is
+        // closed, which is another finding. On an API gateway it does, because a route is broken.
         let affects_calls = |finding: &Finding, kind: &ServiceKind| {
             finding.status != Status::Ok
                 && (finding.code != "proxy.unsupported" || *kind == ServiceKind::ApiGateway)

@@ -30,12 +30,14 @@ pub struct RecentCalls {
     pub state: FlowState,
     pub status: Status,
     pub summary: String,
-    /// `true` if calls reach this very destination now, whatever the rules predict.
+    /// `true` if calls currently succeed at this destination itself, even if the configuration
+    /// predicts a failure.
     pub is_succeeding: bool,
     pub is_http: bool,
     pub calls: u64,
     pub failed: u64,
-    /// An integer, so that the data of two pages can be compared.
+    /// The rate of calls. It is an integer, so that the data of two pages can be tested for
+    /// equality.
     pub calls_per_hour: u32,
     pub latency: Option<Latency>,
 }
@@ -115,7 +117,8 @@ impl Reports {
                 let covered =
                     sources.iter().filter(|(source, _)| source.as_ref().is_some_and(covers));
                 found.extend(covered.flat_map(|(_, flows)| flows).cloned());
-                // A denial may come from a more specific intention, which has its own link.
+                // Ignore denied flows, because a more specific intention, which has its own link,
+                // may cause them.
                 found.retain(|(_, flow)| flow.latest.main_reason() != Some(Reason::Denied));
             }
             found.extend(
@@ -207,7 +210,8 @@ impl<'l> FlowIndex<'l> {
             return None;
         }
         if link.origin == Origin::Linked {
-            // The gateway passes on the calls of all sources, except for those that it denies.
+            // Use the terminating gateway's flows from all sources, except the denied ones, which
+            // never reach the linked service.
             let gateway = self.reports(reader, from);
             let sources = gateway.flows.get(&Some(link.destination.key()));
             let flows = sources.into_iter().flat_map(BTreeMap::values).flatten();
@@ -227,7 +231,8 @@ impl<'l> FlowIndex<'l> {
             flows.extend(self.arrivals(reader, from, other).0);
         }
         let sent = assess_all(&flows);
-        // The connections that only later proxies saw are the probes of traces.
+        // Ignore connections that the source's proxies did not report, because they are probably
+        // the probes of traces and not real calls.
         let has_only_probes =
             source.is_complete() && !sent.is_http && sent.measured_at != Some(Hop::Source);
         if sent.state == FlowState::Idle || has_only_probes {
@@ -241,7 +246,8 @@ impl<'l> FlowIndex<'l> {
         if link.other_targets.is_empty() {
             return Some(RecentCalls::new(&sent, !from.is_wildcard()));
         }
-        // A failure that no other target explains may be on this link, unless it is on standby.
+        // Attribute the source's failures to this link if no other target explains them, unless the
+        // link is a failover that gets no calls.
         let is_failover = matches!(link.origin, Origin::Failover(_));
         let is_standby = is_failover && arrived.state == FlowState::Idle;
         let may_fail_here = sent.cause.is_some_and(|it| it.flow < own_flows) && !is_standby;

@@ -121,8 +121,8 @@ impl Badge {
         }
     }
 
-    /// Replaces a health that the node's agent cannot update. A critical one still keeps calls
-    /// away, so it stays.
+    /// Returns the Stale badge if the node's agent cannot update its checks. A critical badge is
+    /// kept, because a critical check keeps calls away even when it is stale.
     pub(crate) fn or_stale(self, is_stale: bool) -> Self {
         if is_stale && self.tone != Tone::Bad {
             Self::small(Tone::Warn, "unknown", "Stale")

@@ -70,7 +70,8 @@ impl Callers {
                 return Decision::NotExported;
             }
             overrider.map_or(Decision::Applies, |overrider| {
-                // The token may not be entitled to this entry's providers and claims.
+                // Hide the JWT's providers and claims, because the token may not be allowed to read
+                // the overriding entry.
                 let rule = Rule::new(overrider);
                 let jwt = rule.jwt.as_ref().map(|_| JwtRequirement::default());
                 Decision::OverriddenBy(Box::new(Rule { jwt, ..rule }))

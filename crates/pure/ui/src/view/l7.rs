@@ -69,7 +69,7 @@ fn conditions(permission: &IntentionPermission) -> Vec<String> {
         }
         conditions.extend(http.header.iter().map(header_condition));
     }
-    // A permission that denies applies with or without the token.
+    // Only an allow permission requires its JWT. A denial applies with or without one.
     if let Some(jwt) = permission.jwt.as_ref().filter(|jwt| !jwt.providers.is_empty())
         && permission.action == Some(Action::Allow)
     {

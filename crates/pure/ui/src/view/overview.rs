@@ -36,7 +36,7 @@ struct Tile {
     title: &'static str,
     href: String,
     total: usize,
-    /// Number of further rows that the list shows, from peers.
+    /// Number of rows imported from peers, which the linked list shows in addition to `total`.
     imported: usize,
     /// The permission without which the counts are unknown; empty if the caller has it.
     missing_permission: &'static str,

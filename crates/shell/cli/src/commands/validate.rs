@@ -66,7 +66,8 @@ impl Subcommand for Validate {
         check_data_dir(&agent, call.environment).context(context)?;
         let mut warnings: Vec<String> = warnings.iter().map(ToString::to_string).collect();
         let problems = match TlsFiles::read(&agent) {
-            // The configuration may be validated on another machine, or by another user.
+            // An unreadable file is only a warning, because the configuration may be validated on
+            // another machine, or by another user.
             Err(error) if error.is_unavailable() => {
                 warnings.push(format!(
                     "The certificates were not checked, and the agent needs this file: {error}"
@@ -80,7 +81,8 @@ impl Subcommand for Validate {
                 CertificateUses::new(&files, &agent, &agent).problems(now)
             }
         };
-        // A problem is no error: the agent starts, and systemd validates before every reload.
+        // A certificate problem does not fail the command: the agent can start despite it, and a
+        // failure would block every reload, before which systemd runs this command.
         let verdict = if problems.is_empty() {
             "Configuration is valid!"
         } else {

@@ -15,7 +15,7 @@ const STOPPED_AGENT_HINT: &str = "; no agent is listening at this address: repea
 
 fn is_set_up(environment: &Environment) -> bool {
     let has_secrets = |config: &Path| config.join("cluster-secrets.hcl").try_exists();
-    // The packaged directory may be closed to this user.
+    // If this user may not read the packaged directory, assume that the host is set up.
     (has_packaged_units() && has_secrets(Path::new("/etc/consul.d")).unwrap_or(true))
         || Host::detect(environment, true)
             .is_ok_and(|host| has_secrets(&host.config.path()).unwrap_or(false))

@@ -135,7 +135,8 @@ impl Directory {
                 }
             }
             directory = self.open_entry(&directory, name, OFlags::DIRECTORY)?;
-            // An empty directory of root is new, or was left by a command that was killed here.
+            // Give an empty directory that root owns to the owner. It was just created, or a
+            // command was killed between creating it and changing its owner.
             let is_empty = || rustix::fs::Dir::read_from(&directory).map(|all| all.count() <= 2);
             if create && directory.metadata()?.uid() == 0 && is_empty()? {
                 self.set_owner(&directory)?;

@@ -179,7 +179,7 @@ impl Processes {
                     if self.agent.child().is_none() {
                         return Err(failure);
                     }
-                    // The agent may be a voter, so it outlives the gateway.
+                    // Keep the agent running after the gateway exits, because it may be a voter.
                     console.print_stderr(&failure.to_string());
                     self.gateway = Process::Absent;
                 }

@@ -23,7 +23,8 @@ pub(crate) fn has_packaged_units() -> bool {
 
 pub(super) struct Unit {
     name: String,
-    /// Seconds since the epoch, before which the journal describes an earlier start.
+    /// Start of the journal entries to show, in seconds since the epoch. Older entries describe an
+    /// earlier start.
     since: u64,
 }
 

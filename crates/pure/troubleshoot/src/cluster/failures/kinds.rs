@@ -4,9 +4,9 @@ use crate::report::Finding;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rule {
-    /// A finding while the event keeps repeating.
+    /// The failure is reported while its event keeps repeating.
     Repeating,
-    /// A finding for a fixed time, because the agent may never learn of the recovery.
+    /// The failure is reported for a fixed time, because the agent may never learn of the recovery.
     Recent,
     UntilRecovered,
 }
@@ -58,7 +58,7 @@ const IGNORED_MODULES: &[&str] = &[
     "server::remote_backend::tokens",
 ];
 
-/// The first kind is that of all other events.
+/// All kinds of failures. The first is the fallback for events that match no other.
 pub(super) const KINDS: &[Kind] = &[
     Kind {
         code: "failure.repeated",

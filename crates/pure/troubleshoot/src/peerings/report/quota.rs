@@ -85,7 +85,8 @@ fn with_limits(
     if at_peer { refer_to_peer(report, context) } else { report }
 }
 
-/// Only the peer knows its name for this cluster, and its total limits.
+/// Refers the operator to the doctor on the peer. The command that raises the limit needs the
+/// peer's name for this cluster and its total limits, which only the peer knows.
 fn refer_to_peer(report: Report, context: &ReportContext<'_>) -> Report {
     let location = format!("on {}", context.peer);
     report.with_step_at(

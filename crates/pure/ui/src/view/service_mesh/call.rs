@@ -213,7 +213,8 @@ impl CallTable {
         caption: String,
         mut rows: Vec<CallRow>,
     ) -> Self {
-        // A note is spelled out once, and only for a fault or if its label names no cause.
+        // Collapse a note that an earlier row already shows. Also collapse it if the call is not at
+        // fault and its label already names the cause.
         let mut shown = BTreeSet::new();
         for row in rows.iter_mut().filter(|row| !row.note.is_empty()) {
             let label_suffices = rank(row.state) > rank(DEGRADED) && row.label != row.state.word;

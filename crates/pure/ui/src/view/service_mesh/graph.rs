@@ -187,8 +187,8 @@ impl<'a> Graph<'a> {
         Self { id: "graph", label, middle, hubs, sides, legend: LEGEND }
     }
 
-    /// Draws the calls within the local cluster. Those of services that no drawn call reaches
-    /// start in the left column, and the others in the middle one.
+    /// Draws the calls within the local cluster. A call starts in the middle column if its source
+    /// is the destination of another call, and otherwise in the left column.
     pub(super) fn local(context: &RenderContext<'_>, label: String, calls: &[&'a CallRow]) -> Self {
         let called: BTreeSet<_> =
             calls.iter().take(2 * MAX_EDGES).map(|call| call.destination.key()).collect();

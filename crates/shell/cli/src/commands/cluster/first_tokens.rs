@@ -41,7 +41,7 @@ pub(super) async fn offer(
     });
     let mut ids = active.iter().filter_map(|token| token["ID"].as_str());
     let text = if is_needed {
-        // A killed run may have created a token without saving it.
+        // Revoke any token that an interrupted run created but did not save.
         for id in ids {
             client
                 .delete(&format!("/v1/cluster/join-token/{id}"))
@@ -54,7 +54,8 @@ pub(super) async fn offer(
             description: JoinTokenInfo::INIT_MARKER.into(),
             uses: Some(uses),
             services: setup.record.services.iter().map(|name| name.as_str().into()).collect(),
-            // A server has full control in any case.
+            // A server's token may also run a gateway, because a server has full control in any
+            // case.
             gateway: is_server,
             ..JoinTokenSpec::default()
         };

@@ -92,7 +92,8 @@ impl Subcommand for Init {
         let agent = LocalAgent::new(&config, setup.timeout)?;
         let token = management_token(&mut setup, &agent)?;
         if let Some(token) = token.as_ref().filter(|_| !setup.record.pending.is_empty()) {
-            // It precedes the configuration, so that no server ever accepts another bootstrap.
+            // Write the token before the configuration, so that the server never accepts a
+            // bootstrap with another token.
             setup.record.pending.insert(0, (SetupFile::BootstrapToken, token.expose().clone()));
         }
         setup.write_files(&config)?;
@@ -273,7 +274,8 @@ impl FirstServer {
         }
         let agent_token = setup.record.acl_token(&TokenPurpose::Agent).unwrap_or_default();
         let as_agent = call.client(&agent.flags(&agent_token))?;
-        // The operator may have replaced the recorded token. `doctor` checks the one in use.
+        // Prefer the management token, because the operator may have replaced the recorded agent
+        // token. `consul doctor` checks the one that the agent uses.
         let reader = if is_manager { client } else { &as_agent };
         setup.outcome.finding(processes.watch(agent.diagnose(call, reader)).await?);
         setup.start_gateway(call, processes, agent).await?;

@@ -49,8 +49,8 @@ impl Subcommand for Join {
              so on a shared host use -token-file, or - for standard input.",
             "$ consul cluster join -token-file join.token",
             "With the packaged systemd service, run it with sudo. Elsewhere the agent runs in the \
-             foreground. Repeating the command takes no further use of the token. Once the host \
-             has joined, it starts the agent and needs no token.",
+             foreground. Repeating the command does not count as another use of the token. Once \
+             the host has joined, the command starts the agent and needs no token.",
         ],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Interspersed;
@@ -139,7 +139,8 @@ impl Join {
         if let Some(token) = token.filter(|token| *token.id != *used.id) {
             differences.compare("the datacenter", &identity.datacenter, &token.datacenter);
             differences.compare("the role", identity.role, &token.role.to_string());
-            // A token that was created after a rotation pins the current CA.
+            // Accept a token that pins the current CA, which after a rotation differs from the
+            // recorded one.
             let ca = SetupFile::Ca.directory(&setup.host).read(SetupFile::Ca.name())?;
             if ca.and_then(|pem| pki::agent_ca::pin(&pem).ok()) != Some(token.ca_pin) {
                 let given = format!("{:.16}", hex::encode(token.ca_pin));
@@ -277,7 +278,8 @@ async fn check_gossip(source: IpAddr, servers: &[String]) -> Result<(), Failure>
 fn save_service_tokens(setup: &mut Setup) -> Result<(), Failure> {
     let Setup { record, saved_tokens, outcome, .. } = setup;
     for service in &record.services {
-        // A token from before the set-up belongs to another cluster. A later one is the operator's.
+        // During the set-up, replace a saved token, because it belongs to another cluster.
+        // Afterwards keep it, because the operator may have put it there.
         let is_needed = !record.is_complete || saved_tokens.service(service)?.is_none();
         let path = saved_tokens.service_path(service);
         if outcome.step(is_needed, format!("Save the token of {service} in {}", path.display()))
@@ -303,7 +305,7 @@ async fn verify(
     let client =
         |purpose| call.client(&agent.flags(&setup.record.acl_token(&purpose).unwrap_or_default()));
     let as_agent = client(TokenPurpose::Agent)?;
-    // Only the DNS token may read the other nodes.
+    // Counting the servers takes the DNS token, because the agent token may not read other nodes.
     let as_dns = client(TokenPurpose::Dns)?;
     agent.wait_for_leader(call, processes).await?;
     setup.outcome.finding(processes.watch(agent.diagnose(call, &as_agent)).await?);

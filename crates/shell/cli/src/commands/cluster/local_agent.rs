@@ -21,7 +21,8 @@ use crate::subcommand::Invocation;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time that the other agents get to reconnect to a restarted server.
 const RECONNECT_WAIT: Duration = Duration::from_secs(8);
-/// Longer than [`POLL_INTERVAL`], because the wait for a recovery has no timeout.
+/// Interval between checks for a leader while waiting for a recovery. It is longer than
+/// [`POLL_INTERVAL`], because that wait has no timeout.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(2);
 const NOTICE_DELAY: Duration = Duration::from_secs(5);
 
@@ -106,7 +107,8 @@ impl LocalAgent {
         processes: &mut Processes,
     ) -> Result<(), Failure> {
         let client = call.client(&self.flags(&Secret::default()))?;
-        // A removed host cannot connect to the servers, and only its log shows why.
+        // A removed host also times out here, and only the agent's log shows the difference, so the
+        // error says what to look for.
         let symptom = if self.is_server { "UnknownCA" } else { "ACL not found" };
         let removed = format!(
             ". If the agent logs \"{symptom}\" instead, this host was removed; stop the agent, \

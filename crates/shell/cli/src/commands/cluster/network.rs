@@ -54,7 +54,8 @@ pub(super) fn parse_bind(flag: &str, interfaces: &[Interface]) -> Result<Option<
     }
 }
 
-/// Returns the host's address. A guess among several would end up in every join token.
+/// Returns the host's address. Fails if it has several, because a wrong guess would end up in every
+/// join token.
 pub(super) fn only_address(interfaces: &[Interface]) -> Result<IpAddr, Failure> {
     let cause = match candidates(interfaces)[..] {
         [only] => return Ok(only.ip),
@@ -90,7 +91,7 @@ pub(super) async fn echo_udp_tests(gossip: SocketAddr) -> io::Result<()> {
     loop {
         let (len, server) = receiver.recv_from(&mut buffer).await?;
         if let Some(packet) = buffer.get(..len).filter(|it| it.starts_with(UDP_TEST_PREFIX)) {
-            // If this host's firewall rejects the packet, the server reports that.
+            // Ignore a failure to send: the server then misses the echo and reports that.
             let _ = sender.send_to(packet, server).await;
         }
     }

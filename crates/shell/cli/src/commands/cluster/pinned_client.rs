@@ -30,7 +30,8 @@ enum RequestError {
     Transient(String),
 }
 
-/// A dialer for one established connection, which separates network errors from those of TLS.
+/// A dialer that hands over one established connection. Connecting first lets the caller tell
+/// network errors from TLS errors.
 struct Connected(Mutex<Option<TcpStream>>);
 
 impl rpc::Dial for Connected {

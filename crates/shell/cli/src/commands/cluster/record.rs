@@ -18,7 +18,8 @@ pub(super) const RECORD_FILE: &str = "cluster-setup.json";
 pub(super) struct Record {
     /// The secret of a join request whose response has not been saved.
     pub(super) attempt: Option<String>,
-    /// Set together with `pending`. Until then, a command may use any flags.
+    /// The properties that later runs must repeat, saved together with `pending`. While it is
+    /// `None`, a run may use any flags.
     pub(super) identity: Option<Identity>,
     /// Files that may not have been written yet.
     pub(super) pending: Vec<(SetupFile, String)>,
@@ -63,7 +64,7 @@ pub(super) struct Identity {
 #[serde(rename_all = "PascalCase")]
 pub(super) struct UsedToken {
     pub(super) id: String,
-    /// In hexadecimal.
+    /// The pin of the agent CA, in hexadecimal.
     pub(super) ca_pin: String,
 }
 

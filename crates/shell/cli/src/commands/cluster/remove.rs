@@ -68,7 +68,7 @@ impl Subcommand for Remove {
         let awaits_rotation = if has_ca_key && !is_running {
             outcome.step(true, format!("Begin a rotation of the agent CA, whose key {node} has"))
         } else {
-            // An earlier run may have removed a server.
+            // If the node is already gone, an earlier run may have removed it and begun a rotation.
             !found && has_unconfirmed_rotation(&client).await?
         };
         if awaits_rotation {
@@ -106,7 +106,8 @@ impl Subcommand for Remove {
     }
 }
 
-/// A server that missed the end of a rotation still trusts the previous CA.
+/// Returns `true` if a rotation is under way, or if a server has not confirmed the last one and may
+/// still trust the previous CA.
 async fn has_unconfirmed_rotation(client: &Client) -> Result<bool, Failure> {
     let status = match client.get(rotate_ca::STATUS_PATH).fetch::<AgentCaStatus>().await {
         // The cluster has no agent CA.

@@ -35,7 +35,7 @@ impl Subcommand for RotateCa {
             "Creates a new agent CA. Once every server has a certificate from it, the agents stop \
              trusting the previous CA. Requests continue, and join tokens stay valid. Requires \
              operator:write.",
-            "The leader completes the rotation, also if this command is interrupted. While a \
+            "The leader completes the rotation, even if this command is interrupted. While a \
              rotation is unfinished, the command waits for it instead of beginning another. The \
              service mesh has a separate CA: see `consul connect ca`.",
             "$ consul cluster rotate-ca",

@@ -109,7 +109,7 @@ impl Generated {
         token: &JoinToken,
         accepted: &JoinAccepted,
     ) -> Result<(), Failure> {
-        // A server without an address to join would elect itself.
+        // Require an address to join, because a server without one would elect itself.
         if accepted.retry_join.is_empty() {
             return Err(Failure::new("The cluster lists no server; run `consul doctor` on one"));
         }

@@ -54,8 +54,9 @@ impl SetupFlags {
         set.string(
             &mut self.bind,
             "bind",
-            "IP address or interface at which the other agents reach this host. By default, init \
-             uses the host's only address, and join the one with a route to the servers.",
+            "IP address or interface at which the other agents reach this host. By default, \
+             `cluster init` uses the host's only address, and `cluster join` uses the address that \
+             has a route to the servers.",
         );
         set.string(&mut self.gateway, "gateway", HostGateway::FLAG_HELP);
         set.switch(
@@ -108,14 +109,15 @@ pub(super) struct Setup {
     pub(super) bind: Option<IpAddr>,
     pub(super) timeout: Duration,
     lock: Option<File>,
-    /// See [`Self::lock_without_file`].
+    /// The socket that excludes other runs; see [`Self::lock_without_file`].
     socket_lock: Option<UnixDatagram>,
 }
 
 impl Setup {
     /// Validates the flags and reads the record. Writes nothing.
     pub(super) fn open(flags: &SetupFlags, environment: &mut Environment) -> Result<Self, Failure> {
-        // These variables may describe another cluster, which must not get this one's tokens.
+        // Ignore the `CONSUL_*` variables. They may point to another cluster, which must not
+        // receive this cluster's tokens.
         environment.variables.retain(|name, _| !name.starts_with("CONSUL_"));
         let interfaces = (environment.list_interfaces)();
         HostGateway::parse(&flags.gateway(""), &interfaces)?;
@@ -244,7 +246,8 @@ impl Setup {
     /// Returns the configuration that the agent has once the pending files are written.
     pub(super) fn config(&self, environment: &Environment) -> Result<AgentConfig, Failure> {
         let config = settings::load(environment, &self.host, &self.record.pending);
-        // Without its generated files, a server could start without TLS or ACLs.
+        // Fail if the generated settings are gone, because the server could then start without TLS
+        // or ACLs.
         let path = SetupFile::Settings.path(&self.host);
         let is_missing = self.record.pending.is_empty() && !std::path::Path::new(&path).exists();
         if is_missing && !config.as_ref().is_ok_and(|config| config.agent_ca.is_some()) {
@@ -345,7 +348,8 @@ impl Setup {
                 self.record.is_complete = true;
                 self.save()?;
             }
-            // A member keeps running, because the other servers may need it to elect a leader.
+            // Keep an agent that has joined before running despite the failure, because the other
+            // servers may need it to elect a leader.
             Err(failure) if self.record.is_complete => {
                 let finding = Finding::broken("setup.not-ready", failure.to_string());
                 self.outcome.finding(finding.detail(

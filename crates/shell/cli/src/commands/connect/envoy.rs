@@ -312,7 +312,8 @@ async fn warn_if_token_is_needed(client: &Client, call: &mut Invocation<'_>) {
     }
 }
 
-/// A failure is not fatal, because an Envoy with a token, or on the agent's machine, needs none.
+/// Fetches the proxy's xDS credential. A failure is not fatal, because an Envoy that has an ACL
+/// token, or runs on the agent's machine, needs no credential.
 async fn fetch_credential(
     client: &Client,
     tenancy: &Tenancy,

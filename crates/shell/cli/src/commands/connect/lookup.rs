@@ -61,8 +61,8 @@ pub(super) async fn local_services(
     Ok(services.into_values().filter(|service| service.kind == *kind).collect())
 }
 
-/// Without a token, ACLs make a registered proxy look absent. Schedulers also pass an empty file
-/// where ACLs are disabled, so it is not an error.
+/// Warns if the token file is empty, because without a token ACLs make a registered proxy look
+/// absent. It is not an error, because schedulers pass an empty file where ACLs are disabled.
 pub(super) fn warn_of_empty_token_file(flags: &ClientFlags, call: &mut Invocation<'_>) {
     if let Some(path) = flag_or_env(&flags.token_file, call.environment, "CONSUL_HTTP_TOKEN_FILE")
         && std::fs::metadata(call.environment.resolve_path(&path)).is_ok_and(|it| it.is_file())

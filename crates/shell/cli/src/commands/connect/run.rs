@@ -45,8 +45,9 @@ impl Subcommand for Run {
             "$ consul connect run api -port 9001",
             "For an application that calls api in the peer east, at 127.0.0.1:9100:",
             "$ consul connect run web -upstream peer:east/api:9100",
-            "The sidecar uses the service's token, which `consul cluster join` saved or \
-             -token-file gives. A token with acl:write is used only to create that token.",
+            "The sidecar uses the service's token: the one in -token-file, or the one that `consul \
+             cluster join` saved. A token with acl:write is used only to create the service's \
+             token.",
             "The registration outlives the command. Without -port and -upstream, the command runs \
              the sidecar of an existing registration.",
         ],
@@ -117,7 +118,8 @@ impl Subcommand for Run {
         client.disconnect();
         let token_file = token.flags.token_file.as_deref().map(quoted);
         suggest_unit(name, token_file.as_deref(), &mut outcome);
-        // A broken upstream or application does not stop the sidecar: either may start later.
+        // Keep running even if the report shows a broken upstream or application, because either
+        // may start later.
         call.print(&outcome.report());
         call.print_stderr(
             "Running in the foreground; continue in another terminal. Ctrl-C stops it, and the \

@@ -190,7 +190,8 @@ async fn download(client: &Client) -> Result<Archive, Failure> {
 
 async fn read_health(client: &Client) -> Result<BTreeMap<String, bool>, ClientError> {
     let response = client.get("/v1/operator/autopilot/health").send().await?;
-    // An unhealthy cluster is reported with the status 429 and the same body.
+    // Decode the body before checking the status, because an unhealthy cluster responds with the
+    // status 429 and the same body.
     let list: ServerList<ServerHealth> =
         response.json().or_else(|_| response.require_ok()?.json())?;
     Ok(list.servers.into_iter().map(|server| (server.name, server.healthy)).collect())
@@ -202,7 +203,8 @@ async fn read_settings(client: &Client) -> Result<RuntimeSettings, String> {
 }
 
 fn build_config(files: &[ConfigFile]) -> Result<(AgentConfig, Vec<Warning>), String> {
-    // These two settings are required, but often given as flags.
+    // Supply these two required settings, because operators often give them as flags and not in the
+    // files.
     let flags = SourceText {
         name: "flags",
         text: "server = true\ndata_dir = \"data\"",

@@ -1,7 +1,8 @@
 //! The parts that `migrate run` and `migrate rollback` share: polling, progress and restarts.
 //!
 //! Both derive each step from the servers' current states and store nothing, so running a command
-//! again resumes it. The servers alone keep the data safe, whatever is restarted when.
+//! again resumes it. The safety of the data does not depend on these commands: the servers enforce
+//! it, in whichever order they are restarted.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -43,8 +44,9 @@ impl DriverFlags {
             "command",
             "Shell command that installs the other program on one server and restarts it. It \
              receives the server's name in CONSUL_MIGRATE_NODE and its IP address in \
-             CONSUL_MIGRATE_ADDRESS, and may run for several servers at once. Without it, each \
-             server is named for you to restart.",
+             CONSUL_MIGRATE_ADDRESS, and may run for several servers at once. Without this flag, \
+             the migration prints which servers to restart, and waits until you have restarted \
+             them.",
         );
         set.optional_duration(
             &mut self.timeout,
@@ -185,7 +187,8 @@ impl<'a, 'b> Driver<'a, 'b> {
         step: &str,
         servers: &[ServerStatus],
     ) -> Result<(), Failure> {
-        // Starting the previous program is how an operator aborts, so it must not be undone.
+        // Do not restart a server a second time. If it runs the previous program again, an operator
+        // has started that program to abort.
         if let Some(server) = servers.iter().find(|server| self.replaced.contains(&server.node)) {
             let target = self.target.name();
             return Err(Failure::new(format!("Stopped: {} no longer runs {target}", server.node)));
@@ -230,7 +233,8 @@ impl<'a, 'b> Driver<'a, 'b> {
         Ok(())
     }
 
-    /// Never kills the hook, which could leave a package half installed.
+    /// Waits for the hook to exit. A slow hook is reported but never killed, because that could
+    /// leave a package half installed.
     async fn wait_for_hook(&mut self, mut hook: Child, node: &str) -> io::Result<ExitStatus> {
         if let Ok(status) = tokio::time::timeout(SLOW_HOOK, hook.wait()).await {
             return status;
@@ -260,7 +264,8 @@ fn lock(server: &ServerStatus) -> Result<Option<UnixDatagram>, Failure> {
             "Another `consul migrate` command is running on this host; follow it with `consul \
              migrate status`, or stop it first",
         )),
-        // The lock only avoids needless restarts, so a sandbox that forbids it is no obstacle.
+        // Continue without the lock if a sandbox forbids it, because the lock only avoids needless
+        // restarts.
         socket => Ok(socket.ok()),
     }
 }

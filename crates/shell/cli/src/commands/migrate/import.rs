@@ -52,7 +52,7 @@ impl Subcommand for Import {
             .context("Error reading snapshot file")?;
         let data_dir = call.environment.resolve_path(&self.data_dir);
         let report = install(&data_dir, &archive)?;
-        // The link described the previous import file.
+        // Remove the link to the fence, because it applied to the previous import file.
         super::single::remove(&data_dir.join(migration::FENCE_LINK)).map(|()| report)
     }
 }

@@ -55,7 +55,8 @@ impl Subcommand for Rollback {
         set.switch(
             &mut self.omit_unsupported,
             "omit-unsupported",
-            "Drop and name the data that this release of Consul cannot hold, instead of failing.",
+            "Omit the data that the target release of Consul cannot store, and list it, instead of \
+             failing.",
         );
         set.switch(
             &mut self.cancel,
@@ -94,7 +95,8 @@ impl Rollback {
                     let advice = super::single::abort_advice(&driver.client, &driver.view).await;
                     return advice.map_or(Ok(()), |advice| Err(Failure::new(advice)));
                 }
-                // Freezing again would undo another operator's `-cancel`.
+                // Do not freeze a second time, because that would undo another operator's
+                // `-cancel`.
                 RollbackStep::Freeze if has_begun => {
                     let problem = "Proconsul accepts writes; run the command again to roll back";
                     driver.wait_for_fix(problem).await?;

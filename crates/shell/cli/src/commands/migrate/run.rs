@@ -27,7 +27,8 @@ impl Subcommand for Run {
         usage: &["[options]"],
         about: &[
             "Check the cluster, then restart its servers as Proconsul, the leader last. Writes \
-             pause for a few seconds when the majority changes, and no acknowledged write is lost.",
+             pause for a few seconds while Proconsul takes over the majority of the servers, and \
+             no acknowledged write is lost.",
             "Run the command on a follower, which is restarted first. If the command is \
              interrupted, run it there again.",
             "$ consul migrate run -config-dir /etc/consul.d -exec ./to-proconsul",

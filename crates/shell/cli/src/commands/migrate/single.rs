@@ -22,13 +22,14 @@ use super::view::View;
 use crate::client::Client;
 use crate::report::{Failure, ResultExt};
 
-/// JSON, which is valid under either `-config-format`. It also stops reads, because Consul counts
-/// token clones and the ACL bootstrap among them.
+/// The contents of the fence, in JSON, which is valid under either `-config-format`. It also stops
+/// reads, because Consul counts token clones and the ACL bootstrap as reads.
 const FENCE: &str =
     r#"{"limits": {"request_limits": {"mode": "enforcing", "read_rate": 0, "write_rate": 0}}}"#;
 /// A request that Consul counts as a write, and that changes nothing.
 const PROBE_PATH: &str = "/v1/session/renew/00000000-0000-0000-0000-000000000000";
-/// Consul replaces a limiter that is in use once a second. Until then, the old rate applies.
+/// Wait for a changed rate limit to apply. Consul updates a limiter that is in use only once a
+/// second.
 const LIMITER_DELAY: Duration = Duration::from_secs(2);
 const MAX_ATTEMPTS: usize = 20;
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(200);
@@ -48,7 +49,8 @@ pub(super) async fn replace(
     let Err(failure) = copy_and_restart(driver, server, &fence, &data_dir).await else {
         return Ok(());
     };
-    // A server that is stopped may start as either program, so it needs both files.
+    // Undo the fence and the import only if Consul is still running. A stopped server may start as
+    // either program, so it needs both files.
     if !View::read(&driver.client).await.is_ok_and(|view| is_single_consul(&view)) {
         return Err(failure);
     }
@@ -107,7 +109,7 @@ async fn copy_and_restart(
     }
     require_fence(&driver.client).await?;
     driver.print("Phase: fenced. Next: copy Consul's state");
-    // The check has printed the warnings of the import.
+    // Discard the report, because `migrate check` has already printed the import's warnings.
     let _report = super::import::install(data_dir, &final_snapshot(&driver.client).await?)?;
     sync_parent(&data_dir.join(IMPORT_FILE)).map_err(|it| file_error("syncing", data_dir, &it))?;
     let step = format!("Phase: fenced. Next: restart {} as Proconsul", server.node);
@@ -131,7 +133,7 @@ fn is_single_consul(view: &View) -> bool {
     matches!(view.servers[..], [ServerStatus { state: State::Consul { .. }, .. }])
 }
 
-/// Chooses the last directory, whose settings override those of the others.
+/// Returns the fence's path in the last config directory, whose settings override the others.
 fn fence_path(driver: &Driver<'_, '_>, config_dirs: &[String]) -> Option<PathBuf> {
     Some(driver.call.environment.resolve_path(config_dirs.last()?).join(FENCE_FILE))
 }
@@ -139,7 +141,7 @@ fn fence_path(driver: &Driver<'_, '_>, config_dirs: &[String]) -> Option<PathBuf
 async fn data_dir(client: &Client) -> Result<PathBuf, Failure> {
     let agent = read_agent(client).await?;
     let path = PathBuf::from(agent["DebugConfig"]["DataDir"].as_str().unwrap_or_default());
-    // A server with a configured ID has no such file.
+    // The file is optional, because a server with a configured node ID does not write it.
     let node_id = fs::read_to_string(path.join("node-id")).ok();
     if !path.join("raft/peers.info").exists()
         || node_id.is_some_and(|id| agent["Config"]["NodeID"] != id.trim())
@@ -166,7 +168,7 @@ async fn reload(client: &Client) -> Result<(), Failure> {
 }
 
 async fn is_fenced(client: &Client) -> Result<bool, Failure> {
-    // A rejection alone could also come from an ordinary rate limit.
+    // Check the configured rate first, because an ordinary rate limit could also reject the probe.
     let agent = read_agent(client).await?;
     if agent["DebugConfig"]["RequestLimitsWriteRate"].as_f64().is_some_and(|rate| rate > 0.0) {
         return Ok(false);

@@ -68,7 +68,8 @@ impl Subcommand for Status {
 
 /// Returns the names of Consul's client agents and of ours.
 async fn client_agents(client: &Client) -> Option<[Vec<String>; 2]> {
-    // Without a leader, resolving the token takes until the RPC timeout.
+    // Limit the wait, because without a leader the agent tries to resolve the token until the RPC
+    // times out.
     let members = tokio::time::timeout(std::time::Duration::from_secs(2), Member::list(client));
     let mut members = members.await.ok()?.ok().filter(|members| !members.is_empty())?;
     members.retain(|member| !member.tags.contains_key(tag::RPC_PORT));

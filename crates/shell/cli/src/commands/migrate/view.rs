@@ -73,8 +73,9 @@ impl View {
         Ok(view)
     }
 
-    /// Returns the final report of a command. Autopilot removes a server that stays down, so that
-    /// only gossip shows that the command has not replaced it.
+    /// Returns the final report of a command, with a warning for each server that only gossip
+    /// lists. Autopilot has removed such a server while it was down, so the command has not
+    /// replaced it.
     pub(super) async fn conclude(&self, client: &Client, text: &str) -> Report {
         let members = client.get("/v1/agent/members").fetch::<Vec<Member>>().await;
         let absent = members.into_iter().flatten().filter(|member| {

@@ -119,7 +119,8 @@ impl Subcommand for Establish {
         let client = call.client(&self.http)?;
         let response = client.post("/v1/peering/establish").json(&body).send_ok().await;
         let context = format!("Error establishing peering for {name}");
-        // A used token is an error, as in Consul, but its advice does not apply to a repeated run.
+        // A used token is an error, as in Consul. If this is a repeated run and the peering is
+        // already active, say that the error can be ignored.
         if let Err(error) = &response
             && error.api_error_kind() == Some(ApiErrorKind::PeeringTokenRejected)
             && is_active_with(&client, name, partition, &source.token).await

@@ -41,7 +41,8 @@ impl Subcommand for GenerateToken {
             "$ consul peering generate-token -name cluster-02",
             "To also export a service and allow a service of the peer to call it, add -export and \
              -allow. They add to the existing config entries. Nothing is written if a permission \
-             is missing or a denial would be overridden. The steps are printed to standard error.",
+             is missing or if -allow would override an intention that denies the call. The steps \
+             are printed to standard error.",
             "$ consul peering generate-token -name cluster-02 -export api -allow web",
             "If the other cluster cannot reach the servers at their advertised addresses, \
              specify addresses that it can reach:",

@@ -37,8 +37,8 @@ impl Subcommand for Traffic {
         usage: &["[options]"],
         about: &[
             "List each pair of services with calls in the last minute, as their sidecars and \
-             gateways report them. The status follows the latest calls. All namespaces are listed \
-             unless one is given.",
+             gateways report them. A pair's status is based on its latest calls, not on the whole \
+             minute. All namespaces are listed unless one is given.",
             "$ consul troubleshoot traffic -service api",
             "The exit code is 0 if no pair fails, 1 if one does, 2 if the command could not run, \
              and 3 if none fails but a status is unknown or calls may be missing.",
@@ -130,7 +130,8 @@ impl Traffic {
 /// Returns the reasons why the list may lack calls.
 fn omissions(list: &TrafficList, response: &Response, has_token: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
-    // A request without a token is not told that something is hidden.
+    // The response to a request without a token does not say that it was filtered, so assume that
+    // it may be if the default policy is deny.
     let may_hide = !has_token && response.header("x-consul-default-acl-policy") == Some("deny");
     if may_hide || response.header("x-consul-results-filtered-by-acls").is_some() {
         findings.push(

@@ -9,7 +9,7 @@ pub(super) fn script(redirection: &Redirection, kernel_has_ipv6: bool) -> String
     let mut lines = Vec::new();
     for family in [Family::Ipv4].into_iter().chain(kernel_has_ipv6.then_some(Family::Ipv6)) {
         let table = format!("{} {TABLE}", keyword(family));
-        // Only a table that exists can be deleted.
+        // Add the table before deleting it, because deleting a missing table fails.
         lines.extend([format!("add table {table}"), format!("delete table {table}")]);
         if family == Family::Ipv6 && redirection.exclusions.ipv6 {
             continue;
@@ -52,7 +52,7 @@ fn outbound(redirection: &Redirection, family: Family) -> Vec<String> {
     let networks = exclusions.networks(family).chain([family.loopback()]);
     rules.extend(networks.map(|network| format!("{ip} daddr {network} return")));
     for user in exclusions.users.iter().chain([&redirection.proxy_user]) {
-        // A name could be one of nft's keywords.
+        // Quote a user name, because it could be one of nft's keywords.
         let quote = if user.contains(char::is_alphabetic) { "\"" } else { "" };
         rules.push(format!("meta skuid {quote}{user}{quote} return"));
     }

@@ -34,7 +34,8 @@ impl PacketFilter<'_> {
         }
     }
 
-    /// Each family has its own transaction, so the second is tested before the first is applied.
+    /// Applies the rules for IPv4 and IPv6. They are separate transactions, so the IPv6 rules are
+    /// tested before the IPv4 rules are applied.
     fn apply_with_iptables(&self, redirection: &Redirection) -> Result<(), String> {
         let with_remedy =
             |error| format!("{error}; to let IPv6 bypass the proxy instead, add -exclude-ipv6");
@@ -46,7 +47,8 @@ impl PacketFilter<'_> {
             existing.ok().and_then(|existing| removal_script(&existing))
         };
         if let Some(script) = &ipv6 {
-            // An invalid flag fails for both families, and must not be blamed on IPv6.
+            // Test IPv4 first, so that an invalid flag, which fails for both families, is not
+            // blamed on IPv6.
             self.run("iptables-restore", TEST, &ipv4)?;
             self.run("ip6tables-restore", TEST, script).map_err(with_remedy)?;
         }
@@ -92,7 +94,8 @@ impl PacketFilter<'_> {
     }
 }
 
-/// Returns `false` only if the kernel lacks IPv6. An interface may get an address at any time.
+/// Returns `true` if the kernel supports IPv6. The current addresses do not matter, because an
+/// interface may get one at any time.
 fn has_ipv6() -> bool {
     let socket = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0));
     !socket.is_err_and(|error| error.raw_os_error() == Some(Errno::AFNOSUPPORT.raw_os_error()))

@@ -91,7 +91,8 @@ impl Redirection {
         replacement(existing, &rules.concat())
     }
 
-    /// Returns the only server whose DNS queries are redirected, if not all are, and their target.
+    /// Returns the DNS server whose queries are redirected (`None` for every server), and the
+    /// address to which they are redirected.
     pub(super) fn dns_target(&self, family: Family) -> Option<(Option<IpAddr>, String)> {
         let ip = self.dns_ip.or_else(|| self.dns_port.map(|_| Ipv4Addr::LOCALHOST.into()))?;
         (ip.is_ipv6() == (family == Family::Ipv6)).then(|| match self.dns_port {

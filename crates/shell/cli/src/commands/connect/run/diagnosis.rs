@@ -114,8 +114,9 @@ async fn trace(
     }
 }
 
-/// Reports an imported upstream that kept the trace's connection open. A TCP service closes the
-/// connection of a caller that it denies, but an HTTP service decides for each request.
+/// Reports an imported upstream that accepted the trace's connection, without a reply from the
+/// peer. That proves access only to a TCP service, which closes a denied connection. An HTTP
+/// service may still deny each request.
 async fn without_peers_side(client: &Client, name: &str, upstream: &Upstream) -> Finding {
     let destination = upstream.destination();
     let request = client.get(&format!("/v1/health/connect/{}", upstream.destination_name));

@@ -16,7 +16,8 @@ use crate::outcome::Outcome;
 use crate::report::{Failure, ResultExt};
 
 const LOOPBACK: &str = "127.0.0.1";
-/// Service metadata that marks a registration as having nothing besides its [`Ports`].
+/// Key of the service metadata that marks a registration made by this command, which sets nothing
+/// besides its [`Ports`].
 const ORIGIN_KEY: &str = "registered-by";
 const ORIGIN: &str = "connect-run";
 
@@ -111,8 +112,8 @@ impl Ports {
         Ok(Self { application, upstreams: upstreams.into_iter().collect() })
     }
 
-    /// Without an address, the sidecar listens on every interface and has the node's address, while
-    /// the application needs only loopback.
+    /// Returns the body of the registration. It has no address, so that the sidecar listens on
+    /// every interface and uses the node's address, while the application needs only loopback.
     fn definition(&self, name: &str, sidecar_port: u64) -> Value {
         let sidecar = json!({"Port": sidecar_port, "Proxy": {"Upstreams": self.upstreams}});
         let mut body = json!({
@@ -185,7 +186,7 @@ impl Request<'_> {
         if !is_same && ports.application == 0 {
             let instances = instances(client, name).await.context(context)?;
             let serving = instances.iter().filter(|it| it["ServicePort"] != 0).count();
-            // One of them may be the registration that is being replaced.
+            // Do not count the registration that is being replaced, if it has a port.
             if serving > usize::from(current.application != 0) {
                 return Err(Failure::new(format!(
                     "Other instances of {name} accept calls, and one without a port would fail its \

@@ -60,7 +60,8 @@ pub(super) struct ServiceToken {
 }
 
 impl ServiceToken {
-    /// Prefers a given token of the service to the saved one, and that to a new one.
+    /// Chooses the sidecar's token: a given token of the service, or else the saved one, or else a
+    /// new one.
     pub(super) async fn obtain(
         service: &str,
         http: &ClientFlags,
@@ -131,7 +132,8 @@ impl ServiceToken {
         };
         match access {
             Access::Operator => {}
-            // The default policy or the agent's default token allows the service.
+            // No token is needed, because the default policy or the agent's default token already
+            // grants access to the service.
             Access::Service if !operator.has_token() => return Ok(select(None, None)),
             _ => return Err(missing(&cause, service)),
         }

@@ -31,8 +31,9 @@ impl Subcommand for Set {
         usage: &["[options] (-name <peer name> | -default | -total)"],
         about: &[
             "Change the limits of one peering, the default for each peering, or the limits of all \
-             peerings together. Limits that you do not specify are unchanged. A limit of 0 admits \
-             nothing new, and lowering a limit removes nothing. Requires operator:write.",
+             peerings together. Limits that you do not specify are unchanged. A limit of 0 rejects \
+             all new instances. Lowering a limit does not remove instances that are already \
+             imported. Requires operator:write.",
             "$ consul peering quota set -total -max-bytes 2GiB",
             "The value unset removes a limit, so that a peering inherits the default again:",
             "$ consul peering quota set -name cluster-02 -max-instances unset",
