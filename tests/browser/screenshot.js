@@ -8,7 +8,7 @@ import { first, aclCluster } from "./cluster.js";
 import { seedClusters, seedAcls, seedDetails, IMPORTED, PAGES, WITHOUT_TOKEN } from "./pages.js";
 import { logIn, waitForReports } from "./steps.js";
 
-const GUIDE_PICTURE = "../../docs/guides/ui.png";
+const GUIDE_PICTURE = "../../docs/usage/ui.png";
 const UNKNOWN_PARTITION = `${first.address}/ui/_nosuch/dc1/services`;
 
 await seedClusters();

@@ -5,7 +5,7 @@ import { first } from "./cluster.js";
 import { runShop } from "./shop.js";
 import { stopWorkloads } from "./workload.js";
 
-const PICTURE = "../../docs/guides/topology.png";
+const PICTURE = "../../docs/usage/topology.png";
 /** The edges' labels, once every proxy runs and every check has passed. */
 const SETTLED = { "L7 rules": 1, "Checks fail": 2, Denied: 1, "Peer decides": 0, Unknown: 0, Down: 1 };
 

@@ -23,7 +23,7 @@ NAMESPACE = "consul"
 
 def guide_file(name: str) -> str:
     """Returns the guide's YAML block that starts with the comment `name`."""
-    guide = (PROJECT_ROOT / "docs/guides/kubernetes.md").read_text()
+    guide = (PROJECT_ROOT / "docs/start/kubernetes.md").read_text()
     return guide.split(f"```yaml\n# {name}\n")[1].split("```")[0]
 
 

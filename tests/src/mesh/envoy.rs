@@ -40,7 +40,7 @@ pub fn validate(bootstrap: &Path) -> Result<(), String> {
     output.status.success().then_some(()).ok_or_else(errors)
 }
 
-/// Changes the commands of docs/start/gateways.md to run Envoy, as that page describes.
+/// Changes the commands of docs/peering/gateways.md to run Envoy, as that page describes.
 pub fn replace_built_in_proxy(page: &str) -> String {
     page.replace("\nconsul connect proxy ", "\nconsul connect envoy -admin-bind 127.0.0.1:0 ")
 }

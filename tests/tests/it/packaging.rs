@@ -15,7 +15,7 @@ use crate::consul_binary;
 
 /// Files that contain complete agent configurations.
 const CONFIG_SOURCES: [&str; 3] =
-    ["docs/operations/deployment.md", "docs/start/two-machines.md", "packaging/linux/consul.hcl"];
+    ["docs/operations/deployment.md", "docs/peering/create.md", "packaging/linux/consul.hcl"];
 
 /// Returns the agent configurations in the file `name`. An `.hcl` file is one configuration. In a
 /// Markdown file, each HCL block that mentions `data_dir` is a configuration.
@@ -50,7 +50,7 @@ fn starter_configurations_are_valid_and_effective() {
 
 #[test]
 fn documented_configurations_enable_the_ui() {
-    for text in read_configurations("docs/start/two-machines.md") {
+    for text in read_configurations("docs/peering/create.md") {
         assert!(text.contains("ui_config {\n  enabled = true\n}"), "{text}");
     }
 }
@@ -68,7 +68,7 @@ fn deployment_guide_keeps_the_ui_and_prepares_client_agents_for_proxies() {
 #[test]
 fn first_pages_write_one_file_so_that_none_overrides_a_later_page() {
     let file = Regex::new(r"/etc/consul\.d/(\w+\.hcl)").unwrap();
-    for page in ["start/install.md", "start/two-machines.md", "operations/deployment.md"] {
+    for page in ["start/install.md", "peering/create.md", "operations/deployment.md"] {
         let text = std::fs::read_to_string(project::path(format!("docs/{page}"))).unwrap();
         let names: BTreeSet<_> = file.captures_iter(&text).map(|it| it[1].to_owned()).collect();
         assert_eq!(Vec::from_iter(names), ["consul.hcl"], "{page}");

@@ -2,9 +2,7 @@
 
 use std::net::{Ipv4Addr, UdpSocket};
 
-use product_tests::mesh::{
-    self, ClusterSpec, MeshCluster, Proxy, RunningProxy, ServiceSpec, envoy,
-};
+use product_tests::mesh::{self, ClusterSpec, MeshCluster, Proxy, RunningProxy, ServiceSpec};
 use product_tests::scratch::Scratch;
 use product_tests::{http, log, ports};
 use serde_json::{Value, json};
@@ -65,7 +63,7 @@ fn assert_token_is_hidden(cluster: &MeshCluster, proxy: &RunningProxy) {
 
 /// Returns the value of `key` in the guide's tracing example.
 fn tracing_example(key: &str) -> String {
-    let guide = page::read("docs/guides/envoy.md");
+    let guide = page::read("docs/mesh/envoy.md");
     let (_, rest) = guide.split_once(&format!("{key} = <<EOF\n")).unwrap();
     rest.split_once("\nEOF").unwrap().0.to_owned()
 }
@@ -156,17 +154,5 @@ fn reports_metrics_access_logs_and_traces() {
 
 #[test]
 fn guide_runs_as_written() {
-    assert!(page::run(page::read("docs/guides/envoy.md")) > 10);
-}
-
-#[test]
-fn gateway_walkthrough_runs_with_the_built_in_proxy() {
-    assert!(page::run(page::read("docs/start/gateways.md")) > 15);
-}
-
-#[test]
-fn gateway_walkthrough_runs_with_envoy() {
-    let page = envoy::replace_built_in_proxy(&page::read("docs/start/gateways.md"));
-    assert_eq!(page.matches("\nconsul connect envoy ").count(), 4);
-    page::run(page);
+    assert!(page::run(page::read("docs/mesh/envoy.md")) > 10);
 }

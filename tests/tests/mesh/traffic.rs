@@ -28,7 +28,10 @@ impl Guide {
             let (name, rest) = block.strip_prefix("# ").unwrap().split_once('\n').unwrap();
             (name.to_owned(), rest.split_once("```").unwrap().0.to_owned())
         };
-        let files: BTreeMap<_, _> = page::read(path).split("```hcl\n").skip(1).map(file).collect();
+        let text = page::read(path);
+        // The section on locality has only fragments of entries.
+        let text = text.split("\n## Route by locality").next().unwrap();
+        let files: BTreeMap<_, _> = text.split("```hcl\n").skip(1).map(file).collect();
         Self { unused: files.keys().cloned().collect(), files }
     }
 
@@ -124,7 +127,7 @@ fn wait_for_backends(port: u16, names: &[&str]) {
 fn entries_of_the_traffic_management_guide_steer_requests() {
     let scratch = Scratch::new("traffic-management").unwrap();
     let cluster = ClusterSpec::new("east").start(&scratch);
-    let mut guide = Guide::read("docs/guides/traffic-management.md");
+    let mut guide = Guide::read("docs/mesh/routing.md");
     guide.write(&cluster, "protocol.hcl");
     guide.write(&cluster, "web-defaults.hcl");
     let v1 = Instance::start(&cluster, "api", "v1", Proxy::Envoy);
@@ -243,7 +246,7 @@ fn entries_of_the_failover_guide_move_calls_without_a_failure() {
     let scratch = Scratch::new("failover").unwrap();
     let [east, west] = ["east", "west"].map(|name| ClusterSpec::new(name).start(&scratch));
     mesh::peer(&west, &east);
-    let mut guide = Guide::read("docs/guides/failover.md");
+    let mut guide = Guide::read("docs/peering/failover.md");
     guide.write(&east, "protocol.hcl");
     let far = Instance::start(&west, "api", "far", Proxy::Envoy);
     west.wait_for_passing("api", 1);

@@ -294,7 +294,7 @@ fn guide_runs_as_written() {
     namespace::isolate(|| {
         let scratch = Scratch::new("transparent-guide").unwrap();
         let _neighbour = set_up_network(&scratch);
-        let guide = page::read("docs/guides/envoy.md");
+        let guide = page::read("docs/mesh/envoy.md");
         let (start, _) = guide.split_once("## Call an upstream").unwrap();
         let (_, section) = guide.split_once("## Transparent proxy\n").unwrap();
         let section = section.replace("<!-- not run -->\n", "");

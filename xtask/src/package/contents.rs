@@ -59,6 +59,9 @@ const FILES: &[(&str, &str, &str)] = &[
     ("CHANGELOG.md", "usr/share/doc/proconsul/CHANGELOG.md", "CHANGELOG.md"),
 ];
 
+/// The pages for contributors, which are not packaged.
+const DESIGN_NOTES: &str = "docs/internals";
+
 /// The files to include in the `.deb` and the `.tar.gz`.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Contents {
@@ -102,14 +105,17 @@ pub(super) fn read(name: &str) -> Result<Vec<u8>, String> {
     std::fs::read(project::path(name)).map_err(|e| format!("{name}: {e}"))
 }
 
-/// Lists the Markdown and PNG files under `directory`, recursively. Paths are relative to the
-/// project root, and sorted for reproducibility.
+/// Lists the manual's Markdown and PNG files under `directory`, recursively. Paths are relative to
+/// the project root, and sorted for reproducibility.
 fn list_doc_files(directory: &str) -> Result<Vec<String>, String> {
     let failed = |e: std::io::Error| format!("{directory}: {e}");
     let mut files = Vec::new();
     for entry in std::fs::read_dir(project::path(directory)).map_err(failed)? {
         let entry = entry.map_err(failed)?;
         let path = format!("{directory}/{}", entry.file_name().to_string_lossy());
+        if path == DESIGN_NOTES {
+            continue;
+        }
         if entry.file_type().map_err(failed)?.is_dir() {
             files.extend(list_doc_files(&path)?);
         } else if path.ends_with(".md") || path.ends_with(".png") {

@@ -131,12 +131,23 @@ fn packaged_docs_have_no_broken_links() {
         let text = String::from_utf8(file.3.clone().unwrap()).unwrap();
         for link in text.split("](").skip(1).filter_map(|rest| rest.split(['#', ')']).next()) {
             let is_page = (link.ends_with(".md") || link.ends_with(".png")) && !link.contains(':');
-            // Contributor documentation may link to repository files outside `docs`, which are not
-            // packaged.
-            let leaves_manual = path.contains("/internals/") && link.starts_with("../../");
             let exists = files.contains_key(&resolve_link(path, link));
-            assert!(exists || !is_page || leaves_manual, "{path}: {link}");
+            assert!(exists || !is_page, "{path}: {link}");
         }
+    }
+}
+
+#[test]
+fn index_lists_every_packaged_page_and_no_design_note_is_packaged() {
+    let [(_, deb), _] = build_sample_archives();
+    let (_, files) = unpack_deb(&deb);
+    let index = std::fs::read_to_string(product_tests::project::path("docs/README.md")).unwrap();
+    let pages = files.keys().filter_map(|path| path.split_once("/doc/proconsul/docs/"));
+    let pages: Vec<_> = pages.map(|(_, page)| page).filter(|page| page.ends_with(".md")).collect();
+    assert!(pages.contains(&"README.md"), "{pages:?}");
+    for page in pages.into_iter().filter(|page| *page != "README.md") {
+        assert!(!page.starts_with("internals/"), "{page} is for contributors");
+        assert!(index.contains(&format!("]({page})")), "docs/README.md does not list {page}");
     }
 }
 

@@ -3,7 +3,7 @@
 use super::files::SourceFile;
 use super::{Finding, traps};
 
-const DOCUMENT: &str = "docs/operations/threat-model.md";
+const DOCUMENT: &str = "docs/reference/threat-model.md";
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     let Some(document) = files.iter().find(|file| file.path == DOCUMENT) else {

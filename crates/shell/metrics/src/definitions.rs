@@ -331,7 +331,7 @@ pub const GROUPS: &[Group] = &[
             gauge(
                 "peering.seconds_since_proof",
                 "Seconds since the peer last confirmed that the imported data is current by \
-                 sending a [proof](../guides/peering.md#freshness). A leader that has received \
+                 sending a [proof](../diagnosis/peering.md#freshness). A leader that has received \
                  none reports how long it has waited. Not reported for a connected Consul peer.",
             )
             .with_labels(PEER_LABELS),
@@ -340,7 +340,7 @@ pub const GROUPS: &[Group] = &[
     Group {
         title: "Diagnosis",
         note: "These gauges cover the conditions that \
-               [`consul doctor`](../operations/monitoring.md#diagnose-the-cluster) reports.",
+               [`consul doctor`](../diagnosis/cluster.md) reports.",
         metrics: &[
             gauge(
                 "doctor.findings",

@@ -1,4 +1,4 @@
-//! Random calls. They avoid the differences that docs/guides/intentions.md lists.
+//! Random calls. They avoid the differences that docs/reference/proxies.md lists.
 
 use product_tests::random::Random;
 

@@ -17,7 +17,7 @@ fn scenario(name: &str) -> Command {
     command.args(["--net", "--pid", "--kill-child", "--mount-proc", "python3", "-Bu"]);
     command.arg(project::path("tests/kubernetes").join("main.py")).arg(name);
     // The scripts read these files, so they are inputs of the test.
-    drop(["packaging/container/entrypoint.sh", "docs/guides/kubernetes.md"].map(project::path));
+    drop(["packaging/container/entrypoint.sh", "docs/start/kubernetes.md"].map(project::path));
     command.env(BINARY_ENV, binary::path(Build::Plain).unwrap());
     command
 }

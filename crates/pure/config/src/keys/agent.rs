@@ -137,7 +137,7 @@ pub(super) const KEYS: &[Key] = &[
         "enable_debug",
         Bool,
         "Enables the profiling endpoints under `/debug/pprof`. See \
-         [Profiling](../operations/profiling.md).",
+         [Profiling](../operations/monitoring.md#profile-an-agent).",
     )
     .default("false")
     .dev("true")
@@ -220,7 +220,7 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "audit.enabled",
         Bool,
-        "Enables audit logging of API requests. See [Audit log](../operations/audit.md).",
+        "Enables audit logging of API requests. See [Audit log](../operations/security.md#keep-an-audit-log).",
     )
     .default("false"),
     key("audit.rpc_enabled", Bool, "Includes RPCs between agents in the audit log.")

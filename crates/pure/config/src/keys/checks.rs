@@ -62,7 +62,7 @@ pub(super) const KEYS: &[Key] = &[
         "watches",
         Blocks,
         "Watches that run a program or call an HTTP endpoint when data changes. See \
-         [Watches](../guides/watches.md).",
+         [Watches](../usage/kv.md#run-a-program-when-data-changes).",
     )
     .reloadable(),
 ];

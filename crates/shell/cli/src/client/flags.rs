@@ -91,7 +91,7 @@ const TLS_SERVER_NAME_HELP: &str = "Server name to verify in the agent's certifi
 const DATACENTER_HELP: &str = "Datacenter to send the request to. Default: the agent's datacenter.";
 const STALE_HELP: &str = "Allow any server, not only the leader, to serve read requests. This is \
     faster, but the results may be stale. Has no effect on writes.";
-const NAMESPACE_HELP: &str = "Namespace to operate in. Default: the namespace of the ACL token, \
-    or the `default` namespace. Environment: CONSUL_NAMESPACE.";
-const PARTITION_HELP: &str = "Admin partition to operate in. Default: the partition of the ACL \
-    token, or the `default` partition. Environment: CONSUL_PARTITION.";
+const NAMESPACE_HELP: &str = "Namespace to operate in. Default: the `default` namespace. \
+    Environment: CONSUL_NAMESPACE.";
+const PARTITION_HELP: &str = "Admin partition to operate in. Default: the agent's partition. \
+    Environment: CONSUL_PARTITION.";

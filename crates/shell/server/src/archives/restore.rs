@@ -441,7 +441,7 @@ fn absent_agents_warning(nodes: usize, grace: u64, until: u64) -> Option<String>
     }
     let until = Timestamp::from_millis(until / 1_000 * 1_000);
     Some(format!(
-        "{nodes}: kept with all services until {until}, then removed; run consul members to list them, and see docs/operations/backup.md to keep them"
+        "{nodes}: kept with all services until {until}, then removed; run consul members to list them, and see docs/reference/cluster.md to keep them"
     ))
 }
 

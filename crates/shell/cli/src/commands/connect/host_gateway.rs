@@ -101,7 +101,7 @@ impl HostGateway {
         services.get(GATEWAY_SERVICE)?;
         let summary = "a mesh gateway is still registered here, but this command does not start it";
         Some(Finding::warning("setup.gateway", summary).detail(
-            "Peers may depend on it. Add -gateway ADDRESS, or remove it as docs/guides/gateways.md \
+            "Peers may depend on it. Add -gateway ADDRESS, or remove it as docs/peering/gateways.md \
              describes.",
         ))
     }
