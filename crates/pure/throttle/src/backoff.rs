@@ -1,6 +1,6 @@
 //! Exponential backoff between retries.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 /// A delay that doubles with each retry, up to a maximum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,10 +26,10 @@ impl Backoff {
     }
 }
 
-/// Shortens `delay` by up to half, so that clients that failed together do not retry together.
-/// `random` is between 0 and 1.
-pub fn jitter(delay: Duration, random: f64) -> Duration {
-    delay.mul_f64(0.5 + random / 2.0)
+/// Multiplies `delay` by one of `factors`, so that clients that started or failed together do not
+/// act together. `random`, between 0 and 1, selects the factor.
+pub fn jitter(delay: Duration, factors: Range<f64>, random: f64) -> Duration {
+    delay.mul_f64(factors.start + (factors.end - factors.start) * random)
 }
 
 #[cfg(test)]
@@ -55,8 +55,10 @@ mod tests {
     }
 
     #[test]
-    fn jitter_keeps_at_least_half_of_the_delay() {
+    fn jitter_spans_the_range_of_factors() {
         let delay = Duration::from_secs(8);
-        assert_eq!([0.0, 0.5, 1.0].map(|random| jitter(delay, random).as_secs()), [4, 6, 8]);
+        let seconds = |factors, random| jitter(delay, factors, random).as_secs();
+        assert_eq!([0.0, 0.5, 1.0].map(|random| seconds(0.5..1.0, random)), [4, 6, 8]);
+        assert_eq!([0.0, 0.5, 1.0].map(|random| seconds(1.0..2.0, random)), [8, 12, 16]);
     }
 }

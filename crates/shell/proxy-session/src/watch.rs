@@ -142,7 +142,7 @@ impl<'c> ConfigWatch<'c> {
     async fn read(&mut self) -> Result<Message, ApiError> {
         if self.stream.is_none() {
             // Add jitter so that the proxies on one host do not retry in lockstep.
-            sleep(jitter(self.backoff, rand::random())).await;
+            sleep(jitter(self.backoff, 0.5..1.0, rand::random())).await;
             self.open().await?;
         }
         let line = match &mut self.stream {

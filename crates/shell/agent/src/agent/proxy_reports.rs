@@ -10,6 +10,7 @@ use model::{Scope, agent::ScopedId};
 use proxy_config::CatalogProxy;
 use server::{ReportProxies, RpcError, Server};
 use state::{Reader, Store};
+use throttle::jitter;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::sent::{Report, Sent, batches};
@@ -177,7 +178,7 @@ fn lasting_cause(error: &RpcError) -> Option<String> {
 }
 
 fn jittered(delay: Duration) -> Duration {
-    delay.mul_f64(1.0 - rand::random::<f64>() / 5.0)
+    jitter(delay, 0.8..1.0, rand::random())
 }
 
 fn repeat_interval(members: usize) -> Duration {

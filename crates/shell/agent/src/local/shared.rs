@@ -9,6 +9,7 @@ use model::{
     tenancy::namespace_matches,
 };
 use parking_lot::Mutex;
+use throttle::jitter;
 use tokio::{
     sync::{Mutex as AsyncMutex, Notify, watch},
     time::Instant,
@@ -98,7 +99,7 @@ impl Shared {
     /// not write at the same time.
     pub(super) fn change_time(&self) -> ChangeTime {
         let interval = self.settings.checks.update_interval;
-        let defer_output = interval.mul_f64(0.5 + rand::random::<f64>());
+        let defer_output = jitter(interval, 0.5..1.5, rand::random());
         ChangeTime { now: Instant::now(), defer_output }
     }
 }

@@ -13,7 +13,7 @@ use futures_util::{
 };
 use model::{HealthCheck, Node, agent::ScopedId, catalog::Registration};
 use state::{ApplyError, Command};
-use throttle::Backoff;
+use throttle::{Backoff, jitter};
 use tokio::time::{Instant, sleep, sleep_until};
 use troubleshoot::cluster::sync::{BlockedRow, Effect, partition_advice};
 
@@ -35,9 +35,6 @@ use super::{
 const FULL_SYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// Time in which a failed sync is not logged, because a new agent has yet to find a server.
 const STARTUP_GRACE: Duration = Duration::from_secs(5);
-/// Fraction of [`FULL_SYNC_INTERVAL`] that is randomized, so that nodes that started together do
-/// not sync at the same time.
-const STAGGER_FRACTION: f64 = 0.25;
 /// Delays before retrying a failed sync. A local change ends one early, but never before the
 /// initial delay.
 const BACKOFF: Backoff = Backoff::from_millis(250, 15_000);
@@ -128,8 +125,8 @@ async fn sync_forever(local: &Local, catalog: &impl Catalog) {
             blocked_syncs = if progress.is_blocked { blocked_syncs + 1 } else { 0 };
             (progress.rejected, progress.is_blocked) = (Vec::new(), false);
             let interval = control.scale(FULL_SYNC_INTERVAL);
-            next_full_sync =
-                Instant::now() + interval.mul_f64(1.0 - STAGGER_FRACTION * rand::random::<f64>());
+            // The jitter keeps nodes that started together from syncing at the same time.
+            next_full_sync = Instant::now() + jitter(interval, 0.75..1.0, rand::random());
         }
         let in_progress = control.in_progress.lock().await;
         if control.stopped.is_cancelled() {
@@ -218,9 +215,9 @@ impl From<String> for SyncError {
 }
 
 /// Returns the delay before the next retry, given the number of earlier consecutive `failures`.
-/// `jitter` is between 0 and 1.
-fn backoff_delay(failures: u32, jitter: f64) -> Duration {
-    BACKOFF.delay(failures).mul_f64(0.75 + 0.25 * jitter).max(BACKOFF.initial)
+/// `random` is between 0 and 1.
+fn backoff_delay(failures: u32, random: f64) -> Duration {
+    jitter(BACKOFF.delay(failures), 0.75..1.0, random).max(BACKOFF.initial)
 }
 
 /// Runs one sync and returns the registry version that is now synced.

@@ -225,5 +225,5 @@ fn log_failure(error: &RpcError, earlier_failures: u32) {
 }
 
 fn backoff(failures: u32) -> Duration {
-    jitter(BACKOFF.delay(failures), rand::random())
+    jitter(BACKOFF.delay(failures), 0.5..1.0, rand::random())
 }

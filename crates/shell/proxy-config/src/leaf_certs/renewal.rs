@@ -6,6 +6,7 @@ use futures_util::future::BoxFuture;
 use model::{Caller, Timestamp};
 use server::{Consistency, ReadOptions, RpcError};
 use state::query;
+use throttle::jitter;
 
 use super::{LeafCertCache, Slot};
 use crate::wall_clock::now;
@@ -35,7 +36,7 @@ pub fn run_renewals(cache: &LeafCertCache) -> BoxFuture<'_, ()> {
                         doctor.code = "failure.leaf",
                         "failed to renew leaf certificates; will retry: {error}"
                     );
-                    RETRY_DELAY.mul_f64(1.0 + rand::random::<f64>())
+                    jitter(RETRY_DELAY, 1.0..2.0, rand::random())
                 }
             };
             // This blocking query doubles as the sleep between scans, and returns early if the CA

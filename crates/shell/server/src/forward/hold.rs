@@ -3,7 +3,7 @@
 use std::{borrow::Cow, net::SocketAddr, time::Duration};
 
 use raft::rt::{self, Instant};
-use throttle::Backoff;
+use throttle::{Backoff, jitter};
 
 use super::Forwarder;
 use crate::RpcError;
@@ -284,8 +284,7 @@ fn uncertain(cause: &str) -> String {
 
 /// Returns a duration between half of `pause` and `pause`, so that held requests spread out.
 fn jittered(pause: Duration) -> Duration {
-    let thousandths = u32::try_from(rt::random() % 500).unwrap_or(0);
-    pause - pause * thousandths / 1_000
+    jitter(pause, 0.5..1.0, 1.0 - (rt::random() % 500) as f64 / 500.0)
 }
 
 #[cfg(test)]
