@@ -6,7 +6,10 @@
 //! [`client`] sends HTTP requests, and [`redirect`] resolves their redirects. Trust, retries and
 //! the wording of errors are left to the callers, because their requirements conflict.
 //! [`tls_probe`] tests whether an endpoint answers TLS.
+//!
+//! [`delegate_io!`] writes the forwarding methods of a type that wraps a stream.
 
+mod delegate;
 mod http_stream;
 mod once;
 mod tcp;

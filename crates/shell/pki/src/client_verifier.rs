@@ -6,13 +6,14 @@
 use std::sync::Arc;
 
 use rustls::{
-    DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
-    client::danger::HandshakeSignatureValid,
+    DistinguishedName, Error,
     pki_types::{CertificateDer, UnixTime},
     server::danger::{ClientCertVerified, ClientCertVerifier},
 };
 
-use crate::{cert_info, server_verifier::check_validity};
+use crate::{
+    cert_info, handshake_signature::verify_handshake_signatures, server_verifier::check_validity,
+};
 
 #[derive(Debug)]
 pub(crate) struct CaFileClientVerifier {
@@ -45,27 +46,7 @@ impl ClientCertVerifier for CaFileClientVerifier {
         self.inner.verify_client_cert(end_entity, intermediates, now)
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner.verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner.verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.inner.supported_verify_schemes()
-    }
+    verify_handshake_signatures!(verifier: inner);
 }
 
 /// Returns `true` if the certificate has no extended key usage, or one that permits client

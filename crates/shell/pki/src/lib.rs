@@ -41,6 +41,7 @@ mod root_key;
 
 // Certificate verification and peering TLS.
 mod check;
+mod handshake_signature;
 pub mod insecure;
 mod tls;
 

@@ -70,9 +70,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WriteFirstStream<S> {
         }
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
-    }
+    connector::delegate_io!(stream: shutdown);
 }
 
 fn is_disconnect(error: &io::Error) -> bool {

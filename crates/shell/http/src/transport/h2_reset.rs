@@ -11,7 +11,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite};
 
 /// Length of a frame header, in bytes (RFC 9113, 4.1).
 const HEADER_LEN: usize = 9;
@@ -96,13 +96,7 @@ impl FrameCursor {
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for ResetRewriter<S> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
-    }
+    connector::delegate_io!(stream: read);
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for ResetRewriter<S> {
@@ -122,13 +116,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ResetRewriter<S> {
         Poll::Ready(Ok(written))
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
+    connector::delegate_io!(stream: flush, shutdown);
 }
 
 #[cfg(test)]

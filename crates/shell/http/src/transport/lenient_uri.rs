@@ -6,7 +6,7 @@
 //! so this adapter percent-encodes such bytes before hyper reads them.
 
 use std::{
-    io::{Error, ErrorKind, IoSlice, Result},
+    io::{Error, ErrorKind, Result},
     pin::Pin,
     task::{Context, Poll},
     time::Duration,
@@ -105,33 +105,7 @@ fn escape_at_offsets(bytes: &[u8], offsets: &[usize]) -> Vec<u8> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for LenientUriStream<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
+    connector::delegate_io!(stream: write, write_vectored, flush, shutdown);
 }
 
 #[cfg(test)]

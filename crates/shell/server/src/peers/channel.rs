@@ -9,6 +9,7 @@ use std::{
 use hyper_util::rt::TokioIo;
 use model::{Str, Timestamp, peering::Finding};
 use raft::rt;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{
     TlsConnector,
     rustls::{self, AlertDescription, CertificateError, pki_types::UnixTime},
@@ -82,12 +83,12 @@ pub(crate) async fn connect(target: &DialTarget) -> Result<PeerClient, ConnectEr
         ConnectError::new(finding, reason)
     };
     let transport = connect_transport(target).await?;
-    let authority = match (&transport, split_host_port(&target.address)?) {
-        (PeerTransport::Tls(_), _) => target.server_name.clone(),
-        (PeerTransport::Plain(_), (host, port)) if host.contains(':') => format!("[{host}]:{port}"),
-        (PeerTransport::Plain(_), (host, port)) => format!("{host}:{port}"),
+    let authority = match split_host_port(&target.address)? {
+        _ if transport.is_tls => target.server_name.clone(),
+        (host, port) if host.contains(':') => format!("[{host}]:{port}"),
+        (host, port) => format!("{host}:{port}"),
     };
-    let scheme = if matches!(transport, PeerTransport::Tls(_)) { "https" } else { "http" };
+    let scheme = if transport.is_tls { "https" } else { "http" };
     let origin: Uri =
         format!("{scheme}://{authority}").parse().map_err(|error| protocol_error(&error))?;
     let endpoint = Endpoint::from(origin.clone())
@@ -124,7 +125,7 @@ pub(crate) async fn connect_transport(target: &DialTarget) -> Result<PeerTranspo
         .map_err(|_| timed_out())?;
     let tcp = tcp.map_err(|error| tcp_error(&address, &error))?;
     if target.ca_pems.is_empty() {
-        return Ok(PeerTransport::Plain(tcp));
+        return Ok(PeerTransport { stream: tcp, is_tls: false });
     }
     let untrusted = |reason: String| {
         let finding =
@@ -140,7 +141,7 @@ pub(crate) async fn connect_transport(target: &DialTarget) -> Result<PeerTranspo
         .await
         .map_err(|_| timed_out())?;
     let tls = tls.map_err(|error| tls_error(&address, &error))?;
-    Ok(PeerTransport::Tls(Box::new(tls)))
+    Ok(PeerTransport { stream: Box::new(tls), is_tls: true })
 }
 
 /// Splits an address into host and port, removing IPv6 brackets.
@@ -225,61 +226,17 @@ pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
 }
 
 /// A plaintext or TLS connection to a peer.
-pub(crate) enum PeerTransport {
-    Plain(Box<dyn rpc::Io>),
-    Tls(Box<tokio_rustls::client::TlsStream<Box<dyn rpc::Io>>>),
+pub(crate) struct PeerTransport {
+    stream: Box<dyn rpc::Io>,
+    is_tls: bool,
 }
 
-mod transport {
-    use std::{
-        io,
-        pin::Pin,
-        task::{Context, Poll},
-    };
+impl AsyncRead for PeerTransport {
+    connector::delegate_io!(stream: read);
+}
 
-    use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-
-    use super::PeerTransport;
-
-    impl AsyncRead for PeerTransport {
-        fn poll_read(
-            self: Pin<&mut Self>,
-            cx: &mut Context<'_>,
-            buf: &mut ReadBuf<'_>,
-        ) -> Poll<io::Result<()>> {
-            match self.get_mut() {
-                Self::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
-                Self::Tls(stream) => Pin::new(stream).poll_read(cx, buf),
-            }
-        }
-    }
-
-    impl AsyncWrite for PeerTransport {
-        fn poll_write(
-            self: Pin<&mut Self>,
-            cx: &mut Context<'_>,
-            buf: &[u8],
-        ) -> Poll<io::Result<usize>> {
-            match self.get_mut() {
-                Self::Plain(stream) => Pin::new(stream).poll_write(cx, buf),
-                Self::Tls(stream) => Pin::new(stream).poll_write(cx, buf),
-            }
-        }
-
-        fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-            match self.get_mut() {
-                Self::Plain(stream) => Pin::new(stream).poll_flush(cx),
-                Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
-            }
-        }
-
-        fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-            match self.get_mut() {
-                Self::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
-                Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
-            }
-        }
-    }
+impl AsyncWrite for PeerTransport {
+    connector::delegate_io!(stream: write, flush, shutdown);
 }
 
 #[cfg(test)]
