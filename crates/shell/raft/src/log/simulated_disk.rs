@@ -46,7 +46,6 @@ struct State {
     /// Maximum total size of the files and the snapshot, in bytes.
     capacity: Option<usize>,
     is_full: bool,
-    skips_syncs: bool,
     crashes_at_sync: bool,
     commit_delay: Duration,
     fails_syncs: bool,
@@ -169,14 +168,8 @@ impl SimulatedDisk {
         self.state().fails_syncs = true;
     }
 
-    /// Makes all later syncs succeed without effect, simulating a missing fsync.
-    pub fn skip_syncs(&self) {
-        self.state().skips_syncs = true;
-    }
-
     pub fn restore_syncs(&self) {
-        let mut state = self.state();
-        (state.fails_syncs, state.skips_syncs) = (false, false);
+        self.state().fails_syncs = false;
     }
 
     pub(crate) fn snapshot(&self) -> Option<Vec<u8>> {
@@ -395,7 +388,7 @@ impl RandomAccessFile for SimulatedFile {
         }
         // A file without its header would be reported as corrupt, and hide the loss of entries.
         let has_header = !state.synced.bytes[self.file].is_empty();
-        if state.skips_syncs || (has_header && rt::PlantedBug::MissingFsync.is_planted()) {
+        if has_header && rt::PlantedBug::MissingFsync.is_planted() {
             return Ok(());
         }
         let (synced, unsynced) = std::mem::take(&mut state.unsynced)
