@@ -245,6 +245,20 @@ impl Agent {
         }
     }
 
+    /// Like [`Self::wait_for_json`], but panics after the default timeout.
+    #[track_caller]
+    pub fn wait_for(
+        &self,
+        path: &str,
+        description: &str,
+        predicate: impl FnMut(&Value) -> bool,
+    ) -> Value {
+        match self.wait_for_json(path, WAIT_TIMEOUT, description, predicate) {
+            Ok(value) => value,
+            Err(error) => panic!("{error}"),
+        }
+    }
+
     /// Polls `path` until its JSON body satisfies the predicate.
     pub fn wait_for_json(
         &self,

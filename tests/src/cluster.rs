@@ -178,6 +178,12 @@ impl Datacenter {
         });
     }
 
+    /// Waits until the log of `node` contains `text` at least `count` times.
+    pub fn wait_for_log(&self, node: &str, text: &str, count: usize) {
+        let process = &self.agent(node).process;
+        self.wait(&format!("{node} logs {text:?}"), || process.has_logged(text, count));
+    }
+
     /// Repeats `attempt` until it succeeds.
     pub fn wait<T>(&self, description: &str, attempt: impl FnMut() -> Result<T, String>) -> T {
         poll::until(WAIT_TIMEOUT, attempt).unwrap_or_else(|error| {

@@ -40,9 +40,7 @@ impl Cluster {
         description: &str,
         predicate: impl FnMut(&Value) -> bool,
     ) -> Value {
-        self.agent
-            .wait_for_json(path, WAIT_TIMEOUT, description, predicate)
-            .unwrap_or_else(|error| panic!("{error}"))
+        self.agent.wait_for(path, description, predicate)
     }
 
     /// Generates a peering token for the peer.
@@ -69,10 +67,7 @@ impl Cluster {
     pub fn wait_for_state(&self, state: &str) {
         let path = format!("/v1/peering/{}", self.peer);
         let description = format!("the peering is {state}");
-        let result = self
-            .agent
-            .wait_for_json(&path, WAIT_TIMEOUT, &description, |peering| peering["State"] == state);
-        result.unwrap_or_else(|error| panic!("{error}"));
+        self.agent.wait_for(&path, &description, |peering| peering["State"] == state);
     }
 
     /// Deletes the peering and waits until it is removed locally.

@@ -55,6 +55,20 @@ impl Process {
         log::read(&self.log)
     }
 
+    /// Waits until the log contains `text` at least `count` times. Panics on timeout.
+    #[track_caller]
+    pub fn wait_for_log(&self, text: &str, count: usize) {
+        if let Err(error) = poll::until(poll::WAIT_TIMEOUT, || self.has_logged(text, count)) {
+            panic!("{}: {text:?}: {error}\n{}", self.name, self.log());
+        }
+    }
+
+    /// Fails unless the log contains `text` at least `count` times.
+    pub(crate) fn has_logged(&self, text: &str, count: usize) -> Result<(), String> {
+        let found = self.log().matches(text).count();
+        if found >= count { Ok(()) } else { Err(format!("logged {found} of {count} times")) }
+    }
+
     /// Returns the exit status, or `None` if the process is still running.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()

@@ -149,9 +149,7 @@ impl GuardedCluster {
     /// Waits until `alpha`'s peering `name` is in `state`.
     pub(crate) fn wait_for_state(&self, name: &str, state: &str) {
         let path = format!("/v1/peering/{name}");
-        let result =
-            self.alpha.agent.wait_for_json(&path, WAIT_TIMEOUT, state, |row| row["State"] == state);
-        result.unwrap_or_else(|error| panic!("{error}"));
+        self.alpha.agent.wait_for(&path, state, |row| row["State"] == state);
     }
 
     /// Returns the node, address and ID of each imported instance of a service.

@@ -178,23 +178,13 @@ fn seed_data(agent: &Agent) {
 /// Waits until the seeded services and checks are in the catalog. After that, the agent's state no
 /// longer changes.
 fn wait_for_catalog_sync(agent: &Agent) {
-    let checks_result = agent.wait_for_json(
-        "/v1/health/state/any",
-        WAIT_TIMEOUT,
-        "all checks are in the catalog",
-        |rows| {
-            let names = rows.as_array().into_iter().flatten().map(|check| &check["CheckID"]);
-            names.filter(|id| *id == "service:web" || *id == "serfHealth").count() == 2
-        },
-    );
-    checks_result.unwrap_or_else(|error| panic!("{error}"));
-    let services_result = agent.wait_for_json(
-        "/v1/catalog/services",
-        WAIT_TIMEOUT,
-        "all services are in the catalog",
-        |rows| ["consul", "web", "db"].iter().all(|name| !rows[name].is_null()),
-    );
-    services_result.unwrap_or_else(|error| panic!("{error}"));
+    agent.wait_for("/v1/health/state/any", "all checks are in the catalog", |rows| {
+        let names = rows.as_array().into_iter().flatten().map(|check| &check["CheckID"]);
+        names.filter(|id| *id == "service:web" || *id == "serfHealth").count() == 2
+    });
+    agent.wait_for("/v1/catalog/services", "all services are in the catalog", |rows| {
+        ["consul", "web", "db"].iter().all(|name| !rows[name].is_null())
+    });
 }
 
 /// Checks that a read by another client succeeds.

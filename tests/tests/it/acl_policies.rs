@@ -178,9 +178,5 @@ fn policy_typo_is_reported_by_cli_and_at_startup() {
     }
     let agent = agent.kill_and_relaunch().unwrap();
     let line = format!("ACL check: the policy \"typo\": {warning}");
-    poll::until(WAIT_TIMEOUT, || {
-        let log = agent.process.log();
-        if log.contains(&line) { Ok(()) } else { Err(log) }
-    })
-    .unwrap();
+    agent.process.wait_for_log(&line, 1);
 }

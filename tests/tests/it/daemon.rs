@@ -172,13 +172,11 @@ check { id = "none" name = "none" args = ["/no/such/program"] interval = "1s" }"
     let mut agent = Agent::launch_with_prelude(&scratch, spec, "ulimit -S -n 777").unwrap();
     agent.wait_for_leader().unwrap_or_else(|error| panic!("{error}"));
     let check_output = |checks: &Value, id: &str| checks[id]["Output"].as_str().map(str::to_owned);
-    let checks =
-        agent.wait_for_json("/v1/agent/checks", WAIT_TIMEOUT, "both checks have run", |checks| {
-            ["limit", "none"]
-                .iter()
-                .all(|id| check_output(checks, id).is_some_and(|output| !output.is_empty()))
-        });
-    let checks = checks.unwrap();
+    let checks = agent.wait_for("/v1/agent/checks", "both checks have run", |checks| {
+        ["limit", "none"]
+            .iter()
+            .all(|id| check_output(checks, id).is_some_and(|output| !output.is_empty()))
+    });
     assert_eq!(check_output(&checks, "limit").unwrap(), "777\n");
     let missing = "cannot run \"/no/such/program\": no such file or directory";
     assert_eq!(check_output(&checks, "none").unwrap(), missing);

@@ -34,15 +34,11 @@ impl Resolver {
         let is_registered = |rows: &serde_json::Value| {
             rows[0]["Node"] == node && rows[0]["NodeMeta"]["rack"] == "r7"
         };
-        resolver
-            .agent
-            .wait_for_json(
-                "/v1/catalog/service/consul",
-                WAIT_TIMEOUT,
-                "the node is registered",
-                is_registered,
-            )
-            .unwrap_or_else(|error| panic!("{error}"));
+        resolver.agent.wait_for(
+            "/v1/catalog/service/consul",
+            "the node is registered",
+            is_registered,
+        );
         resolver
     }
 

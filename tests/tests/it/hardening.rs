@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
 use product_tests::agent::{Agent, AgentSpec};
-use product_tests::poll::{self, WAIT_TIMEOUT};
+use product_tests::poll::WAIT_TIMEOUT;
 use product_tests::scratch::Scratch;
 
 use crate::consul_binary;
@@ -19,11 +19,6 @@ fn spec(hcl: &str) -> AgentSpec {
 fn curl(args: &[&str]) -> String {
     let output = Command::new("curl").args(["--silent", "--noproxy", "*"]).args(args).output();
     String::from_utf8_lossy(&output.unwrap().stdout).trim().to_owned()
-}
-
-fn wait_for_log(agent: &Agent, text: &str) {
-    let found = || Some(agent.process.log()).filter(|log| !log.contains(text)).map_or(Ok(()), Err);
-    poll::until(WAIT_TIMEOUT, found).unwrap();
 }
 
 #[test]
@@ -80,7 +75,7 @@ fn socket_gets_its_permissions_or_the_agent_does_not_start() {
     };
     let mut rejected = Agent::launch(&scratch, with_user("no-such-user")).unwrap();
     assert!(!rejected.process.wait(WAIT_TIMEOUT).unwrap().success() && !socket.exists());
-    wait_for_log(&rejected, "cannot apply unix_sockets.user");
+    rejected.process.wait_for_log("cannot apply unix_sockets.user", 1);
     let _agent = Agent::start(&scratch, with_user(&directory.uid().to_string())).unwrap();
     let metadata = fs::metadata(&socket).unwrap();
     assert_eq!((metadata.mode() & 0o7777, metadata.gid()), (0o620, group));
@@ -102,7 +97,7 @@ fn rpc_port_enforces_its_limits_and_reloads_them() {
         let read = stream.read(&mut [0]).map_err(|error| error.kind());
         assert!(matches!(read, Ok(0) | Err(ErrorKind::ConnectionReset)), "{read:?}");
     }
-    wait_for_log(&agent, "no handshake within 2s");
+    agent.process.wait_for_log("no handshake within 2s", 1);
     let warnings = agent.process.log().matches("raise limits.rpc_max_conns_per_client").count();
     assert!((1..10).contains(&warnings), "{warnings}");
 }

@@ -1,7 +1,6 @@
 //! Tests that secrets in requests are never logged, even at trace level.
 
 use product_tests::agent::{Agent, AgentSpec};
-use product_tests::poll::WAIT_TIMEOUT;
 use product_tests::scratch::Scratch;
 use serde_json::json;
 
@@ -22,14 +21,7 @@ fn tokens_are_never_logged() {
     let agent = Agent::start(&scratch, spec).unwrap();
     let self_token_path = format!("/v1/acl/token/self?token={VALID_TOKEN}");
     let exists = |token: &serde_json::Value| token["SecretID"] == VALID_TOKEN;
-    agent
-        .wait_for_json(
-            &self_token_path,
-            WAIT_TIMEOUT,
-            "the initial management token exists",
-            exists,
-        )
-        .unwrap();
+    agent.wait_for(&self_token_path, "the initial management token exists", exists);
 
     let default = json!({"Token": VALID_TOKEN}).to_string();
     let login = json!({"AuthMethod": "none", "BearerToken": UNKNOWN_TOKEN}).to_string();

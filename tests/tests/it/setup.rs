@@ -1,7 +1,7 @@
 //! Tests of a single server's set-up, and of the messages about mistakes in it.
 
 use product_tests::agent::{Agent, AgentSpec, Role, consul_command};
-use product_tests::poll::{self, WAIT_TIMEOUT};
+use product_tests::poll::WAIT_TIMEOUT;
 use product_tests::ports;
 use product_tests::scratch::Scratch;
 use serde_json::Value;
@@ -10,14 +10,6 @@ use crate::consul_binary;
 
 fn spec(hcl: &str) -> AgentSpec {
     AgentSpec { extra_hcl: hcl.to_owned(), ..AgentSpec::new(&consul_binary(), "s1", "east") }
-}
-
-fn wait_for_log(agent: &Agent, text: &str, times: usize) {
-    let find = || {
-        let log = agent.process.log();
-        (log.matches(text).count() >= times).then_some(()).ok_or(log)
-    };
-    poll::until(WAIT_TIMEOUT, find).unwrap();
 }
 
 /// Returns the stdout and stderr of a command.
@@ -45,7 +37,7 @@ fn missing_token_and_lost_configuration_are_reported() {
         let report = output(&agent, &["doctor"]);
         for text in ["data of datacenter east as dc1", "has ACL tokens, but ACLs are disabled"] {
             assert!(report.contains(text), "{report}");
-            wait_for_log(&agent, text, 1);
+            agent.process.wait_for_log(text, 1);
         }
     }
 }
@@ -59,7 +51,7 @@ fn only_voter_outlives_retry_max_and_validate_names_the_missing_bootstrap() {
     agent.spec.extra_hcl =
         format!(r#"retry_join = ["127.0.0.1:{port}"] retry_max = 1 retry_interval = "100ms""#);
     let mut agent = agent.kill_and_relaunch().unwrap();
-    wait_for_log(&agent, "Join cluster failed, will retry", 3);
+    agent.process.wait_for_log("Join cluster failed, will retry", 3);
     agent.wait_for_leader().unwrap();
     let notice = output(&agent, &["validate", scratch.path("s1.hcl").to_str().unwrap()]);
     assert!(notice.contains("retry_join is set without bootstrap_expect"), "{notice}");
@@ -141,7 +133,7 @@ fn checks_use_the_agents_ca_and_certificate_only_on_request() {
         );
         let mut agent = Agent::start(&scratch, spec(&hcl)).unwrap();
         let has_output = |checks: &Value| checks["api"]["Output"].to_string().contains(expected);
-        agent.wait_for_json("/v1/agent/checks", WAIT_TIMEOUT, expected, has_output).unwrap();
+        agent.wait_for("/v1/agent/checks", expected, has_output);
         agent.process.kill().unwrap();
     }
 }

@@ -251,10 +251,7 @@ fn migrate_again(mut cluster: Datacenter, snapshot: &Path, session: &str) {
     spec.extra_hcl = format!("{FAST_TIMERS}acl {{ enabled = true }}");
     let approve = format!("POST /v1/operator/raft/approve-peer?address={}", spec.server_address());
     cluster.launch(last);
-    cluster.wait("the last server waits for approval", || {
-        let log = cluster.agent(last).process.log();
-        log.contains("is not admitted").then_some(()).ok_or_else(String::new)
-    });
+    cluster.wait_for_log(last, "is not admitted", 1);
     expect(cluster.agent(last), "GET /v1/kv/lock?stale", 500, "No cluster leader");
     expect(cluster.agent(first), &approve, 200, "");
     cluster.wait_for_voters(3);

@@ -4,7 +4,6 @@ use model::PeeringToken;
 use product_tests::agent::{Agent, AgentSpec};
 use product_tests::binary::{self, Build};
 use product_tests::peers::Cluster;
-use product_tests::poll::WAIT_TIMEOUT;
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};
 
@@ -17,7 +16,7 @@ fn start(scratch: &Scratch, name: &str, peer: &'static str) -> Cluster {
     spec.extra_hcl = format!("acl {{ enabled = true default_policy = \"deny\" {tokens} }}");
     let mut agent = Agent::start(scratch, spec).unwrap();
     agent.token = Some(MANAGEMENT_TOKEN.to_owned());
-    agent.wait_for_json("/v1/acl/token/self", WAIT_TIMEOUT, "ACLs are ready", |_| true).unwrap();
+    agent.wait_for("/v1/acl/token/self", "ACLs are ready", |_| true);
     Cluster { agent, peer }
 }
 

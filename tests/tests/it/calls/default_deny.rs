@@ -1,4 +1,4 @@
-//! Tests service calls under default-deny ACLs with the minimal tokens from docs/guides/mesh.md.
+//! Tests service calls under default-deny ACLs with the minimal tokens from docs/mesh/sidecars.md.
 //! Also tests how a sidecar behaves when its token is no longer accepted.
 
 use std::net::{Ipv4Addr, TcpStream};
@@ -45,14 +45,7 @@ impl<'s> AclCluster<'s> {
 
     /// Polls `path` until the predicate holds. `path` must have a query string, which may be empty.
     fn wait_for(&self, path: &str, predicate: impl FnMut(&Value) -> bool) {
-        self.agent
-            .wait_for_json(
-                &format!("{path}&token={MANAGEMENT_TOKEN}"),
-                WAIT_TIMEOUT,
-                path,
-                predicate,
-            )
-            .unwrap();
+        self.agent.wait_for(&format!("{path}&token={MANAGEMENT_TOKEN}"), path, predicate);
     }
 
     fn create_token(&self, grants: &Value) -> Token {
@@ -137,12 +130,6 @@ fn assert_denied(port: u16, backend: &Backend, context: &str) {
     assert_eq!(backend.accepted_connections(), before, "{context}: the backend was called");
 }
 
-fn wait_for_log(proxy: &Process, text: &str) {
-    let found = || Some(proxy.log()).filter(|log| !log.contains(text)).map_or(Ok(()), Err);
-    poll::until(WAIT_TIMEOUT, found)
-        .unwrap_or_else(|log| panic!("{text:?} not found in the log:\n{log}"));
-}
-
 #[test]
 fn minimal_tokens_cover_peering_calls_and_revocation() {
     let scratch = Scratch::new("default-deny").unwrap();
@@ -195,7 +182,7 @@ fn minimal_tokens_cover_peering_calls_and_revocation() {
 
     alpha.modify_token("DELETE", &db_token, &Value::Null);
     assert_denied(upstream_port, &backend, "the callee's token is deleted");
-    wait_for_log(&db, "ACL not found); the token is missing, deleted or expired");
+    db.wait_for_log("ACL not found); the token is missing, deleted or expired", 1);
     alpha.wait_for_db_status("", "critical");
     beta.wait_for_db_status("peer=east", "critical");
 
@@ -245,12 +232,12 @@ fn sidecar_suspends_without_permission_and_survives_token_rotation() {
 
     alpha.modify_token("PUT", &token, &service_identity_grants("other"));
     assert_denied(upstream_port, &backend, "without service:write");
-    wait_for_log(&db, "lacks permission 'service:write' on \"db\"); grant that permission");
+    db.wait_for_log("lacks permission 'service:write' on \"db\"); grant that permission", 1);
 
     // A sidecar that is suspended for lack of permissions must not fall back to its cached
     // intentions when the agent becomes unreachable.
     alpha.agent.process.kill().unwrap();
-    wait_for_log(&db, "check that the agent is running");
+    db.wait_for_log("check that the agent is running", 1);
     assert_denied(upstream_port, &backend, "rejected, and then without an agent");
     alpha.agent = Agent::start(&scratch, alpha.agent.spec.clone()).unwrap();
     alpha.modify_token("PUT", &token, &service_identity_grants("db"));

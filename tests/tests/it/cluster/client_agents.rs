@@ -54,11 +54,6 @@ fn wait_for_rows(agent: &Agent, path: &str, count: usize) -> Value {
     agent.wait_for_json(path, WAIT_TIMEOUT, &format!("{count} rows"), has_count).unwrap()
 }
 
-fn wait_for_log(dc: &Datacenter, node: &str, text: &str) {
-    let is_logged = || dc.agent(node).process.log().contains(text);
-    dc.wait(&format!("{node} logs {text}"), || is_logged().then_some(()).ok_or_else(String::new));
-}
-
 #[track_caller]
 fn put(agent: &Agent, path: &str, body: &Value) -> Value {
     let reply = agent.request("PUT", path, &body.to_string()).unwrap();
@@ -174,8 +169,8 @@ fn syncs_with_registration_tokens_and_follows_the_down_policy() {
         (200, 403, 403)
     );
     wait_for_rows(server, "/v1/catalog/service/web", 1);
-    wait_for_log(&dc, "c1", "sync of node info blocked by ACLs");
-    wait_for_log(&dc, "c1", "sync of service db blocked by ACLs");
+    dc.wait_for_log("c1", "sync of node info blocked by ACLs", 1);
+    dc.wait_for_log("c1", "sync of service db blocked by ACLs", 1);
     wait_for_rows(server, "/v1/catalog/service/db", 0);
     assert_eq!(resolve(client, "web.service.consul"), (NXDOMAIN, 0));
     for (kind, token) in
@@ -260,7 +255,7 @@ fn works_in_a_partition_through_planned_stops_of_the_leader() {
     dc.launch_all();
     dc.wait_for_voters(3);
     launch_client(&mut dc, "c1", "partition = \"ops\"\nservice { name = \"web\" }");
-    wait_for_log(&dc, "c1", "partition \"ops\" does not exist");
+    dc.wait_for_log("c1", "partition \"ops\" does not exist", 1);
     put(dc.leader(), "/v1/partition", &json!({"Name": "ops"}));
     wait_for_rows(dc.leader(), "/v1/health/service/web?partition=ops", 1);
     wait_for_rows(dc.leader(), "/v1/health/node/c1?partition=ops", 1);

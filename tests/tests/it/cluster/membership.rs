@@ -43,12 +43,6 @@ fn wait_until_healthy(datacenter: &Datacenter, count: usize) {
     });
 }
 
-fn wait_for_log(datacenter: &Datacenter, node: &str, text: &str) {
-    datacenter.wait(&format!("{node} logs {text:?}"), || {
-        datacenter.agent(node).process.log().contains(text).then_some(()).ok_or_else(String::new)
-    });
-}
-
 /// Runs a command, and returns its stdout or else its stderr.
 fn cli(agent: &Agent, line: &str) -> Result<String, String> {
     let output = agent.cli(&line.split(' ').collect::<Vec<_>>()).unwrap();
@@ -157,8 +151,8 @@ fn foreign_log_is_refused_and_wiped_servers_join_as_new_ones() {
     datacenter.specs.get_mut("foreign").unwrap().join_ports = join_ports;
     datacenter.launch("foreign");
     for node in [&*leader, "foreign"] {
-        wait_for_log(&datacenter, node, "has the Raft log of another cluster");
-        wait_for_log(&datacenter, node, "delete the raft directory");
+        datacenter.wait_for_log(node, "has the Raft log of another cluster", 1);
+        datacenter.wait_for_log(node, "delete the raft directory", 1);
     }
     let peers = |node| datacenter.agent(node).request_json("GET", "/v1/status/peers", "").unwrap();
     assert_eq!([&*leader, "foreign"].map(|node| peers(node).as_array().unwrap().len()), [3, 1]);

@@ -41,13 +41,6 @@ fn launch(dc: &mut Datacenter, node: &str, role: Role, hcl: &str) {
     dc.launch(node);
 }
 
-fn wait_for_log(dc: &Datacenter, node: &str, text: &str, count: usize) {
-    dc.wait(&format!("{node} logs {text:?}"), || {
-        let found = dc.agent(node).process.log().matches(text).count();
-        (found >= count).then_some(()).ok_or_else(|| format!("found it {found} times"))
-    });
-}
-
 fn wait_for_write(dc: &Datacenter, agent: &Agent) {
     dc.wait("a write succeeds", || agent.request_json("PUT", "/v1/kv/key", &agent.spec.node));
 }
@@ -64,8 +57,8 @@ fn admits_agents_by_certificate_and_reloads_the_files() {
     launch(&mut dc, "renewed", Role::Client, &tls_hcl("new", "client"));
     launch(&mut dc, "not-a-server", Role::Server, &tls_hcl("old", "client"));
     wait_for_write(&dc, dc.agent("certified"));
-    wait_for_log(&dc, "plaintext", "the server requires TLS with an agent certificate", 1);
-    wait_for_log(&dc, "renewed", "TLS handshake failed", 1);
+    dc.wait_for_log("plaintext", "the server requires TLS with an agent certificate", 1);
+    dc.wait_for_log("renewed", "TLS handshake failed", 1);
     dc.wait("a server rejects the client certificate of another", || {
         let rejects = |server: &Agent| server.process.log().contains("tls cert create -server");
         dc.servers().any(rejects).then_some(()).ok_or_else(|| "none has".to_owned())
@@ -113,7 +106,7 @@ fn auto_encrypt_outlasts_a_lost_quorum_and_the_replacement_of_all_servers() {
     fs::remove_dir_all(dc.data_dir("dc1-s1").join("raft")).unwrap();
     fs::remove_dir_all(dc.data_dir("dc1-s2").join("raft")).unwrap();
     dc.launch_all();
-    wait_for_log(&dc, "auto", "the certificate was rejected; replacing it", 1);
+    dc.wait_for_log("auto", "the certificate was rejected; replacing it", 1);
     wait_for_write(&dc, dc.agent("auto"));
 }
 
@@ -138,10 +131,10 @@ fn auto_encrypt_requires_node_write_and_follows_a_root_rotation() {
         acl("agent_recovery = \"recovery\"")
     );
     launch(&mut dc, "auto", Role::Client, &hcl);
-    wait_for_log(&dc, "auto", "lacks permission 'node:write' on \"auto\"", 1);
+    dc.wait_for_log("auto", "lacks permission 'node:write' on \"auto\"", 1);
     let in_partition = hcl.replace(&https.to_string(), "-1") + "partition = \"finance\"";
     launch(&mut dc, "finance", Role::Client, &in_partition);
-    wait_for_log(&dc, "finance", "created with -partition finance", 1);
+    dc.wait_for_log("finance", "created with -partition finance", 1);
     dc.kill("finance");
 
     let server = dc.agent("dc1-s1");
@@ -169,7 +162,7 @@ fn auto_encrypt_requires_node_write_and_follows_a_root_rotation() {
     let rotation = json!({"Provider": "consul", "ForceWithoutCrossSigning": true,
         "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": 384}});
     server.request_json("PUT", "/v1/connect/ca/configuration", &rotation.to_string()).unwrap();
-    wait_for_log(&dc, "auto", OBTAINED, 2);
+    dc.wait_for_log("auto", OBTAINED, 2);
     dc.wait("HTTPS uses the new root", request_over_https);
     assert!(!dc.agent("auto").process.log().contains(secret));
 
@@ -197,8 +190,8 @@ fn certificate_of_another_datacenter_is_reported_but_tolerated() {
     let mut dc = Datacenter::start(&scratch, &consul_binary(), "dc2", 1, &hcl("server"));
     let remedy = "consul tls cert create -server -dc dc2 -domain corp";
     launch(&mut dc, "client", Role::Client, &hcl("client"));
-    wait_for_log(&dc, "dc2-s1", remedy, 1);
-    wait_for_log(&dc, "client", remedy, 1);
+    dc.wait_for_log("dc2-s1", remedy, 1);
+    dc.wait_for_log("client", remedy, 1);
     let server = dc.agent("dc2-s1");
     let file = scratch.path("dc2-s1.hcl");
     let validate = ["validate", "-quiet", file.to_str().unwrap()];
@@ -251,7 +244,7 @@ fn reload_keeps_the_certificate_unless_agents_accept_the_new_one() {
         [("new/dc1-server", "not signed by a CA"), ("old/dc1-client", "not valid for server.dc1")]
     {
         install(source);
-        wait_for_log(&dc, "dc1-s1", cause, 1);
+        dc.wait_for_log("dc1-s1", cause, 1);
         let (succeeds, text) = run(dc.agent("dc1-s1"), &["reload"]);
         assert!(!succeeds && text.contains(cause), "{text}");
     }

@@ -17,7 +17,7 @@ fn start_exporter(scratch: &Scratch, local: &Resolver, node: &'static str, port:
     remote.export(&["web"]);
     let path = format!("/v1/health/service/web?peer={node}");
     let is_imported = |rows: &serde_json::Value| rows[0]["Service"]["Port"] == port;
-    local.agent.wait_for_json(&path, WAIT_TIMEOUT, "the service is imported", is_imported).unwrap();
+    local.agent.wait_for(&path, "the service is imported", is_imported);
     remote
 }
 

@@ -105,7 +105,7 @@ impl<'a> CorpusRunner<'a> {
         let output = match verb {
             "await" => {
                 let contains = |value: &Value| value.to_string().contains(body);
-                self.agent.wait_for_json(path, WAIT_TIMEOUT, body, contains).unwrap();
+                self.agent.wait_for(path, body, contains);
                 None
             }
             "consul" => {

@@ -6,7 +6,6 @@ use hyper::{Request, client::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use product_tests::{
     agent::{Agent, AgentSpec},
-    poll::WAIT_TIMEOUT,
     scratch::Scratch,
 };
 use serde_json::{Value, json};
@@ -140,9 +139,7 @@ async fn a_peering_is_established_read_and_deleted_only_with_a_token() {
     let token = grpc(&acceptor, &method("GenerateToken"), "root", &east).await.unwrap();
     let request = message(&[(1, b"west"), (2, text_at(&token, &[1]).as_bytes())]);
     grpc(&dialer, &method("Establish"), "", &request).await.unwrap();
-    acceptor
-        .wait_for_json("/v1/peering/east", WAIT_TIMEOUT, "roots", |it| it["PeerCAPems"].is_array())
-        .unwrap();
+    acceptor.wait_for("/v1/peering/east", "roots", |it| it["PeerCAPems"].is_array());
     let list = grpc(&acceptor, &method("PeeringList"), "root", &[]).await.unwrap();
     assert_eq!(text_at(&list, &[1, 17, 2]), "dc2");
     let bundle = grpc(&acceptor, &method("TrustBundleRead"), "root", &east).await.unwrap();

@@ -4,7 +4,6 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::Shutdown;
 
 use product_tests::agent::Agent;
-use product_tests::poll::WAIT_TIMEOUT;
 use serde_json::{Value, json};
 
 use super::client::*;
@@ -17,7 +16,7 @@ fn wait_for_blocked(server: &Agent, count: f64) {
         let row = rows.find(|row| row["Name"].as_str().unwrap().ends_with(name));
         row.is_some_and(|row| (count..count + 10.0).contains(&row["Value"].as_f64().unwrap()))
     };
-    server.wait_for_json("/v1/agent/metrics", WAIT_TIMEOUT, name, has_count).unwrap();
+    server.wait_for("/v1/agent/metrics", name, has_count);
 }
 
 #[test]
