@@ -116,6 +116,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "troubleshoot",
             "ui",
             "log-lines",
+            "connector",
             "profiles",
             "metrics",
             "server",

@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | `auto_encrypt` | [`requester`] | [`enrollment`], [`connect_roots`] |
 //! | `auto_config` | [`auto_config`] on the first start, then [`requester`] | The same |
-//! | `agent_ca` | [`agent_ca`]; a client agent also uses `auto_encrypt` | [`enrollment`], [`join`] |
+//! | `agent_ca` | [`agent_ca`]; on a client, also [`requester`] | [`enrollment`], [`join`] |
 //!
 //! Each source hands its result to [`crate::tls::rpc::RpcTls`].
 

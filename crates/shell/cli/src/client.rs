@@ -21,7 +21,6 @@ mod tunnel;
 mod upload;
 mod write_first;
 
-pub(crate) use dial::NO_AGENT_HINT;
 pub(crate) use encode::query as encode_query;
 pub(crate) use error::{ApiErrorKind, ClientError};
 pub(crate) use options::{ClientOptions, flag_or_env, tenancy, token};

@@ -13,7 +13,7 @@ mod processes;
 mod saved_tokens;
 mod systemd;
 
-pub(crate) use advice::{token_advice, with_advice};
+pub(crate) use advice::{NO_AGENT_HINT, token_advice, with_advice};
 pub use child::{CHILD_ARGV0, exec_child};
 pub(crate) use directory::Directory;
 pub(crate) use layout::Host;

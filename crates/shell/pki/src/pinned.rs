@@ -65,7 +65,8 @@ impl PinVerifier {
         name: &ServerName<'_>,
         now: UnixTime,
     ) -> Result<(), Error> {
-        // Any server can present the pinned certificate, so it serves only as the trust anchor.
+        // Use the pinned certificate only as the trust anchor. It is public, so presenting it
+        // proves nothing.
         let anchor = chain.iter().find(|der| pin_of_der(der) == Ok(self.pin));
         let mut roots = RootCertStore::empty();
         roots.add(anchor.ok_or(CertificateError::UnknownIssuer)?.clone())?;

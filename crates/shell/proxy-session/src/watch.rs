@@ -96,7 +96,8 @@ impl<'c> ConfigWatch<'c> {
                     self.counters.set_config_error(None);
                     return Event::Update(update);
                 }
-                // The token may have been rotated, so the next request decides.
+                // Open a new stream before reporting a denial, because the token may have been
+                // rotated.
                 Ok(Message::Error(StreamError::Denied(_) | StreamError::UnknownToken(_)))
                     if self.has_update =>
                 {
@@ -151,7 +152,8 @@ impl<'c> ConfigWatch<'c> {
         };
         let line = line.map_err(|_| self.interrupted("timed out"))??;
         let line = line.ok_or_else(|| self.interrupted("the agent closed the stream"))?;
-        // After a delta that does not fit, the stream is replaced and its update is not counted.
+        // A delta that does not apply is an error, so the stream is replaced and the update is not
+        // counted.
         self.codec.decode(&line).map_err(|error| ApiError::Decode(error.to_string()))
     }
 

@@ -132,7 +132,8 @@ async fn report_catalog_proxies(agent: &Agent) {
     }
 }
 
-/// Compares the ID exactly, as readers of the status do, so that other spellings cannot accumulate.
+/// Returns `true` if the catalog has the proxy. The ID is compared exactly, as readers of the
+/// status do, so that statuses under other spellings cannot accumulate.
 fn is_registered(store: &Store, CatalogProxy { partition, node, id }: &CatalogProxy) -> bool {
     let scope = Scope::local(partition);
     let found = Reader::new(store).node_with_service(&scope, node, &id.namespace, &id.id);

@@ -14,7 +14,6 @@ use super::{
 };
 
 const MAX_FORMER_MEMBERS: usize = 32;
-/// Part of the rejection by an agent of another datacenter, which arrives only as text.
 
 pub(super) async fn run(
     serf: &Serf,

@@ -97,8 +97,8 @@ fn joining_keeps_its_released_format() {
 
     use crate::test_recordings::check_message;
 
-    check_message::<JoinRequest>(rpc::JOIN_METHOD, "request");
-    check_message::<JoinResponse>(rpc::JOIN_METHOD, "response");
-    check_message::<AutoConfigure>(rpc::AUTO_CONFIG_METHOD, "request");
-    check_message::<Result<AutoConfigured, String>>(rpc::AUTO_CONFIG_METHOD, "response");
+    check_message::<JoinRequest>(JOIN_METHOD, "request");
+    check_message::<JoinResponse>(JOIN_METHOD, "response");
+    check_message::<AutoConfigure>(AUTO_CONFIG_METHOD, "request");
+    check_message::<Result<AutoConfigured, String>>(AUTO_CONFIG_METHOD, "response");
 }

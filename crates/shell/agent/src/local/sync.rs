@@ -227,7 +227,8 @@ async fn sync_once(
     progress: &mut Progress,
     is_full: bool,
 ) -> Result<u64, SyncError> {
-    // The row is put back only after a success, because a failed sync has consumed its changes.
+    // Restore `synced_node` only after a success. A failed sync has consumed the recorded changes,
+    // so the next one must compare all rows.
     if let Some(node) = progress.synced_node.take().filter(|_| !is_full)
         && let Some(version) = sync_changes(local, catalog, progress, &node).await?
     {
@@ -262,7 +263,8 @@ async fn sync_changes(
         None => with_central_config(local, catalog, take_plan).await?,
     };
     let Some((version, commands, has_services)) = plan else { return Ok(None) };
-    // A node that was removed has lost all its rows, and those of a replacement are not ours.
+    // Verify the node first. If it was removed, all its rows must be written again, and if it was
+    // replaced, its rows are no longer this agent's.
     let must_verify_node = !commands.iter().all(|(command, _)| writes_only_service_checks(command));
     if must_verify_node && catalog.node(&node.node).await?.as_deref() != Some(synced_node) {
         return Ok(None);
@@ -273,7 +275,7 @@ async fn sync_changes(
     while let Some((command, author, reply)) = replies.next().await {
         match reply {
             Ok(Ok(())) => progress.record_success(command, &author, has_acls),
-            // The comparison either repairs the cause or reports the error.
+            // Fall back to a comparison, which either repairs the cause or reports the error.
             Ok(Err(_)) => is_accepted = false,
             Err(error) => result = Err(SyncError::Transient(error)),
         }
@@ -351,14 +353,16 @@ async fn sync_by_comparison(
         blocked.author == Author::Agent || commands.iter().any(|it| is_same(blocked, it))
     });
     commands.retain(|it| !progress.rejected.iter().any(|blocked| is_same(blocked, it)));
-    // One command that keeps failing must not keep another instance passing.
+    // Run the fallback even if a command fails, so that one command that keeps failing cannot keep
+    // another instance passing.
     let applied = apply_commands(catalog, commands, progress).await;
     let fallback =
         Fallback { local, catalog, rows: &rows, written: &mut progress.written, is_full };
     fallback.run(&progress.rejected).await?;
     applied?;
     confirm_tags(local, version, &progress.rejected).await;
-    // The leader also writes the server's own instance, and may have yet to register it.
+    // Allow no partial sync while the registry has the server's own instance: the leader also
+    // writes it, and may have yet to register it.
     let has_server_instance =
         desired.services.iter().any(|row| has_server_id(row, &node.partition));
     if progress.rejected.is_empty() && !has_server_instance {

@@ -25,10 +25,8 @@ struct Inputs {
 /// The origin of the agent's certificate. It is fixed at startup.
 #[derive(Clone, Debug)]
 enum CertificateSource {
-    /// The operator's files, which a reload reads again.
-    Files,
-    /// A server issues its own certificate. A reload ignores the file, which may be older.
-    AgentCa,
+    /// The agent has its certificate at startup, from the same source as its CAs.
+    Local,
     /// A client agent requests its certificate from the servers. `None` until they have responded.
     Requested(Option<OperatorIdentity>),
 }
@@ -38,7 +36,7 @@ enum CertificateSource {
 enum CaSource {
     /// The operator's files, which a reload reads again.
     Files,
-    /// The cluster's agent CA. A reload ignores the file, which may be older.
+    /// The cluster's agent CA. A reload ignores the files, which may be older.
     AgentCa,
 }
 
@@ -58,10 +56,8 @@ impl Inputs {
     fn load(&mut self, config: &AgentConfig, files: &TlsFiles) {
         let settings = &mut self.settings;
         let section = files.internal_rpc.clone();
-        if !matches!(self.certificate_source, CertificateSource::AgentCa) {
-            settings.identity = section.identity;
-        }
         if matches!(self.ca_source, CaSource::Files) {
+            settings.identity = section.identity;
             settings.authority = section.client_ca;
         }
         settings.tls13_only = section.tls13_only;
@@ -91,10 +87,10 @@ impl RpcTls {
             ..RpcSettings::default()
         };
         let ca_source = if config.agent_ca.is_some() { CaSource::AgentCa } else { CaSource::Files };
-        let certificate_source = match ca_source {
-            _ if config.tls.auto_encrypt.tls => CertificateSource::Requested(None),
-            CaSource::AgentCa => CertificateSource::AgentCa,
-            CaSource::Files => CertificateSource::Files,
+        let certificate_source = if config.tls.auto_encrypt.tls {
+            CertificateSource::Requested(None)
+        } else {
+            CertificateSource::Local
         };
         let mut inputs = Inputs { settings, certificate_source, ca_source };
         inputs.load(config, files);

@@ -13,6 +13,7 @@ use tokio_rustls::TlsConnector;
 use super::address::Endpoint;
 use super::options::ClientOptions;
 use super::tunnel;
+use crate::host::NO_AGENT_HINT;
 use crate::input::describe_io_error;
 
 /// Idle time before the first TCP keepalive probe.
@@ -50,10 +51,6 @@ pub(super) async fn dial(
         }
     }
 }
-
-/// Hint appended when the agent's address refuses the connection.
-pub(crate) const NO_AGENT_HINT: &str =
-    "; no agent is listening at this address: start one (`consul agent -dev`), or set -http-addr";
 
 /// Connects to the first reachable address of `host`. If all addresses fail, returns the first
 /// error, with `hint` appended if the connection was refused.

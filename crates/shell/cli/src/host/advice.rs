@@ -6,10 +6,13 @@ use model::error_phrase::ANONYMOUS_LACKS_PERMISSION;
 use syntax::shell::quoted;
 
 use super::{Host, SavedTokens, has_packaged_units};
-use crate::client::NO_AGENT_HINT;
 use crate::environment::Environment;
 use crate::report::Failure;
 
+/// Hint appended when the agent's address refuses the connection.
+pub(crate) const NO_AGENT_HINT: &str =
+    "; no agent is listening at this address: start one (`consul agent -dev`), or set -http-addr";
+/// Replaces [`NO_AGENT_HINT`] on a host that the set-up has configured.
 const STOPPED_AGENT_HINT: &str = "; no agent is listening at this address: repeat this host's \
                                   `consul cluster init` or `join` to start it, or set -http-addr";
 

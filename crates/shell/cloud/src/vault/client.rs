@@ -62,6 +62,8 @@ impl fmt::Debug for VaultClient {
 impl VaultClient {
     /// Creates a client.
     ///
+    /// Creates a client.
+    ///
     /// # Errors
     /// Fails if the settings are invalid, as those of a restored snapshot may be.
     pub fn new(settings: VaultSettings, environment: Environment) -> Result<Self, String> {

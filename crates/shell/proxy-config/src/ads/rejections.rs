@@ -45,8 +45,8 @@ impl InboundResources {
     }
 
     /// Returns the outcome of the configuration check, or `None` while it depends on which resource
-    /// is at fault. `has_served` means that Envoy accepted an earlier configuration, whose clusters,
-    /// routes and secrets still serve inbound calls if their updates are rejected.
+    /// is at fault. `has_served` means that Envoy accepted an earlier configuration, whose
+    /// clusters, routes and secrets still serve inbound calls if their updates are rejected.
     pub(super) fn evaluate<'s>(
         &self,
         rejected: impl Iterator<Item = RejectedResource<'s>>,

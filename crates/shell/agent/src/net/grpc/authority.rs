@@ -51,7 +51,7 @@ impl Position {
             Self::Integer | Self::Value(0 | 1) => Self::Field,
             Self::ValueLength => match byte & 0x7f {
                 0 => Self::Field,
-                // No method has a path this long.
+                // Give up at a length of several bytes: no gRPC method has a path that long.
                 0x7f => Self::Done,
                 length => Self::Value(length),
             },

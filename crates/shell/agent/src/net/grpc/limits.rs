@@ -79,7 +79,7 @@ pub(super) struct Connection {
 struct Usage {
     calls: usize,
     authorized_calls: usize,
-    /// Authorizes the connection between calls, until its semaphore closes.
+    /// A permit that keeps the connection authorized between calls, until its semaphore closes.
     kept: Option<OwnedSemaphorePermit>,
     slot: Option<Reservation>,
     memory: Option<Reservation>,
@@ -94,7 +94,7 @@ impl Connection {
         if usage.authorized_calls > 0 || usage.kept.is_some() {
             usage.slot = None;
         } else if usage.slot.is_none() {
-            // A failure cancels `revoked`.
+            // Ignore the result: a failure cancels `revoked`, which closes the connection.
             _ = usage.slot.insert(reserve(&self.limits.unauthorized)).grow(1);
         }
         let has_unauthorized_call = usage.calls > usage.authorized_calls;
@@ -107,13 +107,14 @@ impl Connection {
     }
 
     fn charge(&self, bytes: usize) {
-        // An idle connection gets here too, when it answers a keepalive.
+        // Drop an expired permit here, because even an idle connection is charged for its
+        // keepalives.
         let expired = self.usage.lock().kept.take_if(|permit| permit.semaphore().is_closed());
         if expired.is_some() {
             self.update(|_| {});
         }
         if let Some(memory) = &self.usage.lock().memory {
-            // A failure cancels `revoked`.
+            // Ignore the result: a failure cancels `revoked`, which closes the connection.
             _ = memory.grow(bytes);
         }
     }
