@@ -42,9 +42,13 @@ const MAX_ANONYMOUS_STREAMS: u32 = 2;
 /// Limit for the partly received requests of all other servers together.
 const MAX_SERVER_BYTES: usize = 4 * MAX_REQUEST_BYTES;
 
-const CERTIFICATE_REQUIRED: &str = "the server requires TLS with an agent certificate \
-    (verify_incoming); set verify_outgoing, ca_file, cert_file and key_file in tls.internal_rpc on \
-    the agent, or use auto_encrypt";
+fn certificate_required() -> String {
+    format!(
+        "the server {} with an agent certificate (verify_incoming); set verify_outgoing, ca_file, \
+         cert_file and key_file in tls.internal_rpc on the agent, or use auto_encrypt",
+        model::error_phrase::REQUIRES_TLS
+    )
+}
 
 /// Limits on incoming connections. Zero disables a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +76,7 @@ struct Shared {
     consul_handler: watch::Sender<Option<Arc<dyn ConsulHandler>>>,
     limits: Mutex<Limits>,
     connections: Mutex<BTreeMap<IpAddr, usize>>,
-    // Separate, so that other callers cannot displace Raft's messages.
+    // Servers have their own budget, so that other callers cannot displace Raft's messages.
     server_budget: Budget,
     unauthorized_budget: Budget,
     // One limiter for each cause, so that a frequent cause does not hide the others.
@@ -248,7 +252,8 @@ impl Shared {
         if let Some(protocol) = ConsulProtocol::from_byte(first) {
             return self.admit_consul(protocol, io, remote, role).await;
         }
-        // Consul's leader keeps calling a standby, which is no reason for a warning.
+        // Close Consul's Raft connections without a warning, because its leader keeps calling a
+        // standby.
         if consul_agent::RAFT_BYTES.contains(&first) {
             return Ok(Handshake::Closed);
         }
@@ -259,7 +264,7 @@ impl Shared {
         }
         let greeting: Greeting = handshake::read(&mut io).await?;
         let decision = match role {
-            RpcRole::Anonymous if !may_be_anonymous => Err(CERTIFICATE_REQUIRED.to_owned()),
+            RpcRole::Anonymous if !may_be_anonymous => Err(certificate_required()),
             RpcRole::Anonymous | RpcRole::Client if greeting.hello.is_server => Err(format!(
                 "the agent claims to be a server, but has no server certificate; issue one with \
                  `{}`",
@@ -294,9 +299,9 @@ impl Shared {
         role: RpcRole,
     ) -> io::Result<Handshake> {
         if role == RpcRole::Anonymous && protocol != ConsulProtocol::Enrollment {
-            return Err(io::Error::other(CERTIFICATE_REQUIRED));
+            return Err(io::Error::other(certificate_required()));
         }
-        // The port opens before the rest of the agent has started.
+        // Wait for the handler, because the port opens before the rest of the agent has started.
         let mut handlers = self.consul_handler.subscribe();
         let handler = handlers.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
         let is_verified = matches!(role, RpcRole::Client | RpcRole::Server);
@@ -374,7 +379,7 @@ impl Shared {
                     && ![AUTO_ENCRYPT_METHOD, AUTO_CONFIG_METHOD, JOIN_METHOD]
                         .contains(&method(&request))
                 {
-                    let rejection = Rejection::forbidden(CERTIFICATE_REQUIRED);
+                    let rejection = Rejection::forbidden(certificate_required());
                     let _ = respond.send_response(rejection.to_response(), true);
                     continue;
                 }

@@ -78,11 +78,12 @@ impl Peer {
             return Ok(());
         }
         if self.hello.is_server {
-            // Not `Forbidden`: the cluster secret may be on its way to the caller.
-            return Err(Rejection::unavailable(
-                "the calling server is not admitted to this cluster; `consul doctor` shows how to \
-                 approve it",
-            ));
+            // Reject as `Unavailable`, not `Forbidden`, so that the caller retries: it may be about
+            // to receive the cluster secret.
+            return Err(Rejection::unavailable(format!(
+                "the calling server is {} to this cluster; `consul doctor` shows how to approve it",
+                model::error_phrase::NOT_ADMITTED
+            )));
         }
         Err(Rejection::forbidden(format!("only servers may call the RPC method {method}")))
     }

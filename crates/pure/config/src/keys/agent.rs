@@ -137,7 +137,7 @@ pub(super) const KEYS: &[Key] = &[
         "enable_debug",
         Bool,
         "Enables the profiling endpoints under `/debug/pprof`. See \
-         [Profiling](../operations/profiling.md).",
+         [Profiling](../operations/monitoring.md#profile-an-agent).",
     )
     .default("false")
     .dev("true")
@@ -188,7 +188,7 @@ pub(super) const KEYS: &[Key] = &[
     key("experiments", StringList, "Experimental features to enable.")
         .unimplemented("experimental features; remove the setting"),
     key("snapshot_agent.*", Any, "Settings of the Enterprise snapshot agent.")
-        .unimplemented("the snapshot agent; run `consul snapshot save` on a schedule"),
+        .unimplemented("the snapshot agent; set `backup.directory` for scheduled backups"),
     key("cloud.resource_id", String, "HashiCorp Cloud Platform resource ID.")
         .unimplemented("linking to HCP; use the built-in UI and metrics"),
     key("cloud.client_id", String, "HashiCorp Cloud Platform client ID.")
@@ -220,7 +220,7 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "audit.enabled",
         Bool,
-        "Enables audit logging of API requests. See [Audit log](../operations/audit.md).",
+        "Enables audit logging of API requests. See [Audit log](../operations/security.md#keep-an-audit-log).",
     )
     .default("false"),
     key("audit.rpc_enabled", Bool, "Includes RPCs between agents in the audit log.")

@@ -6,6 +6,7 @@ use super::{
     ClusterFacts, ServerSummary,
     admission::connection_remedy,
     agents::{Outcome, Probe, RaftProblem, RaftServer, RaftView},
+    error_cause::RejectedCertificate,
     format_span, list_names, network,
 };
 use crate::report::{Finding, Status};
@@ -148,14 +149,15 @@ fn assess_configuration(facts: &ClusterFacts, reference: Reference<'_>) -> Quoru
         let is_working = findings.iter().all(|finding| finding.status == Status::Unknown)
             && probe.raft().is_none_or(|raft| raft.can_write);
         if network::is_blocked(reference.source, probe) && leader.is_some() {
-            // `server.link` has the cause of the lag.
+            // Do not report the lag, because the `server.link` finding reports its cause.
             findings.retain(|finding| finding.code != "server.lagging");
             blocked.push(server.name.as_str());
         }
         if pool.failed.iter().any(|member| member.name == server.name)
             && server.problem.as_ref().is_some_and(|problem| problem.missing_entries == 0)
         {
-            // Autopilot also counts a failure in gossip, which has its own finding.
+            // Autopilot marks a server as unhealthy if it has failed in gossip, even if its log is
+            // current. That failure has its own finding.
             findings.retain(|finding| finding.code != "server.lagging");
         }
         voters += usize::from(server.is_voter);
@@ -215,7 +217,8 @@ fn summarize(probe: &Probe, role: &str) -> ServerSummary {
     }
 }
 
-/// Evaluates a server of the configuration. `is_heard` is set if other servers vouch for it.
+/// Evaluates one server of the Raft configuration. `is_heard` is set if Raft shows that the server
+/// runs: it is the leader, or the leader reports no problem with it.
 fn server_findings(
     agent: &str,
     server: &RaftServer,
@@ -251,8 +254,7 @@ fn response_finding(agent: &str, probe: &Probe, is_heard: bool) -> Option<Findin
         }
         Outcome::Unreachable(cause) if fails_handshake(probe) => {
             let summary = format!("the TLS handshake of {agent} with server {name} fails");
-            // The side that cannot verify the other's certificate sends the alert.
-            let is_rejected = cause.contains("received fatal alert");
+            let is_rejected = RejectedCertificate::of(cause) == Some(RejectedCertificate::Own);
             let (owner, verifier) = if is_rejected { (agent, &**name) } else { (&**name, agent) };
             Finding::broken("server.unreachable", summary).detail(format!("Cause: {cause}")).detail(
                 format!(
@@ -317,8 +319,7 @@ fn outsider_finding(probe: &Probe, leader: &str) -> Finding {
 
 /// Returns `true` for a server that runs, but disagrees with the asking agent about TLS.
 fn fails_handshake(probe: &Probe) -> bool {
-    let signs = ["received fatal alert", "invalid peer certificate"];
-    matches!(&probe.outcome, Outcome::Unreachable(cause) if signs.iter().any(|it| cause.contains(it)))
+    matches!(&probe.outcome, Outcome::Unreachable(cause) if RejectedCertificate::of(cause).is_some())
 }
 
 /// Reports that the agent sees no leader. Never suggests recovery, which would split a cluster

@@ -4,13 +4,15 @@
 
 use model::{
     ServiceKind, Tenancy,
+    error_phrase::{ENVOY_REJECTED, NEEDS_MESH_PERMISSION, NO_LISTENER_PERMISSION},
     mesh::proxy_status::{ConfigState, ProxyStatus, StreamDenial},
     tenancy::DEFAULT,
 };
 use serde::{Deserialize, Serialize};
 use syntax::shell::quoted;
 
-/// The names are part of the protocol between peers.
+/// The reason that a proxy does not run its configuration. The variants' names are part of the
+/// protocol between peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cause {
     /// The token lacks `service:write` on the proxy's service.
@@ -24,10 +26,10 @@ pub enum Cause {
     BindPermission,
     SocketPath,
     AccessLogPath,
-    /// A file for TLS to a service outside the mesh.
+    /// Envoy cannot load a file for TLS to a service outside the mesh.
     ServiceTlsFile,
     ListenerCertificate,
-    /// A file that a listener's filter loads.
+    /// Envoy cannot read a file that a listener's filter needs.
     FilterFile,
     CipherSuites,
     Lua,
@@ -74,13 +76,14 @@ impl Cause {
             (_, Some(StreamDenial::UnknownToken)) => Some(Self::UnknownToken),
             (_, Some(StreamDenial::MissingPermission)) => Some(Self::ServicePermission),
             (ConfigState::Rejected, _) => {
-                // The last rejection may concern another resource than the one at fault.
+                // Prefer `problem`, because the last rejection may concern a different resource.
                 let last = status.last_rejection.as_ref().map(|it| &it.message);
-                let problem = problem.filter(|it| it.starts_with("Envoy rejected"));
+                let problem = problem.filter(|it| it.starts_with(ENVOY_REJECTED));
                 problem.or(last).map(|it| Self::of_rejection(it))
             }
             _ => (lacks_listener_permission(status)
-                || status.connected && problem.is_some_and(|it| it.contains("token needs mesh:")))
+                || status.connected
+                    && problem.is_some_and(|it| it.contains(NEEDS_MESH_PERMISSION)))
             .then_some(Self::MeshPermission),
         }
     }
@@ -91,7 +94,8 @@ impl Cause {
         REJECTIONS.iter().find(|row| matches(row.0)).map_or(Self::Other, |row| row.1)
     }
 
-    /// Completes "its token …", or returns `None` if the token is not the cause.
+    /// Returns the phrase that follows "its token" in a summary, or `None` if the token is not the
+    /// cause.
     pub fn token_defect(self, service: &str) -> Option<String> {
         match self {
             Self::ServicePermission => Some(format!("lacks service:write on {service}")),
@@ -172,7 +176,7 @@ impl Cause {
 
 /// Returns `true` for a running mesh gateway that has no listener because of its token.
 pub(super) fn lacks_listener_permission(status: &ProxyStatus) -> bool {
-    status.connected && status.warnings.iter().any(|it| it.contains("no listener: its token needs"))
+    status.connected && status.warnings.iter().any(|it| it.contains(NO_LISTENER_PERMISSION))
 }
 
 /// Returns the commands that create a token for a sidecar of `service`, or for the gateway of that

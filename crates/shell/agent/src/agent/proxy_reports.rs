@@ -10,6 +10,7 @@ use model::{Scope, agent::ScopedId};
 use proxy_config::CatalogProxy;
 use server::{ReportProxies, RpcError, Server};
 use state::{Reader, Store};
+use throttle::jitter;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::sent::{Report, Sent, batches};
@@ -131,7 +132,8 @@ async fn report_catalog_proxies(agent: &Agent) {
     }
 }
 
-/// Compares the ID exactly, as readers of the status do, so that other spellings cannot accumulate.
+/// Returns `true` if the catalog has the proxy. The ID is compared exactly, as readers of the
+/// status do, so that statuses under other spellings cannot accumulate.
 fn is_registered(store: &Store, CatalogProxy { partition, node, id }: &CatalogProxy) -> bool {
     let scope = Scope::local(partition);
     let found = Reader::new(store).node_with_service(&scope, node, &id.namespace, &id.id);
@@ -177,7 +179,7 @@ fn lasting_cause(error: &RpcError) -> Option<String> {
 }
 
 fn jittered(delay: Duration) -> Duration {
-    delay.mul_f64(1.0 - rand::random::<f64>() / 5.0)
+    jitter(delay, 0.8..1.0, rand::random())
 }
 
 fn repeat_interval(members: usize) -> Duration {

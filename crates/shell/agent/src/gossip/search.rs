@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use config::JoinConfig;
 use futures_util::{StreamExt, stream};
+use model::error_phrase::WRONG_DATACENTER;
 use serf::{JoinError, Serf};
 use server::JoinOutcome;
 
@@ -13,8 +14,6 @@ use super::{
 };
 
 const MAX_FORMER_MEMBERS: usize = 32;
-/// Part of the rejection by an agent of another datacenter, which arrives only as text.
-const WRONG_DATACENTER: &str = "part of wrong datacenter";
 
 pub(super) async fn run(
     serf: &Serf,
@@ -40,7 +39,7 @@ pub(super) async fn run(
     summarize(joins.collect().await, errors)
 }
 
-/// `errors` holds the failures to find more addresses.
+/// Combines the results of the joins. `errors` holds the failures to find more addresses.
 fn summarize(joins: Vec<Result<(), JoinError>>, mut errors: Vec<String>) -> JoinOutcome {
     let has_joined = joins.iter().any(Result::is_ok);
     for error in joins.into_iter().filter_map(Result::err) {

@@ -6,7 +6,7 @@
 //! connection whose reservation is revoked is closed.
 
 use std::{
-    io::{self, IoSlice},
+    io,
     net::IpAddr,
     pin::Pin,
     sync::{
@@ -79,7 +79,7 @@ pub(super) struct Connection {
 struct Usage {
     calls: usize,
     authorized_calls: usize,
-    /// Authorizes the connection between calls, until its semaphore closes.
+    /// A permit that keeps the connection authorized between calls, until its semaphore closes.
     kept: Option<OwnedSemaphorePermit>,
     slot: Option<Reservation>,
     memory: Option<Reservation>,
@@ -94,7 +94,7 @@ impl Connection {
         if usage.authorized_calls > 0 || usage.kept.is_some() {
             usage.slot = None;
         } else if usage.slot.is_none() {
-            // A failure cancels `revoked`.
+            // Ignore the result: a failure cancels `revoked`, which closes the connection.
             _ = usage.slot.insert(reserve(&self.limits.unauthorized)).grow(1);
         }
         let has_unauthorized_call = usage.calls > usage.authorized_calls;
@@ -107,13 +107,14 @@ impl Connection {
     }
 
     fn charge(&self, bytes: usize) {
-        // An idle connection gets here too, when it answers a keepalive.
+        // Drop an expired permit here, because even an idle connection is charged for its
+        // keepalives.
         let expired = self.usage.lock().kept.take_if(|permit| permit.semaphore().is_closed());
         if expired.is_some() {
             self.update(|_| {});
         }
         if let Some(memory) = &self.usage.lock().memory {
-            // A failure cancels `revoked`.
+            // Ignore the result: a failure cancels `revoked`, which closes the connection.
             _ = memory.grow(bytes);
         }
     }
@@ -205,33 +206,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Metered<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Metered<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(cx, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write_vectored(cx, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.0.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(cx)
-    }
+    connector::delegate_io!(0: write, write_vectored, flush, shutdown);
 }
 
 #[cfg(test)]

@@ -3,14 +3,15 @@
 //! Each is created once. A repeated command prints it while it is active, and never replaces it:
 //! restarting a server must not undo an expiry or a revocation.
 
-use model::join::{CreatedJoinToken, JoinRole, JoinToken, JoinTokenSpec, JoinTokenStatus};
+use model::join::{
+    CreatedJoinToken, JoinRole, JoinToken, JoinTokenInfo, JoinTokenSpec, JoinTokenStatus,
+};
 use serde_json::{Value, json};
 
 use super::setup::Setup;
 use crate::client::Client;
 use crate::report::{Failure, ResultExt};
 
-pub(super) const DESCRIPTION: &str = "Created by consul cluster init";
 const CLIENT_USES: u32 = 10;
 const CONTEXT: &str = "Error creating a join token";
 
@@ -35,12 +36,12 @@ pub(super) async fn offer(
         client.get("/v1/cluster/join-tokens").fetch().await.context(CONTEXT)?;
     active.retain(|token| {
         token["Status"] == JoinTokenStatus::Active.as_str()
-            && token["Description"] == DESCRIPTION
+            && token["Description"] == JoinTokenInfo::INIT_MARKER
             && token["Role"] == json!(role)
     });
     let mut ids = active.iter().filter_map(|token| token["ID"].as_str());
     let text = if is_needed {
-        // A killed run may have created a token without saving it.
+        // Revoke any token that an interrupted run created but did not save.
         for id in ids {
             client
                 .delete(&format!("/v1/cluster/join-token/{id}"))
@@ -50,10 +51,11 @@ pub(super) async fn offer(
         }
         let spec = JoinTokenSpec {
             role,
-            description: DESCRIPTION.into(),
+            description: JoinTokenInfo::INIT_MARKER.into(),
             uses: Some(uses),
             services: setup.record.services.iter().map(|name| name.as_str().into()).collect(),
-            // A server has full control in any case.
+            // A server's token may also run a gateway, because a server has full control in any
+            // case.
             gateway: is_server,
             ..JoinTokenSpec::default()
         };
