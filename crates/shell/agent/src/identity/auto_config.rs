@@ -65,7 +65,7 @@ pub(crate) async fn complete(
                 Err(error) => tracing::warn!(%server, "auto_config: will retry: {error}"),
             }
         }
-        sleep(delay.mul_f64(0.5 + rand::random::<f64>())).await;
+        sleep(throttle::jitter(delay, 0.5..1.5, rand::random())).await;
         delay = BACKOFF.after(delay);
     };
     ResponseFile::new(&id, &response, &key).write(&client.response_file)?;

@@ -105,7 +105,7 @@ impl Requester {
                         "auto_encrypt: failed to obtain a certificate; will retry: {error}{}",
                         partition_advice(&self.id.partition, &error)
                     );
-                    sleep(delay.mul_f64(0.5 + rand::random::<f64>())).await;
+                    sleep(throttle::jitter(delay, 0.5..1.5, rand::random())).await;
                     delay = BACKOFF.after(delay);
                 }
             }
