@@ -32,7 +32,9 @@ pub(super) const BOUNDARIES: &[(&str, &str)] = &[
 pub(super) fn check(files: &[SourceFile], boundaries: &[(&str, &str)]) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut unused: Vec<&str> = boundaries.iter().map(|(path, _)| *path).collect();
-    for file in files.iter().filter(|file| file.is_production_code()) {
+    let is_checked =
+        |file: &&SourceFile| file.is_production_code() && !file.path.contains("_tests");
+    for file in files.iter().filter(is_checked) {
         let lines = find_searches(&file.text);
         if !boundaries.iter().any(|(path, _)| *path == file.path) {
             findings.extend(lines.into_iter().map(|line| {
@@ -54,7 +56,9 @@ pub(super) fn check(files: &[SourceFile], boundaries: &[(&str, &str)]) -> Vec<Fi
 /// Returns the lines, outside tests, that search for a phrase or search a formatted error.
 fn find_searches(source: &str) -> Vec<usize> {
     let masked = mask(source);
-    let tests = test_ranges(&masked);
+    let mut tests = test_ranges(&masked);
+    // Some files end with test functions that have no module.
+    tests.extend(masked.find("\n#[test]").map(|start| start..masked.len()));
     let mut lines = Vec::new();
     for (at, call) in SEARCHES.iter().flat_map(|call| masked.match_indices(call)) {
         let Some((literal, rest)) = first_literal(source, at + call.len()) else { continue };
@@ -105,6 +109,7 @@ mod tests {
             ("cause.starts_with(\n    \"Envoy rejected\",\n)", 1),
             (r#"cause.ends_with(&format!("in use by {name}"))"#, 1),
             (r#"error.to_string().replace("create`", flag)"#, 1),
+            ("\n#[test]\nfn f() { cause.contains(\"lacks permission\") }", 0),
             ("cause.contains(LACKS_PERMISSION)", 0),
             (r#"label.replace("Reading snapshot")"#, 0),
             (r#"line.strip_prefix("import ")"#, 0),
