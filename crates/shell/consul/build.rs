@@ -6,8 +6,10 @@ use std::{env, fs, path::Path, process::Command};
 /// Identical code folding, which lld supports and GNU ld does not.
 const FOLD_CODE: &str = "-Wl,--icf=all";
 
-/// Relocating an unoptimized binary takes most of the time of a short command, and the tests run
-/// thousands of those. Optimized binaries stay position-independent, for ASLR.
+/// The linker flag that gives an unoptimized binary a fixed address.
+///
+/// Relocating such a binary takes most of the time of a short command, and the tests run thousands
+/// of commands. Optimized binaries stay position-independent, for ASLR.
 const FIXED_ADDRESS: &str = "-no-pie";
 
 fn main() {

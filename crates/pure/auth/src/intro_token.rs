@@ -37,7 +37,8 @@ impl IntroTokenRules {
 
     /// Checks that the verified `claims` satisfy every assertion for the requested node.
     pub fn check(&self, claims: &Attributes, node: &str, partition: &str) -> Result<(), String> {
-        // The names become part of an expression, whose structure they must not change.
+        // Accept only plain names. They are inserted into the assertions, where a quote or an
+        // operator could change the meaning of the expression.
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:@".contains(c);
         for (field, name) in [("node", node), ("partition", partition)] {
             if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !name.chars().all(is_plain) {

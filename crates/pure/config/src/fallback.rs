@@ -1,4 +1,5 @@
-//! Replaces unusable values that Consul or an earlier release accepts, so that the agent starts.
+//! Replaces setting values that Consul or an earlier Proconsul release accepts but this one cannot
+//! use, so that the agent starts with a warning instead of failing.
 
 use std::{net::IpAddr, time::Duration};
 

@@ -4,10 +4,12 @@ use syntax::text::{self, EncodingError};
 
 use crate::warning::Warning;
 
-/// The configuration file that stops the writes of a single Consul server. It must be read last.
+/// Name of the configuration file that stops the writes of a single Consul server during a
+/// migration. It sorts last, so that Consul lets it override the operator's files.
 pub const FENCE_FILE: &str = "zz-migrate-fence.json";
 
-/// Extensions of the other files that belong in a configuration directory.
+/// Extensions of certificate, key and environment files, which are skipped without a warning in a
+/// configuration directory.
 const EXPECTED_EXTENSIONS: [&str; 5] = [".pem", ".crt", ".cer", ".key", ".env"];
 
 /// Configuration file format.

@@ -84,7 +84,8 @@ pub enum Warning {
         /// The keys that configure those addresses.
         keys: Vec<&'static str>,
     },
-    /// No claim assertion of `auto_config` mentions the node.
+    /// No claim assertion of `auto_config` mentions `${node}`, so an intro token obtains the
+    /// credentials of any node.
     UnboundIntroToken,
     /// `audit.enabled` is set, but there is no sink.
     AuditWithoutSink,

@@ -74,7 +74,7 @@ pub fn check_service_node(instance: &CheckServiceNode) -> GoValue {
 
 pub fn kv_entry(entry: &KvEntry) -> GoValue {
     let encoded = GoValue::of(entry);
-    // Consul's API returns `null` only for a nil value.
+    // Omit an empty value, so that Consul decodes it as nil and its API returns `null` for it.
     if entry.value.is_empty() { encoded.without("Value") } else { encoded }
 }
 
@@ -175,7 +175,8 @@ pub fn config_entry_json(entry: &Json) -> GoValue {
     if entry["Kind"] != "proxy-defaults" {
         return encoded;
     }
-    // Consul compiles discovery chains from this copy of the protocol.
+    // Copy the protocol from `Config` to the top-level `Protocol` field, which Consul reads when it
+    // compiles discovery chains.
     let mut settings = entry["Config"].as_object().into_iter().flatten();
     let protocol = settings.find(|(key, _)| key.eq_ignore_ascii_case("protocol"));
     GoValue::packed([encoded.with("Protocol", protocol.and_then(|(_, value)| value.as_str()))])

@@ -138,7 +138,8 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         TableId::AclPolicies => acl::write_grants(writer),
         TableId::AclAuthMethods => acl::write_auth_methods(writer),
         TableId::AclBootstrap => acl::write_bootstrap_index(writer),
-        // Written with the node, peering, policies, auth method or addresses that they belong to.
+        // These rows are written together with the table that they belong to: the nodes, peerings,
+        // policies, auth methods or virtual IPs.
         TableId::Services
         | TableId::Checks
         | TableId::Coordinates

@@ -111,7 +111,8 @@ impl GoValue {
                 Self::Int(nanos) => Some(*nanos),
                 Self::Uint(nanos) => i64::try_from(*nanos).ok(),
                 other => match other.text() {
-                    // The zero time is out of range, and Go decodes nil as the zero time.
+                    // Go's zero time is out of range and fails to parse. It is then encoded as nil,
+                    // which Go decodes as the zero time again.
                     Some(text) => gotime::parse_rfc3339(text).ok(),
                     None => return,
                 },

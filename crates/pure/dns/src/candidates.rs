@@ -21,9 +21,9 @@ const MAX_QUESTIONS: usize = 12;
 pub(crate) enum Role {
     /// The instance is unhealthy, or lacks the requested port.
     Unusable,
-    /// It has no address of the requested family.
+    /// The instance has no address of the requested family.
     NoRecord,
-    /// It has a host name, which can become a CNAME.
+    /// The instance's address is a host name, which can become a CNAME.
     Alias,
     Record(RecordKey),
 }
@@ -92,7 +92,7 @@ impl Pool {
 /// The instances of one catalog, grouped by their [`Role`]. A clone takes constant time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Candidates {
-    /// The query result that the other fields reflect.
+    /// The query result from which the other fields were computed.
     source: InstanceSet,
     usable: usize,
     pub(crate) with_record: Pool,

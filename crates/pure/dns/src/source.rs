@@ -12,11 +12,12 @@ use state::{
 
 use crate::CandidateCache;
 
-/// A query result that answers read without copying it.
+/// A query result that is shared, so that answers can be built from it without a copy.
 pub trait SharedRows<R>: Send + Sync {
     fn rows(&self) -> &R;
 
-    /// Returns the cache that the versions of these rows share, if they serve more than one answer.
+    /// Returns the candidate cache that all results of this query share, or `None` if the rows
+    /// serve a single answer.
     fn candidates(&self) -> Option<&CandidateCache>;
 }
 

@@ -71,8 +71,8 @@ impl Capacity {
         Self { bytes, answers }
     }
 
-    /// Returns the capacity for the records of a CNAME or SRV target. These can become glue, which
-    /// the limit on answer records does not cover.
+    /// Returns the capacity for the records of a CNAME or SRV target. It does not limit their
+    /// number, because they can go in the additional section, which that limit does not cover.
     pub(crate) const fn for_target(self) -> Self {
         Self { answers: usize::MAX, ..self }
     }

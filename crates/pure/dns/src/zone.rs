@@ -30,8 +30,8 @@ pub struct Zone {
     pub(crate) partition: String,
     /// The namespace of names that specify none.
     pub(crate) namespace: Str,
-    /// `true` if the client asks another resolver after `REFUSED`, which may know an address that
-    /// the catalog lacks.
+    /// `true` if the client has another resolver. A reverse lookup of an unknown address then gets
+    /// `REFUSED` instead of NXDOMAIN, so that the client asks that resolver.
     pub(crate) has_next_resolver: bool,
     /// The `translate_wan_addrs` setting. If `true`, answers for imported services and nodes use
     /// WAN addresses.

@@ -24,7 +24,8 @@ impl DefaultPolicy {
         allows
     }
 
-    /// Applies the servers' default to an agent's policy. An explicit policy overrides it.
+    /// Makes an implied policy deny if the servers deny by default. A policy that was set
+    /// explicitly on the agent stays as it is.
     #[must_use]
     pub const fn with_servers_default(self, servers_deny: bool) -> Self {
         match self {

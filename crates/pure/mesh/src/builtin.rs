@@ -119,9 +119,10 @@ pub fn is_usable(plan: &Plan, listener: &Listener) -> bool {
     chains.is_empty() || chains.iter().any(|chain| closed_reason(plan, chain).is_none())
 }
 
-/// Returns the TLS parameters that the built-in proxy applies in one direction. If the configured
-/// maximum version leaves no cipher suite that the proxy supports, it uses its defaults, which are
-/// stronger.
+/// Returns the TLS parameters that the built-in proxy applies in one direction.
+///
+/// If the configured maximum version leaves no cipher suite that the proxy supports, the result is
+/// the proxy's defaults, which are stronger.
 pub fn tls_parameters(configured: Option<&MeshDirectionalTls>) -> MeshDirectionalTls {
     match configured {
         Some(configured) if !is_outdated(configured) => configured.clone(),

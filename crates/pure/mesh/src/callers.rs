@@ -46,7 +46,8 @@ pub struct InboundPolicy {
     /// `true` if `rules` carry their JWT requirements, which a server of 0.3 omits.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_jwt_rules: bool,
-    /// The reason that the JWT requirements cannot be enforced, so that no caller is admitted.
+    /// The reason that the JWT requirements cannot be enforced. While it is set, every caller is
+    /// denied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jwt_problem: Option<String>,
     /// `true` if the server that ran the query denies the calls that match no intention.

@@ -2,8 +2,9 @@
 //!
 //! Such an agent receives no plan. It reads intentions, trust bundles and config entries, and
 //! builds Envoy's configuration itself. It knows only the default partition and namespace, and
-//! silently ignores the fields that its version lacks. These queries therefore omit whatever it
-//! would mistake for a local name, and deny what it could not restrict.
+//! silently ignores the fields that its version lacks. These queries therefore omit the names from
+//! other tenancies, which the agent would mistake for local ones, and deny the calls whose
+//! restrictions it could not enforce.
 
 /// Implements `Query` with a type's `read` and `permissions` methods.
 macro_rules! agent_query {

@@ -49,7 +49,7 @@ pub struct AccessStep {
 #[derive(Debug)]
 pub struct EntryPlan {
     pub steps: Vec<AccessStep>,
-    /// The compare-and-set write, unless the entry stays as it is.
+    /// The compare-and-set write of the entry, or `None` if the entry needs no change.
     pub command: Option<Command>,
     /// Intentions that still restrict the callers afterwards.
     pub restrictions: Vec<Rule>,
@@ -171,7 +171,7 @@ impl PeerAccess {
             }
             if is_change {
                 let change = allow(caller, peer, destination)?;
-                // The time does not matter, because only legacy intentions have timestamps.
+                // Pass a dummy timestamp, because only legacy intentions store one.
                 let applied = change.apply(changed.as_ref().or(stored), Timestamp::default());
                 changed = applied.map_err(invalid)?;
             }

@@ -60,10 +60,11 @@ pub struct Plan {
     /// Clusters by the name that Consul gives them. Every cluster that the plan names is present.
     pub clusters: BTreeMap<Str, Cluster>,
     pub access_logs: AccessLogs,
-    /// In the order in which they are applied.
+    /// The changes that Envoy extensions make, in the order in which they are applied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extensions: Vec<Extension>,
-    /// `None` if the proxy does not report its calls.
+    /// The services to which the proxy's calls are attributed, or `None` if the proxy does not
+    /// report its calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub destinations: Option<Destinations>,
     /// Settings that have no effect with any proxy, one line each.

@@ -70,16 +70,19 @@ pub struct PlanQuery {
     /// The agent's `enable_central_service_config`. If `false`, the registration is used as it is.
     pub merges_central_config: bool,
     pub implementation: Implementation,
-    /// `false` in the query of an agent that would ignore [`Plan::extensions`].
+    /// `true` if the querying agent applies [`Plan::extensions`]. An older agent, which would
+    /// ignore them, omits this field.
     #[serde(default)]
     pub applies_extensions: bool,
-    /// For example `1.36.2`, if it is known.
+    /// Version of the proxy's Envoy, such as `1.36.2`, if it is known.
     #[serde(default)]
     pub envoy_version: Option<Str>,
 }
 
-/// The program that runs a plan. The built-in proxy has its own default timeouts. If a discovery
-/// chain is invalid or leads only to other datacenters, it calls the upstream's local instances.
+/// The program that runs a plan.
+///
+/// The built-in proxy has its own default timeouts. It also calls an upstream's local instances if
+/// the upstream's discovery chain is invalid or leads only to other datacenters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Implementation {
     Envoy,
@@ -185,13 +188,15 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
     let merged = if query.merges_central_config { merged } else { service.clone() };
     let mut proxy = LocalProxy { service: merged, ..registered.clone() };
     if matches!(query.proxy, ProxyRef::Inline(_)) {
-        // The flags define all listeners, so config entries must not add one or change its address.
+        // An unregistered sidecar gets all its listeners from command-line flags, so config entries
+        // must not add a listener or change its address.
         let merged = &mut proxy.service.proxy;
         merged.expose = Default::default();
         merged.config.retain(|key, _| key != "bind_address" && key != "bind_port");
     }
 
-    // The permission is checked here because only the registration names the service.
+    // Check the token's permission here instead of before the query runs, because the proxy's
+    // service is known only from its registration.
     let own = Service { name: proxy.service_name().clone(), tenancy: proxy.tenancy() };
     let access = ServiceAccess::write(&own.tenancy, &own.name);
     if reader.missing_permission(&access.required_permission()).is_some() {

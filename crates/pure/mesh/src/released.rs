@@ -153,7 +153,8 @@ fn project(reader: &Reader<'_>, plan: &Plan, sidecar: Sidecar) -> ReleasedPlan {
     let mut warnings = plan.warnings.clone();
     trust.callers.clear();
 
-    // The released format has one inbound listener: the filter chain with mutual TLS.
+    // The format of earlier releases has a single inbound listener. Fill it from the filter chain
+    // that has mutual TLS.
     let inbound = plan.listeners.iter().filter(|one| one.direction == Direction::Inbound);
     let public = inbound.flat_map(|listener| &listener.filter_chains).find_map(|chain| {
         let Some(DownstreamTls::Mutual { peers, .. }) = &chain.tls else { return None };
@@ -186,7 +187,8 @@ fn project(reader: &Reader<'_>, plan: &Plan, sidecar: Sidecar) -> ReleasedPlan {
     let omitted = |spec| format!("upstream {spec} is omitted: a Unix socket needs a newer proxy");
     warnings.extend(on_sockets.iter().map(omitted));
 
-    // Endpoints are part of the released format, so resolve them now.
+    // Resolve each upstream's endpoints here, because the format of earlier releases includes them
+    // in the plan.
     let upstream = |spec: UpstreamSpec| match resolve(reader, plan, &spec) {
         Ok((peer, group)) => Upstream {
             spec: UpstreamSpec { peer, ..spec },

@@ -20,7 +20,8 @@ pub struct Rule {
     pub tenancy: EntryTenancy,
     /// The source and its action or permissions.
     pub source: Source,
-    /// The entry's requirement for every request that the rule allows. It names a provider.
+    /// The config entry's JWT requirement, which every request that the rule allows must meet. If
+    /// set, it names at least one provider.
     #[serde(rename = "JWT", default, skip_serializing_if = "Option::is_none")]
     pub jwt: Option<JwtRequirement>,
 }
@@ -61,7 +62,7 @@ impl Rule {
                 .tenancy_matches(&caller.service)
     }
 
-    /// Returns `true` if the rule allows a whole connection, which one that
+    /// Returns `true` if the rule allows a whole connection. A rule that
     /// [decides requests](Self::decides_requests) never does.
     pub fn allows(&self) -> bool {
         self.has_allow_action() && self.jwt.is_none()

@@ -97,7 +97,8 @@ impl Trust {
             return Err(IdentityError::AmbiguousTrustDomain { trust_domain: host, peers });
         }
 
-        // Among clusters that share a CA, the datacenter identifies the caller's.
+        // Clusters that share a CA have the same trust domain, so keep only the peers whose
+        // datacenter is the one in the caller's ID.
         let is_known_domain = self.is_local(&host) || !claims.is_empty();
         claims.retain(|bundle| {
             self.is_distinct(bundle) && self.has_datacenter(&bundle.peer_name, &datacenter)
@@ -170,8 +171,11 @@ impl Trust {
         own.is_none_or(|own| !own.is_empty() && own.eq_ignore_ascii_case(datacenter))
     }
 
-    /// Returns `false` if `peer` shares a CA and `uri` is another cluster's. A peer chooses the IDs
-    /// of its exports, and could otherwise lead callers to that cluster's services.
+    /// Returns `false` if `peer` shares a CA with another cluster, and the SPIFFE ID `uri` is not
+    /// in the peer's own datacenter.
+    ///
+    /// A peer chooses the IDs of its exports, and could otherwise lead callers to the other
+    /// cluster's services.
     pub(crate) fn may_export(&self, peer: &str, uri: &str) -> bool {
         match SpiffeId::parse(uri) {
             Some(SpiffeId::Service(id)) => self.has_datacenter(peer, &id.datacenter),

@@ -21,7 +21,8 @@ use model::standby::{ServerPhase, ServerReport};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsulServer {
     pub address: SocketAddr,
-    /// Identifies the connection that carried the response, and thereby the process.
+    /// Identifies the connection that carried the response. A restart of the server breaks the
+    /// connection, so an unchanged value proves that the same process responded.
     pub connection: u64,
     pub is_leader: bool,
     /// Term of the last log entry. Elections that fail do not change it.
@@ -30,7 +31,8 @@ pub struct ConsulServer {
     pub peers: BTreeSet<SocketAddr>,
 }
 
-/// One run of a standby. Its Raft ID changes with every start.
+/// A standby that would vote in the new cluster. Its Raft ID changes with every start, so a
+/// restarted standby is a different voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Voter {
     pub address: SocketAddr,
@@ -48,7 +50,7 @@ impl Voter {
 pub struct Observation {
     /// Set if this server holds an operator's token.
     pub is_prepared: bool,
-    /// Includes this server.
+    /// The standbys that responded, including this server.
     pub standbys: BTreeSet<Voter>,
     pub consul: Vec<ConsulServer>,
 }
@@ -69,9 +71,10 @@ pub enum Action {
     Wait,
     /// Observe after a longer, random time, so that two coordinators do not collide again.
     BackOff,
-    /// Make a consistent read at this server.
+    /// Make a consistent read at this Consul server, to confirm that it leads a quorum.
     ConfirmLeader(SocketAddr),
-    /// Take a stale snapshot, and import it unless its index is `imported`.
+    /// Take a snapshot of `source` with a stale read, and import it unless its index equals
+    /// `imported`, the index of the previous import.
     Copy {
         source: SocketAddr,
         imported: Option<u64>,
@@ -110,7 +113,7 @@ pub struct Cutover {
 struct Attempt {
     voters: BTreeSet<Voter>,
     imported: Option<u64>,
-    /// Set once a second snapshot has had the same index.
+    /// Set once two consecutive snapshots have had the same index, so that no write is missing.
     is_final: bool,
 }
 
@@ -173,7 +176,8 @@ impl Cutover {
 
     fn observe(&mut self, observation: Observation) -> Action {
         let Observation { is_prepared, standbys: mut voters, consul } = observation;
-        // A follower forwards a consistent read, so the server must lead before and after it.
+        // Accept the candidate only if it still reports itself as leader. Its consistent read alone
+        // proves nothing, because a follower would have forwarded that read.
         if let Some((candidate, true)) = self.candidate.take()
             && consul.contains(&candidate)
         {
@@ -204,7 +208,7 @@ impl Cutover {
             .attempt
             .insert(attempt.unwrap_or_else(|| Attempt { voters, ..Attempt::default() }))
         {
-            // The first import overlaps with the time that the leader takes to step down.
+            // Start the first import at once, to use the time until Consul's leader steps down.
             Attempt { imported: None, .. } => Action::Copy { source, imported: None },
             _ if !leaders.is_empty() => Action::Wait,
             Attempt { is_final: true, voters, .. } => {

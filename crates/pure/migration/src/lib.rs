@@ -16,6 +16,8 @@ pub use progress::{Phase, Progress, Step, progress};
 pub use rollback::RollbackStep;
 pub use status::{PREPARE_PATH, STATUS_PATH, ServerStatus, Standby, State, Status};
 
-/// A symbolic link in a data directory to the file that stops a single Consul server's writes. The
-/// import file beside it is complete only while that file exists.
+/// Name of a symbolic link in the data directory to the configuration file that stops a single
+/// Consul server's writes.
+///
+/// If the link's target is gone, Consul may have accepted writes that the import file lacks.
 pub const FENCE_LINK: &str = "import.fence";

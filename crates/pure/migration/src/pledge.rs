@@ -7,8 +7,8 @@
 
 use model::standby::{ServerPhase, ServerReport};
 
-/// Checks that `local` may pledge itself to `coordinator`. `pledged_to` is the node ID in its
-/// current pledge.
+/// Checks that `local` may pledge itself to `coordinator`. `pledged_to` is the node ID of the
+/// coordinator to which `local` is already pledged, if any.
 ///
 /// # Errors
 /// Returns the reason for the rejection.
@@ -28,8 +28,8 @@ pub fn may_pledge(
     }
 }
 
-/// Returns `true` if the cluster of a pledge was never formed. `has_moved` is set if withdrawing
-/// the pledge puts Consul's data back.
+/// Returns `true` if `local` may withdraw its pledge because `coordinator` never formed the
+/// cluster. `has_moved` is set if withdrawing would put Consul's data back on `local`.
 pub fn is_void(local: &ServerReport, has_moved: bool, coordinator: &ServerReport) -> bool {
     // An empty log does not prove that the coordinator never committed, because the log may have
     // been deleted since. Before Consul's data is put back here, also require that it is back on
@@ -41,7 +41,8 @@ pub fn is_void(local: &ServerReport, has_moved: bool, coordinator: &ServerReport
         && (is_undone || !has_moved)
 }
 
-/// Returns `true` if `other` leads the cluster that has replaced the one of the standby `local`.
+/// Returns `true` if the standby `local` may join `other`, because `other` leads a cluster that was
+/// imported from the Consul cluster in which `local` was a server.
 pub fn may_join(local: &ServerReport, other: &ServerReport) -> bool {
     other.phase == ServerPhase::Active && other.former_servers.contains(&local.node_id)
 }

@@ -143,7 +143,8 @@ fn while_committing(servers: &[ServerStatus]) -> Step {
     Step::Wait("the import; if no server has a snapshot, run `consul migrate import`".into())
 }
 
-/// Describes the first problem of a standby, and the way back.
+/// Returns a blocked step for the first standby that reports a problem. Its text also explains how
+/// to return that server to Consul.
 fn abort(standbys: &[(&ServerStatus, &Standby)]) -> Option<Step> {
     let (server, problem) =
         standbys.iter().find_map(|(server, it)| Some((server, it.problem.as_ref()?)))?;
@@ -179,7 +180,8 @@ fn after_commit(servers: &[ServerStatus]) -> Step {
         State::Standby(Standby { problem: Some(problem), .. }) => {
             Step::Blocked(format!("{} joins once this is fixed: {problem}", server.node))
         }
-        // Only the servers in Consul's catalog join by themselves.
+        // A standby joins by itself only if Consul's catalog listed it as a server, so tell the
+        // operator how to make this one join.
         State::Standby(_) => Step::Blocked(format!(
             "{} is still a standby; if that lasts, stop it, rename raft/ in its data_dir to \
              raft.consul/, and start it as Proconsul",

@@ -14,7 +14,7 @@ pub enum RollbackStep {
     Export(Vec<ServerStatus>),
     Restart(Vec<ServerStatus>),
     Elect,
-    /// The cause of a standstill, and its fix.
+    /// The reason that the rollback cannot advance, with the fix.
     Blocked(String),
     Done,
 }
@@ -58,8 +58,8 @@ impl RollbackStep {
         if !pending.is_empty() {
             return Self::Export(pending);
         }
-        // The local server stays in the gossip pool until Consul has a leader, which would
-        // otherwise deregister the nodes that it has not heard of yet.
+        // Restart the local server last, so that it stays in the gossip pool until Consul has a
+        // leader. That leader would otherwise deregister the nodes that it has not heard of yet.
         let exported = select(servers, |state| *state == State::RolledBack).into_iter();
         let (local, others): (Vec<_>, Vec<_>) = exported.partition(|it| it.node == node);
         let is_needed_for_quorum = servers.len() <= 2;

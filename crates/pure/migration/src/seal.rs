@@ -23,17 +23,22 @@ pub enum SealStep {
 }
 
 impl StagedExport<'_> {
-    /// Decides from the local store. `is_sealed` is `None` unless this rollback has frozen it.
+    /// Returns the next step according to the local store, or `None` to wait. `is_sealed` is `None`
+    /// unless this rollback has frozen the store.
     pub fn step_from_log(&self, is_sealed: Option<bool>, applied: u64) -> Option<SealStep> {
         match is_sealed {
             Some(is_sealed) => is_sealed.then_some(SealStep::Install),
-            // After a restart, the store may not have reached the freeze again.
+            // An unfrozen store means that the rollback was cancelled only if the store is past the
+            // freeze's index. After a restart, it may still be replaying earlier entries.
             None => (applied > self.index).then_some(SealStep::Discard),
         }
     }
 
-    /// Decides from the reports of the servers that take part. The seal may never arrive through
-    /// the log, because the servers that apply it stop Raft.
+    /// Returns the next step according to the reports of the servers that take part, or `None` to
+    /// wait.
+    ///
+    /// The local log is not enough: the seal may never arrive through it, because the servers that
+    /// apply the seal stop Raft.
     pub fn step_from_reports<'r>(
         &self,
         reports: impl IntoIterator<Item = &'r ServerReport>,

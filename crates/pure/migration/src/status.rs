@@ -56,8 +56,8 @@ pub enum State {
 }
 
 impl Status {
-    /// Combines the responses of both programs' servers with the gossip members, each given by
-    /// its RPC address, its name and whether it has left.
+    /// Combines the responses of Proconsul's and Consul's servers with the gossip members. Each
+    /// member is given by its RPC address, its name and whether it has left.
     pub fn new<'m>(
         node: &str,
         members: impl IntoIterator<Item = (SocketAddr, &'m str, bool)>,
@@ -65,7 +65,8 @@ impl Status {
         consul: &[ConsulServer],
     ) -> Self {
         let is_committed = reports.iter().any(|it| it.phase.is_serving() && it.has_log);
-        // Until the commit, Consul's configuration says which servers count.
+        // Until the cutover is committed, take the list of servers from Consul's newest Raft
+        // configuration instead of from gossip.
         let newest = consul.iter().max_by_key(|it| (it.term, it.is_leader));
         let peers = newest.filter(|_| !is_committed).map(|server| &server.peers);
         let mut names: BTreeMap<_, _> =

@@ -45,7 +45,7 @@ pub struct AgentCa {
     /// The certificate of the previous CA, while a rotation is unfinished.
     pub previous: Option<String>,
     /// Lowercase names of the servers that a rotation waits for. Unlike the Raft configuration, the
-    /// set keeps a server that is down, which the end of a rotation would lock out.
+    /// set keeps a server that is down, because ending a rotation without it would lock it out.
     pub servers: BTreeSet<Str>,
     /// `true` if a removed server has this CA's key, with which it could rejoin.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -77,7 +77,8 @@ pub enum AgentCaChange {
 }
 
 impl AgentCaChange {
-    /// Returns the new row, or `None` if the change does not fit the stored one or has no effect.
+    /// Returns the CA after this change, or `None` if the change has no effect or does not apply to
+    /// `stored`, for example because it is for another generation.
     pub fn apply_to(&self, stored: Option<&AgentCa>) -> Option<AgentCa> {
         let mut ca = stored.cloned().unwrap_or_default();
         let is_changed = match self {

@@ -83,7 +83,7 @@ impl EnvoyExtension {
     pub fn may_cover(&self, traffic: Traffic) -> bool {
         let listener = self.argument(if &*self.name == LUA { "Listener" } else { "ListenerType" });
         match listener.map_or(Some(""), Value::as_str) {
-            // Each patch has a direction of its own.
+            // `property-override` may cover both directions, because each patch names its own.
             _ if &*self.name == PROPERTY_OVERRIDE => true,
             Some("" | "inbound") => traffic == Traffic::Inbound,
             Some("outbound") => traffic == Traffic::Outbound,

@@ -39,7 +39,7 @@ pub const AUTO_ENCRYPT_SETTING: &str = "auto_encrypt.allow_tls";
 /// A server could not decode a request, usually one of a newer release.
 pub const UNDECODABLE_REQUEST: &str = "failed to decode an RPC message";
 
-/// The start of a proxy's problem if Envoy rejected a resource.
+/// The start of the problem that is reported for a proxy whose Envoy rejected a resource.
 pub const ENVOY_REJECTED: &str = "Envoy rejected";
 /// A gateway's token lacks a `mesh` permission. The access level follows.
 pub const NEEDS_MESH_PERMISSION: &str = "token needs mesh:";

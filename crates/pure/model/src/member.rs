@@ -33,8 +33,8 @@ pub mod tag {
     /// On a client agent whose own settings allow the calls that match no intention: `allow` if
     /// `default_intention_policy` says so, or else `unset`. Only diagnoses read it.
     pub const DEFAULT_INTENTION: &str = "default_intention";
-    /// `1` on a Proconsul server that stays out of a Consul cluster. With the server role, it
-    /// serves nothing; with the client role, it belongs to a separate cluster.
+    /// `1` on a Proconsul server that stays out of a Consul cluster. If its role tag says server,
+    /// it serves nothing yet; if the tag says client, it is a server of a separate cluster.
     pub const STANDBY: &str = "standby";
     /// `1` while the agent cannot sync, so that the catalog may have outdated health for its node.
     pub const STALE: &str = "stale";

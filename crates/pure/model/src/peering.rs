@@ -219,7 +219,8 @@ pub struct PeeringSecrets {
     /// Stream secret that currently authenticates replication streams.
     #[serde(default)]
     pub active: Option<Secret<String>>,
-    /// On the acceptor, the cluster that last opened a stream with `active`, if it named itself.
+    /// On the acceptor, the cluster that last opened a stream with the `active` secret, if that
+    /// cluster sent its identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dialer: Option<DialerCluster>,
 }

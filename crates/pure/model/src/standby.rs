@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::Str;
 
-/// The file in a data directory with which a server without data of its own starts.
+/// Name of the snapshot file in a data directory that a server imports if it has no data of its
+/// own.
 pub const IMPORT_FILE: &str = "import.snap";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +29,8 @@ impl ServerPhase {
     }
 }
 
-/// A server's account of itself. It holds no cluster data, because a standby cannot check tokens.
+/// A server's report of its migration state. It holds no cluster data, because a standby cannot
+/// check the ACL token of the caller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServerReport {

@@ -21,7 +21,8 @@ pub const MAX_OPEN_UPDATES: usize = 4;
 const NODE_FIELD: u32 = 1;
 const ID_FIELD: u32 = 2;
 
-/// Returns the contribution to proofs of a service whose last response was a delta.
+/// Returns the digest that the service `id` contributes to proofs if its last response was a delta.
+/// `after` is the digest of the service after that delta.
 pub fn proof_digest(id: &str, after: u128) -> u128 {
     let bytes = after.to_be_bytes();
     proof::digest(Resource::ExportedService, id, if after == 0 { &[] } else { &bytes })

@@ -96,7 +96,8 @@ impl EncodedService {
         let other_fields = instance.encode_to_vec();
         let mut payload = Vec::new();
         put_field(&mut payload, ENTRIES_FIELD, &[&*node_field, &*other_fields].concat());
-        // Keys sort by node, so a preceding instance may have the same one.
+        // Share the encoded node with a preceding instance on the same node, to save memory. Keys
+        // sort by node, so only the nearest instances need to be checked.
         let preceding = self.instances.range::<_, Key>(..=key).rev().take(2);
         let shared = preceding.map(|(_, it)| &it.node_field).find(|it| it[..] == node_field[..]);
         Arc::new(EncodedInstance {
@@ -142,7 +143,8 @@ impl EncodedService {
 
     /// Returns the encoded `ExportedService`.
     pub fn payload(&self) -> Vec<u8> {
-        // Keys ignore case, but the order of a payload does not.
+        // Sort the instances again, because a payload's order is case-sensitive and the map's keys
+        // are not.
         let mut instances: Vec<_> = self.instances.values().collect();
         instances.sort_by(|a, b| (&a.node, &a.id).cmp(&(&b.node, &b.id)));
         let mut payload = Vec::with_capacity(self.bytes() + 4 * self.count());

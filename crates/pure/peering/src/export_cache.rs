@@ -13,7 +13,8 @@ use state::{Key, Store};
 use crate::export_view::{Contents, View};
 use crate::source::CacheLease;
 
-/// Maximum number of instances that a read processes itself, if the cache has jobs.
+/// Maximum number of instances that a read processes inline. A larger update is queued as a job,
+/// unless the cache was created without jobs.
 const MAX_INLINE_INSTANCES: usize = 256;
 
 /// The views that the streams of one server share. The default cache does all work inline.
@@ -43,7 +44,7 @@ struct SlotState {
     contents: Contents,
     /// Index of the store that `contents` reflects, or `None` before the first read.
     index: Option<u64>,
-    /// Index of that store's config entries.
+    /// Index of the config entries in the store that `contents` reflects.
     config_index: u64,
     has_job: bool,
 }
@@ -71,7 +72,10 @@ impl ExportCache {
         self.views(export)
     }
 
-    /// Returns a view of an export, at least as current as `store` or as `min_index`.
+    /// Returns the contents of a view of an export, at least as current as `store`.
+    ///
+    /// While a job updates the view, returns older contents if they reflect at least `min_index`,
+    /// and is pending otherwise.
     pub(crate) fn read(
         &self,
         store: &Arc<Store>,
@@ -85,8 +89,9 @@ impl ExportCache {
             return state.outdated(store, min_index);
         }
         let is_current = state.index >= Some(store.index());
-        // Another stream may have read a later store. Its instances must not be sent if a config
-        // entry has changed, because they may have been registered after the export ended.
+        // The cached contents may come from a later store, which another stream has read. Use them
+        // only if no config entry has changed in between, because they could include instances that
+        // were registered after the export ended.
         if is_current && state.config_index == store.config_index() {
             return Poll::Ready(state.contents.clone());
         }
@@ -116,7 +121,8 @@ impl ExportCache {
         if let Some(slot) = slots.iter().find(|slot| slot.view == view) {
             return Arc::clone(slot);
         }
-        // Views of earlier discovery chains would otherwise accumulate.
+        // Drop the views that were derived from older config entries. Otherwise every change of a
+        // discovery chain would leave an unused view behind.
         let config_index = store.config_index();
         slots.retain(|slot| {
             !slot.view.depends_on_config() || lock(&slot.state).config_index >= config_index
@@ -143,7 +149,8 @@ impl ExportCache {
 }
 
 impl SlotState {
-    /// Returns the contents while a job updates them, if the reader accepts their age.
+    /// Returns the outdated contents while a job updates them, provided that they reflect at least
+    /// `min_index`. Is pending otherwise.
     fn outdated(&self, store: &Store, min_index: Option<u64>) -> Poll<Contents> {
         match self.index.zip(min_index) {
             Some((index, min)) if (min..store.index()).contains(&index) => {
@@ -165,8 +172,9 @@ impl ExportJob {
     pub fn run(self) {
         let Slot { view, state } = &*self.slot;
         let index = lock(state).index;
-        // Skip the update if the cache is newer than the job's store. The stream that queued the
-        // job then only has to be polled again with a later store.
+        // Skip the update if the view already reflects a later store than the job's, because it
+        // would take the view back to older data. The stream that queued the job gets its result
+        // when it reads the view again with a later store.
         if index <= Some(self.store.index()) {
             let old = lock(state).contents.clone();
             let contents = view.update(old, &self.store, view.changed_keys(&self.store, index));

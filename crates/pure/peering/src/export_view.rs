@@ -22,7 +22,7 @@ pub(crate) struct View {
 pub(crate) enum ViewKind {
     /// The encoding of the service that is exported as `name`.
     Service { name: Str, flatten: bool },
-    /// The encoding of its sidecars as a synthetic proxy, without the SNI.
+    /// The encoding of the sidecars of the export `name` as a synthetic proxy, without the SNI.
     DirectProxy { name: Str, identity: ClusterIdentity, protocol: Protocol },
     /// The summary of a discovery chain's target.
     Target { members: Members, subset: Subset },
@@ -52,7 +52,8 @@ impl View {
         self.group.changes_since(store, index?)
     }
 
-    /// Reads the result of [`Self::changed_keys`] from the store.
+    /// Updates `contents` by reading the instances with `keys` from the store, or all instances if
+    /// `keys` is `None`. `keys` is the result of [`Self::changed_keys`].
     pub(crate) fn update(
         &self,
         mut contents: Contents,

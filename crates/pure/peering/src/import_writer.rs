@@ -57,7 +57,8 @@ use stored_digests::StoredDigests;
 /// Maximum number of times that the same requests are planned again before the stream ends.
 const MAX_REPLANS: usize = 8;
 
-/// Size of the queued updates from which planning them takes milliseconds, in bytes.
+/// Total size of queued updates, in bytes, from which planning them counts as a large step, because
+/// it takes milliseconds.
 const LARGE_STEP_BYTES: usize = 256 * 1024;
 
 /// Configuration of an [`ImportWriter`], identifying its peering and stream.
@@ -106,7 +107,7 @@ pub struct ImportWriter {
     is_writing: bool,
     /// Number of consecutive failed attempts to write the first command of the batch.
     failures: usize,
-    /// Number of batches that were discarded since one completed.
+    /// Number of batches that were discarded and planned again since the last completed batch.
     replans: usize,
     /// Number of requests at the front of the queue that must not share an entry.
     unbatched: usize,
@@ -115,7 +116,7 @@ pub struct ImportWriter {
     pruning: Pruning,
     quota: QuotaWatch,
     rate_limit: RateLimit,
-    /// `true` from a write that the rate limit delays until the queue is empty.
+    /// Set when the rate limit delays a write, and cleared when the queue is empty.
     is_throttled: bool,
     /// Steps not yet returned by `next_step`.
     steps: VecDeque<ImportStep>,
@@ -186,8 +187,9 @@ impl ImportWriter {
     pub fn next_step(&mut self, store: &Store, now: u64) -> Option<ImportStep> {
         loop {
             self.is_throttled &= !self.requests.is_empty();
-            // Report a change of the quota before any import result, so that the link never
-            // compares a rejected service with capacity that has since been used.
+            // Report a change of the quota before any import result. Otherwise the link could
+            // request a rejected service again, based on free capacity that an import has since
+            // used.
             if let Some(quota) = self.quota.poll(store, &self.options, self.is_throttled) {
                 return Some(ImportStep::Notify(Event::QuotaChanged(quota)));
             }
@@ -203,7 +205,8 @@ impl ImportWriter {
             } else if let Some(command) = self.next_command(store) {
                 return Some(self.start_write(command, received_at, now));
             } else if self.options.epoch < store.restored_at() {
-                // A restore has replaced what the batch wrote, so it must not be acknowledged.
+                // A snapshot restore has discarded the batch's writes, so end the stream instead of
+                // acknowledging them.
                 self.on_stale_epoch(store);
             } else {
                 // The batch is fully written, or the store already had its content.
@@ -218,8 +221,9 @@ impl ImportWriter {
         let failures = std::mem::take(&mut self.failures);
         let Some(batch) = &mut self.batch else { return };
         match result {
-            // An earlier attempt was committed, the capacity has shrunk, or staged parts have
-            // expired. Only a new comparison shows what is still missing.
+            // The command no longer fits the store: an earlier attempt was committed after all, the
+            // quota's capacity has shrunk, or staged parts have expired. Plan the batch again,
+            // because only a new comparison with the store shows what is still missing.
             Ok(Accepted::Bool(false)) | Err(WriteError::Rejected(ApplyError::ImportIncomplete)) => {
                 self.replan();
             }
@@ -243,7 +247,8 @@ impl ImportWriter {
             Err(WriteError::Rejected(ApplyError::StaleEpoch | ApplyError::UnknownPeering(_))) => {
                 self.on_stale_epoch(store);
             }
-            // Write the services one by one, so that one of them does not fail the others.
+            // The batch has several services, and the error may concern only one. Retry them in
+            // separate entries, so that the others still succeed.
             Err(_) if batch.withheld.len() > 1 => {
                 self.unbatched = batch.withheld.len();
                 self.batch = None;
@@ -251,7 +256,8 @@ impl ImportWriter {
             // A retry would fail in the same way, so NACK the resource. The peer resends the
             // resource when it changes.
             Err(error @ (WriteError::Rejected(_) | WriteError::TooLarge(_))) => {
-                // Pruning assumes that all earlier writes succeeded.
+                // Reset the pruning state, which assumes that all earlier writes succeeded. The
+                // next service list is then compared with every stored service.
                 self.pruning = Pruning::default();
                 self.complete_batch(&Err(error.to_string()), store);
             }
@@ -268,7 +274,8 @@ impl ImportWriter {
         let Some(staged) = front.filter(|queued| queued.request.as_delta().is_some()) else {
             return;
         };
-        // A short delta can remove many instances. It must not count as small from now on.
+        // Make the delta count as large, so that it is not itself moved ahead as a small update. A
+        // short delta can need staging if it removes many instances.
         staged.bytes = staged.bytes.max(self.options.max_entry_bytes + 1);
         self.suspended = self.batch.take().map(|batch| (staged.ticket, batch));
         batch::prioritize_small(&mut self.requests, self.options.max_entry_bytes);
@@ -283,7 +290,8 @@ impl ImportWriter {
             batch.number_next(&mut self.sequence);
         }
         if batch.is_staging() {
-            // The store stages one update per peering, so a suspended one has to start again.
+            // Discard the suspended batch, so that it is planned again. The store stages only one
+            // update per peering, so this batch replaces its staged parts.
             self.suspended = None;
         } else if !std::mem::replace(&mut batch.is_publishing, true)
             && let Some(digests) = &mut self.digests
@@ -364,18 +372,21 @@ impl ImportWriter {
     }
 
     fn plan_services(&mut self, store: &Store) {
-        // An equal service causes no write that the store could reject, so check the epoch here.
+        // Check the epoch while planning. A service that equals the stored one causes no write, so
+        // the store would have no opportunity to reject a stale epoch.
         let Ok(mut planner) = ImportPlanner::new(store, &self.options.id, self.options.epoch)
         else {
             return self.on_stale_epoch(store);
         };
         let max_bytes = if self.unbatched > 0 { 0 } else { self.options.max_entry_bytes };
-        // A digest describes the service after one update, so a batch must not have a second one.
+        // If digests are tracked, a batch must not update a service twice, because each delta's
+        // digest is compared with the store after the whole batch is written.
         let mut count = batch::count_leading(&self.requests, max_bytes, self.digests.is_some());
         let has_patches = store.apply_version() >= IMPORT_PATCHES_VERSION;
         let first_delta = self.requests.iter().position(|next| next.request.as_delta().is_some());
         if let Some(position) = first_delta.filter(|_| !has_patches) {
-            // A delta is completed from the store, which must have all earlier updates.
+            // Without patches, a delta is written as a whole service that is built from the stored
+            // one. Give the delta its own batch, so that all earlier updates are stored first.
             count = count.min(position.max(1));
         }
         self.prepare_updates(count, store);
@@ -439,8 +450,9 @@ impl ImportWriter {
             self.notify(event);
         }
         if let Some(names) = self.digests.as_mut().and_then(|all| all.poll_diverged(store)) {
-            // Report diverged services ahead of the results. Otherwise the link would send the ACKs
-            // first, and could accept the proof with which the peer responds.
+            // Report diverged services ahead of the import results. Otherwise the link would send
+            // the ACKs first. The peer responds to them with a proof that the imported data is
+            // current, and the link could accept it although the stored services differ.
             self.steps.push_front(ImportStep::Notify(Event::Diverged(names)));
         }
     }

@@ -409,7 +409,8 @@ impl Link {
         }
     }
 
-    /// Requests the services that differ in the store although the peer has nothing left to send.
+    /// Asks the peer to resend the diverged services. Their stored rows differ from the
+    /// acknowledged version, so the peer would not send them by itself.
     fn request_diverged(&mut self, now: u64) {
         self.status.proof_withheld = true;
         if let Some(name) = self.importer.repairs.unrepaired() {
@@ -470,16 +471,18 @@ impl Link {
         }
     }
 
-    /// Makes the peer send services again that exceeded the import quota and now fit.
+    /// Makes the peer resend the services that exceeded the import quota earlier and now fit.
     fn recover_over_quota(&mut self, now: u64) {
-        // Unsent requests would pile up while the peer does not read.
+        // Wait until the earlier resend requests are sent. Otherwise they would pile up while the
+        // peer does not read the stream.
         if !self.resend_requests.is_empty() {
             return self.importer.over_quota.postpone(now);
         }
         let age = now.saturating_sub(self.status.connected_at);
         match self.importer.over_quota.poll(self.quota.is_supported, age, now) {
             Some(Recovery::Resend(ids)) => self.resend_requests = ids.into(),
-            // Pending imports may use the capacity, and a restart would discard them.
+            // Restart only if no import is pending. A pending import may use up the free capacity,
+            // and a restart would discard it.
             Some(Recovery::Restart) if !self.status.importing => {
                 let message = "the import quota admits rejected instances now; resynchronizing";
                 self.fail(Code::FailedPrecondition, message.to_owned());

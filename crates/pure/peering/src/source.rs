@@ -48,8 +48,11 @@ pub trait ExportSource {
         min_index: Option<u64>,
     ) -> Poll<EncodedService>;
 
-    /// Returns the synthetic proxy of `service` for a peer that accepts deltas and dials its
-    /// sidecars. Returns `None` if they are few enough to be read with [`Self::mesh_route`].
+    /// Returns the synthetic proxy of `service` for a peer that accepts deltas and dials the
+    /// service's sidecars directly.
+    ///
+    /// Returns `None` if there are so few sidecars that the link should read them with
+    /// [`Self::mesh_route`] instead.
     fn direct_proxy(
         &self,
         _service: &str,

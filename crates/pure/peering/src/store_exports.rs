@@ -25,7 +25,10 @@ use crate::{
     MeshRoute, WireName,
 };
 
-/// Maximum number of sidecars that are numbered by position for a peer that accepts deltas.
+/// Maximum number of sidecars whose synthetic proxy instances are numbered by position, for a peer
+/// that accepts deltas.
+///
+/// More sidecars are numbered by key, so that adding one does not renumber the others.
 const MAX_POSITIONAL_SIDECARS: usize = 16;
 
 /// A view of the state store that provides the data exported to one peer. A [`crate::Link`] reads
@@ -129,7 +132,8 @@ impl ExportSource for StoreExports<'_> {
         flatten: bool,
         min_index: Option<u64>,
     ) -> Poll<EncodedService> {
-        // In the default namespace, all kinds of peer share one encoding.
+        // Flattening changes nothing in the default namespace, so turn it off there. Peers with and
+        // without namespaces then share one cached encoding.
         let flatten = flatten && !is_unqualified(service);
         let kind = ViewKind::Service { name: service.into(), flatten };
         self.view(service, &self.store_name(service), Members::Typical, kind, min_index)

@@ -1,5 +1,7 @@
-//! Decides which cluster gets a peering's stream if several have its secret, as after a snapshot is
-//! restored beside the original. Times are in milliseconds on the leader's monotonic clock.
+//! Decides which cluster gets a peering's stream if several clusters have the peering's secret, for
+//! example after a snapshot is restored into a second cluster.
+//!
+//! Times are in milliseconds on the leader's monotonic clock.
 
 use std::collections::VecDeque;
 
@@ -11,7 +13,8 @@ use crate::reported_state::ACTIVE_WINDOW_MS;
 pub(crate) const HELD_ERROR: &str = "another cluster holds this peering";
 /// Time that a new leader gives the previous dialer to return. It covers the maximum backoff.
 const ELECTION_GRACE_MS: u64 = 75_000;
-/// Time for which a rejected cluster is reported. It dials every 8 s.
+/// Time for which a rejected cluster is reported. It spans several of that cluster's attempts,
+/// which are 8 s apart.
 const REJECTION_WINDOW_MS: u64 = 60_000;
 /// Number of replaced streams within [`REPLACEMENT_WINDOW_MS`] that indicates a second dialer.
 const MIN_REPLACEMENTS: usize = 3;
@@ -32,16 +35,19 @@ pub struct Holder<'a> {
 #[derive(Debug, Default)]
 pub struct Takeovers {
     last_admission: Option<u64>,
-    /// Stands in for the stored holder, which cannot be written during a rolling upgrade.
+    /// The cluster that was last admitted. It is used if no holder is stored, as during a rolling
+    /// upgrade, when the holder cannot be written.
     last_cluster: Option<DialerCluster>,
     last_rejection: Option<(u64, String)>,
     replacements: VecDeque<u64>,
 }
 
 impl Takeovers {
-    /// Admits a dialer that has presented a valid secret. One without an identity is always
-    /// admitted, because it may be an older server of the holder, or Consul after a rollback.
-    /// It replaces the holder, so that the next cutover need not wait for the former cluster.
+    /// Admits a dialer that has presented a valid secret.
+    ///
+    /// A dialer that does not identify its cluster is always admitted, because it may be an older
+    /// server of the holder, or Consul after a rollback. It then replaces the holder, so that the
+    /// next cutover need not wait for the former cluster.
     ///
     /// # Errors
     /// Fails with the message for the dialer if another cluster was in contact recently.

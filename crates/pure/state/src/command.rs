@@ -126,7 +126,8 @@ pub enum Command {
     /// Applies a write whose token lacks `mesh:write`. The mesh gateways that it adds are not used
     /// until they are verified.
     GatewayRegister(CatalogWrite),
-    /// Lets an unverified mesh gateway be used. Any other instance is not an error.
+    /// Marks a mesh gateway as verified, so that it is used. Does nothing if the ID is not that of
+    /// an unverified gateway.
     GatewayVerify(GatewayId),
     /// Replaces a service's manual virtual IPs, unassigning them from other services in the
     /// partition. Replies [`Reply::Reassigned`].
@@ -386,7 +387,7 @@ pub enum Command {
         id: Str,
         /// Epoch of the originating stream.
         epoch: u64,
-        /// Shares its sequence with [`Self::PatchImported`].
+        /// Sequence number, from the same counter as that of [`Self::PatchImported`].
         sequence: u64,
         /// Zero-based part number. Part 0 discards the peering's earlier parts.
         part: u32,
@@ -420,8 +421,8 @@ pub enum Command {
     JoinTokenPut(StoredJoinToken),
     /// Revokes a join token. Replies `Bool(false)` if the partition has no such token.
     JoinTokenRevoke { partition: Str, id: Str },
-    /// Creates those of a host's ACL tokens that it lacks. With a claim, it first checks the join
-    /// token and the name, and takes a use.
+    /// Creates the ACL tokens that a host lacks. With a `claim`, it first checks the join token and
+    /// the node name, and counts a use of the join token unless the request is a retry.
     HostJoin {
         partition: Str,
         node: NodeName,

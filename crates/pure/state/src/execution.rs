@@ -60,7 +60,9 @@ impl ExecuteRequest {
 }
 
 /// Query without a result, whose index rises when a prepared query may select other instances.
-/// Unlike an execution it has no seed, so all blocked readers of a prepared query share it.
+///
+/// Unlike an execution of the prepared query, it has no random seed, so all blocked readers of one
+/// prepared query can share it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ExecutionWatch {
     partition: Str,
@@ -73,7 +75,8 @@ pub struct ExecutionWatch {
 impl Query for ExecutionWatch {
     type Output = ();
 
-    /// Reads every target, because the one that an execution selects depends on the caller's ACLs.
+    /// Reads every failover target, because the target that an execution selects depends on the
+    /// caller's ACLs.
     fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) {
         let Ok(query) = reader.resolve_prepared_query(&self.partition, &self.query) else { return };
         for target in query_targets(reader, &query, (!self.connect).then_some(&self.aliases)) {
@@ -308,7 +311,8 @@ fn find_node_by_address(reader: &Reader<'_>, scope: &Scope, address: IpAddr) -> 
     nodes.iter().find(|node| matches_address(&node.address)).map(|node| node.node.clone())
 }
 
-/// `aliases` is `None` for a mesh lookup.
+/// Returns the targets of a prepared query in failover order. `aliases` is `None` for a mesh
+/// lookup, because datacenter aliases do not apply to the mesh.
 fn query_targets(
     reader: &Reader<'_>,
     query: &PreparedQuery,
@@ -356,7 +360,8 @@ fn failover_targets(query: &PreparedQuery, aliases: Option<&DatacenterAliases>) 
         };
         Some((scope(&target.partition, peer), target.namespace()))
     });
-    // Peers have no network coordinates, so the first aliases count as the nearest.
+    // `NearestN` selects the first N aliases by name, because peers have no network coordinates by
+    // which to measure their distance.
     let nearest = aliases.into_iter().flat_map(DatacenterAliases::peers);
     let nearest = nearest.take(usize::try_from(failover.nearest_n).unwrap_or_default());
     let named = failover.datacenters.iter().filter_map(|datacenter| aliases?.peer(datacenter));

@@ -23,8 +23,9 @@ pub(crate) enum GroupBy {
 pub(crate) struct Histories {
     /// Index of the snapshot from which the store was loaded.
     pub(crate) loaded_at: u64,
-    /// Identity shared by the versions that descend from one load. After a recovery, an installed
-    /// snapshot can reuse indexes for other commands.
+    /// Token that all store versions since one snapshot load share. A cursor is valid only within
+    /// one lineage, because after a recovery an installed snapshot can reuse indexes for other
+    /// commands.
     pub(crate) lineage: Arc<()>,
     /// The groups that have instances and have changed since the load.
     pub(crate) groups: OrdMap<(GroupBy, Key), History>,
@@ -51,8 +52,8 @@ impl History {
         Self { floor, changes: OrdSet::new(), limit: MIN_CHANGES, until_recount: 0 }
     }
 
-    /// Keeps the limit within a factor of two of the group's size, in amortized constant time.
-    /// `count` returns the number of instances, up to its argument.
+    /// Keeps the number of retained changes within a factor of two of the group's size, in
+    /// amortized constant time. `count` returns the number of instances, up to its argument.
     pub(crate) fn resize(&mut self, added_or_removed: usize, count: impl FnOnce(usize) -> usize) {
         self.until_recount = self.until_recount.saturating_sub(added_or_removed);
         if self.until_recount == 0 {
@@ -65,7 +66,8 @@ impl History {
         if index <= self.floor {
             return;
         }
-        // One flapping check must not evict the changes of other instances.
+        // If the last change is to the same instance, replace it, so that one flapping check does
+        // not evict the changes of other instances.
         if self.changes.get_max().is_some_and(|(_, last)| last == key) {
             self.changes.remove_max();
         }

@@ -28,7 +28,8 @@ const CHECK_BYTES: usize = 384;
 const ITEM_BYTES: usize = 16;
 /// Minimum charge for an address, which covers any IPv6 address.
 const MIN_ADDRESS_BYTES: usize = 48;
-/// Length of a check's name, and of its status, that [`CHECK_BYTES`] includes.
+/// Bytes of a check's name, and of its status, that [`CHECK_BYTES`] already covers. Only the excess
+/// is charged, so a change between the standard statuses costs nothing.
 const INCLUDED_LABEL_BYTES: usize = 16;
 /// Number of times that a key is charged, because the row and its indexes repeat the names in it.
 const KEY_COPIES: usize = 3;
@@ -122,7 +123,7 @@ impl Charged for Node {
 
 impl Charged for NodeService {
     fn charge(&self, key: &Key) -> ImportUsage {
-        // The store assigns the virtual IP after the quota is checked.
+        // Do not charge for the virtual IP, because the store assigns it after the quota check.
         let tagged = self.tagged_addresses.iter().filter(|(tag, _)| &***tag != VIRTUAL_IP_TAG);
         let peer_meta = self.connect.peer_meta.as_ref().map_or(0, |meta| {
             list_bytes(&meta.sni) + list_bytes(&meta.spiffe_id) + meta.protocol.as_str().len()

@@ -11,7 +11,7 @@ pub(crate) struct MigrationState {
     pub(crate) frozen: Option<Frozen>,
 }
 
-/// A freeze, during which every other command is rejected.
+/// The freeze of a rollback to Consul, during which every command except `Freeze` is rejected.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Frozen {
     pub rollback: Rollback,

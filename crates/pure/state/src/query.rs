@@ -137,7 +137,8 @@ pub trait Query: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         None
     }
 
-    /// Returns the mesh gateway whose configuration this query fetches.
+    /// Returns the mesh gateway whose configuration this query fetches, if any, so that the server
+    /// can verify that gateway with the caller's token.
     fn configured_gateway(&self, _store: &Store) -> Option<crate::GatewayId> {
         None
     }
@@ -304,7 +305,8 @@ pub trait LeaderView {
         None
     }
 
-    /// Returns a peer's recent reply to an encoded inquiry, and has the server keep it current.
+    /// Returns a peer's recent reply to the encoded `inquiry`, if there is one. The call also makes
+    /// the server keep asking the peer, so that later calls get a current reply.
     fn peer_reply(&self, _peering_id: &Str, _inquiry: &[u8]) -> Option<Arc<[u8]>> {
         None
     }

@@ -19,8 +19,8 @@ pub struct ServicePatch {
     /// Node and ID of each removed instance.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removed: Vec<(NodeName, Str)>,
-    /// Node and ID of each removed node-level check. An upsert cannot imply these, because a peer
-    /// may have sent the check with another instance on the node.
+    /// Node and ID of each removed node-level check. They are listed explicitly, because a check
+    /// that one upsert lacks may have been sent with another instance on the same node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removed_node_checks: Vec<(NodeName, Str)>,
 }

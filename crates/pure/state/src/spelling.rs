@@ -97,7 +97,8 @@ fn source_spellings(store: &Store, tenancy: &Tenancy, name: &str) -> BTreeSet<St
         let Some(intentions) = ServiceIntentions::of(&row.value) else { continue };
         let destination = row.value.tenancy();
         for source in intentions.sources.iter().filter(|source| source.peer.is_local()) {
-            // The members of a sameness group can change, so it counts for every tenancy.
+            // Count a source with a sameness group for every tenancy, because the group's members
+            // can change later.
             let is_in_tenancy = !source.sameness_group.is_empty()
                 || (selects(&source.partition, destination.partition(), &tenancy.partition)
                     && selects(&source.namespace, destination.namespace(), &tenancy.namespace));

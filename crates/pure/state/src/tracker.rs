@@ -48,7 +48,7 @@ impl Dependency {
 struct Tracker {
     /// Set if ACLs removed anything from the result.
     filtered_by_acls: bool,
-    /// Set if dependencies are discarded.
+    /// Set if the reader computes only the result's index, and records no dependencies.
     is_index_only: bool,
     index: u64,
     dependencies: Vec<Dependency>,

@@ -191,7 +191,8 @@ fn split_evenly<V>(values: Vec<V>) -> impl Iterator<Item = Vec<V>> {
     (0..count).map(move |_| values.by_ref().take(size).collect())
 }
 
-/// The rest of a list: some items, followed by a stack of nodes.
+/// An iterator over a list. It holds the remaining items of the current leaf, and a stack of the
+/// nodes that follow.
 #[derive(Clone, Debug)]
 pub struct Iter<'a, T: Item> {
     items: &'a [T],
@@ -222,7 +223,8 @@ impl<'a, T: Item> Iter<'a, T> {
                     self.nodes.pop();
                     other.nodes.pop();
                 }
-                // Open the larger node, which may contain the other.
+                // Descend into the larger node, because one of its descendants may be the other
+                // node.
                 (Some(a), b) if b.is_none_or(|b| a.len() >= b.len()) => self.open(),
                 (_, Some(_)) => other.open(),
                 (_, None) => return skipped,

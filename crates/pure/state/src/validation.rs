@@ -59,7 +59,8 @@ impl Command {
             }
             Self::ServiceExportPut { export, .. } => {
                 validate_resource_name(&export.name)?;
-                // An export without services would require no permission.
+                // Reject an export without services, among other problems, because writing it would
+                // require no permission.
                 reject(export.problem())
             }
             Self::PartitionPut { partition, .. } => partition.validate().map_err(invalid),
@@ -172,7 +173,8 @@ pub fn validate_txn_operation(
 ) -> Result<(), ValidationError> {
     use CatalogVerb::{Cas, Delete, DeleteCas, Get, Set};
     match operation {
-        // The empty prefix selects every key.
+        // Do not validate the key of a `DeleteTree`: it is a prefix, and may be empty to select
+        // all.
         TxnOperation::Kv(KvVerb::DeleteTree, entry) => validate_value_size(entry, max_value_size),
         TxnOperation::Kv(_, entry) => validate_kv_entry(entry, max_value_size),
         TxnOperation::Service(Set | Cas, node, service) => {

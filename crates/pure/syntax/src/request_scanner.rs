@@ -73,7 +73,8 @@ impl RequestScanner {
                 }
                 ScanState::Method => {
                     let length = self.skip_past(b' ', rest, ScanState::Target);
-                    // This also stops at the preface of HTTP/2, whose last line is `SM`.
+                    // A line that ends before its first space is not a request line, so stop
+                    // scanning. That includes the preface of HTTP/2, whose last line is `SM`.
                     if rest[..length].contains(&b'\n') {
                         self.state = ScanState::Invalid;
                     }

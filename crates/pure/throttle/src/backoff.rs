@@ -26,8 +26,8 @@ impl Backoff {
     }
 }
 
-/// Multiplies `delay` by one of `factors`, so that clients that started or failed together do not
-/// act together. `random`, between 0 and 1, selects the factor.
+/// Multiplies `delay` by a factor in the range `factors`, so that clients that started or failed
+/// together do not retry together. `random`, between 0 and 1, selects the factor.
 pub fn jitter(delay: Duration, factors: Range<f64>, random: f64) -> Duration {
     delay.mul_f64(factors.start + (factors.end - factors.start) * random)
 }

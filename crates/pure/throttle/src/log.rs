@@ -9,7 +9,8 @@ use std::{
 use parking_lot::Mutex;
 
 const KEY_INTERVAL: Duration = Duration::from_secs(60);
-/// Maximum number of distinct keys in one interval. Other hosts influence the keys.
+/// Maximum number of distinct keys in one interval. It bounds memory and log volume, because remote
+/// hosts can influence the keys.
 const MAX_KEYS: usize = 256;
 
 /// A limit of `BURST` messages in an interval of `SECONDS`, which starts with its first message.

@@ -50,8 +50,10 @@ impl ServerMachines {
         Self(servers.iter().map(|server| server.node.address.clone()).collect())
     }
 
-    /// Returns `true` if `instance` has a loopback address but is not on a server's machine. The
-    /// clusters then span several machines, so a peer cannot rely on that address.
+    /// Returns `true` if `instance` has a loopback address but is not on a server's machine.
+    ///
+    /// The deployment then spans several machines, so a peer's callers may be on another machine
+    /// than the instance, and would dial their own.
     pub(crate) fn is_stray_loopback(&self, instance: &CheckServiceNode) -> bool {
         has_loopback(instance) && self.is_elsewhere(&instance.node.address)
     }

@@ -25,7 +25,8 @@ pub enum Verdict {
     Intention(Effect),
     /// No intention matches, so the serving agent's default policy applies.
     DefaultPolicy,
-    /// No L7 permission allows a request, and the default policy decides those that match none.
+    /// The intention has L7 permissions, but none of them allows a request. The default policy
+    /// decides the requests that match no permission.
     NoPermissionAllows,
     /// An L7 permission denies every request, and none before it allows one.
     EveryRequestDenied,
@@ -51,12 +52,14 @@ impl Verdict {
         }
     }
 
-    /// Decides as the proxies do. `rules` are the destination's, in the order of precedence.
+    /// Returns the verdict of the first rule that matches `caller`, as the proxies do. `rules` are
+    /// the destination's intentions, in the order of precedence.
     pub(crate) fn for_caller(rules: &[Rule], caller: &Caller) -> Self {
         Self::of(rules.iter().find(|rule| rule.matches_caller(caller)))
     }
 
-    /// Returns `true` if at least some requests are allowed.
+    /// Returns `true` if this verdict, under the given default policy, allows at least some
+    /// requests.
     pub(crate) const fn admits(self, allows_by_default: bool) -> bool {
         matches!(self.effect(allows_by_default), Some(Effect::Allow | Effect::L7))
     }

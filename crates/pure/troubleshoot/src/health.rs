@@ -52,7 +52,8 @@ impl Health {
     }
 }
 
-/// Returns the best status that keeps mesh calls from `row`. `only_passing` is a subset's setting.
+/// Returns the least severe check status at which `row` stops getting mesh calls. `only_passing` is
+/// the `OnlyPassing` setting of the called subset.
 pub(crate) fn failing_status(row: &CheckServiceNode, only_passing: bool) -> CheckStatus {
     if only_passing || row.service.weights.warning == 0 {
         CheckStatus::Warning

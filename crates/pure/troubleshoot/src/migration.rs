@@ -1,7 +1,7 @@
 //! Decides whether the servers of a Consul cluster can be replaced.
 //!
-//! A broken finding is a blocker. The findings about stored data are those of a restore, and of an
-//! export of the restored store, which a rollback performs.
+//! A broken finding blocks the migration. The stored data is checked by restoring a snapshot, as
+//! the migration does, and then exporting the restored store, as a rollback does.
 
 mod agents;
 mod data;

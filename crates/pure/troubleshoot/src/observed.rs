@@ -22,8 +22,8 @@ pub fn proxy_traffic(
     proxy: &CheckServiceNode,
 ) -> Option<Traffic> {
     let mut traffic = leader.proxy_traffic(proxy)?;
-    // Discard the flows of an unauthorized mesh gateway. Any service's token can register one, but
-    // it gets no calls.
+    // Discard the flows of a mesh gateway whose token lacks the mesh permission. Any service's
+    // token can register such a gateway, but it gets no calls, so its reports cannot be trusted.
     if proxy.service.kind == ServiceKind::MeshGateway {
         let authorized = reader.mesh_gateways(&proxy.service.partition);
         if !authorized.iter().any(|it| {
@@ -78,7 +78,8 @@ pub fn catalog_permissions(partition: &Str) -> Required {
     Required::All(vec![every(Resource::Service), every(Resource::Node)])
 }
 
-/// Returns `false` for a flow that cannot have passed through `proxy`.
+/// Returns `false` if a flow with `key` cannot have passed through `proxy`, so that a proxy cannot
+/// report the calls of unrelated services.
 fn takes_part(reader: &Reader<'_>, proxy: &NodeService, key: &FlowKey) -> bool {
     let is_local = |end: &FlowEnd| end.peer.is_local() && end.partition == proxy.partition;
     let is_named = |end: &FlowEnd, name: &str| {

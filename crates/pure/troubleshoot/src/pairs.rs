@@ -202,8 +202,11 @@ pub struct TrafficQuery {
     pub partition: Str,
     /// The agent's datacenter, which the store does not record.
     pub datacenter: Str,
-    /// The first of five filters, each of which selects the pairs that have a matching end. An
-    /// empty filter selects all. A service is given by its name alone, or as the result formats it.
+    /// Filters: `namespace`, `service`, `source`, `destination` and `peer` each select the pairs
+    /// that have a matching end.
+    ///
+    /// An empty filter selects all pairs. A service is given by its name alone, or as the result
+    /// formats it.
     pub namespace: Str,
     pub service: Str,
     pub source: Str,
@@ -222,7 +225,7 @@ pub struct TrafficList {
     pub pairs_without_peer_reply: u32,
     /// Number of proxies in the partition that the caller may read.
     pub proxies: usize,
-    /// Number of those that report none, or only some, of their calls.
+    /// Number of the `proxies` that report none, or only some, of their calls.
     pub proxies_not_reporting: usize,
 }
 
@@ -256,7 +259,8 @@ pub struct PairTraffic {
 impl PairTraffic {
     /// Returns `None` for a pair without calls.
     fn new((source, destination): &Pair, found: Assessment) -> Option<Self> {
-        // Such failures without a known source may come from a port scan and not from real calls.
+        // TLS failures and unrouted connections from an unknown source may be a port scan and not
+        // real calls, so they get the status unknown instead of broken.
         let may_be_no_call = source.is_none()
             && found.status() == Status::Broken
             && found
@@ -348,7 +352,8 @@ impl Query for TrafficQuery {
         true
     }
 
-    /// Returns `false`, because the figures change without waking readers.
+    /// Returns `false`, because the proxies' traffic figures change without a write to the store,
+    /// so a cached result would not be invalidated.
     fn is_cacheable(&self) -> bool {
         false
     }

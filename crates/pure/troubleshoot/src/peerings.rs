@@ -77,7 +77,7 @@ pub struct Observations {
     pub competing_dialers: Option<Finding>,
     /// `true` if the requesting agent serves DNS with a token that may not read imported services.
     pub is_dns_denied: bool,
-    /// `true` if clients depend on that token, so that its lack of access is a problem.
+    /// `true` if clients depend on the agent's DNS token, so that `is_dns_denied` is a problem.
     pub is_dns_required: bool,
     /// Results of dialing the [`imported_endpoints`].
     pub dials: Vec<(ImportedEndpoint, DialOutcome)>,

@@ -169,8 +169,8 @@ impl ProxyReport {
         self.reported_at.map(|at| findings::between(at, now))
     }
 
-    /// Evaluates the proxy. The most severe finding comes first, and a proxy without a fault has
-    /// one that is OK.
+    /// Evaluates the proxy, and returns its findings, the most severe first. A proxy without a
+    /// fault gets one finding with the status OK.
     pub fn findings(&self, now: Timestamp) -> Vec<Finding> {
         let subject = format!("{} {} on node {}", self.role(), self.id, self.node);
         let facts = findings::Facts {
@@ -193,7 +193,8 @@ impl ProxyReport {
         ProxyDiagnosis { proxy: self, age_seconds, status: Status::of(&findings), findings }
     }
 
-    /// Returns the commands that create a token for the proxy. A dataplane logs in instead.
+    /// Returns the commands that create a token for the proxy. Returns none for a proxy without an
+    /// agent, because a dataplane gets its token by logging in.
     pub(crate) fn token_commands(&self) -> Vec<String> {
         if self.agentless {
             return Vec::new();
@@ -333,7 +334,8 @@ impl Query for ProxyStatusQuery {
         true
     }
 
-    /// Returns `false` if the result has traffic, whose figures change without waking readers.
+    /// Returns `false` for a query about one service, whose result has traffic figures. They change
+    /// without a write to the store, so a cached result would not be invalidated.
     fn is_cacheable(&self) -> bool {
         self.service.is_none()
     }

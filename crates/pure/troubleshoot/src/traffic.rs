@@ -62,10 +62,11 @@ pub struct Assessment {
     pub last_call_age: Option<Duration>,
 }
 
-/// Combines the flows of one pair of services, whose ages must be relative to the present.
+/// Combines the flows of one pair of services into a verdict. The ages in the flows must be
+/// relative to the present.
 ///
-/// A flow without a source at a later hop may hold other services' calls. It can explain a failure,
-/// and never shows one.
+/// A flow without a source at a later hop may hold other services' calls. It is therefore used to
+/// explain a failure that another flow shows, but never as evidence that the pair's calls fail.
 pub fn assess<'f>(flows: impl IntoIterator<Item = (Hop, &'f Flow)>) -> Assessment {
     let all = flows.into_iter().enumerate().map(|(index, (hop, flow))| Seen { index, hop, flow });
     let all: Vec<Seen<'_>> = all.filter(|it| it.flow.state() != FlowState::Idle).collect();
@@ -89,9 +90,9 @@ pub fn assess<'f>(flows: impl IntoIterator<Item = (Hop, &'f Flow)>) -> Assessmen
             || (total.last_call_age < age && total.latest.failed_for(Reason::Canceled) > 0)
     };
     for sum in later.iter().filter(is_relevant) {
-        // If the first hop is a TCP proxy, it cannot see a later failure, so the call may be
-        // failing. An HTTP proxy would see it, so it must have retried: at worst the call is
-        // degraded.
+        // Limit how much a later hop's failures worsen the state. A TCP proxy at the first hop
+        // cannot see them, so the calls may be failing. An HTTP proxy would see them, so it must
+        // have retried, and the calls are at worst degraded.
         let limit = if first.total.is_http { FlowState::Degraded } else { FlowState::Failing };
         if sum.state().min(limit) > state && !sum.has_only_error_responses() {
             state = sum.state().min(limit);
@@ -132,7 +133,7 @@ impl Default for Assessment {
 }
 
 impl Assessment {
-    /// Returns `Ok` also for an idle path, on which the calls show no fault.
+    /// Returns the status for a report. An idle path is `Ok`, because no call shows a fault.
     pub fn status(&self) -> Status {
         let is_current = self.last_call_age.is_some_and(|age| age <= CURRENT_AGE);
         let fails_most = self.latest.failed().saturating_mul(2) >= self.latest.calls;
@@ -292,8 +293,9 @@ struct Sum<'f> {
 impl<'f> Sum<'f> {
     fn of(flows: impl Iterator<Item = &'f Seen<'f>> + Clone) -> Option<Self> {
         let newest = flows.clone().min_by_key(|it| it.flow.last_call_age)?;
-        // Count only the flows with recent calls. An instance that no longer gets calls does not
-        // predict the next call, but a paused caller will call again, so it counts for longer.
+        // Count only the flows whose last call is about as recent as the newest, because an
+        // instance that no longer gets calls does not predict the next call. A source's flow counts
+        // for at least `CURRENT_AGE`, because a paused caller will call again.
         let floor = if newest.hop == Hop::Source { CURRENT_AGE } else { Duration::ZERO };
         let max_age = newest.flow.last_call_age.saturating_add(MAX_SKEW).max(floor);
         let errors = flows.clone().filter_map(|it| it.flow.last_error.as_ref());
@@ -325,7 +327,8 @@ impl<'f> Sum<'f> {
         };
         let canceled = latest.failed_for(Reason::Canceled);
         match self.total.state() {
-            // The other callers' successes must not hide one whose calls all fail.
+            // Report a failure if all calls of one of the source's proxies fail, even if its other
+            // proxies succeed.
             _ if self.hop == Hop::Source && self.current.iter().any(is_cut_off) => {
                 FlowState::Failing
             }
@@ -354,7 +357,9 @@ impl<'f> Sum<'f> {
         self.cause().is_some_and(Cause::may_be_ordinary)
     }
 
-    /// Replaces the error responses that this hop received by what `destination` knows of them.
+    /// Reclassifies the error responses that this hop received, using the flow at the
+    /// `destination`: as the application's own 4xx responses, or as failures for the destination's
+    /// main reason.
     fn attribute_responses(&mut self, destination: &Flow, cause: Option<Cause>) {
         if cause.is_some_and(|it| it.hop == Hop::Gateway && it.reason != Reason::ErrorResponse) {
             return;
@@ -367,8 +372,8 @@ impl<'f> Sum<'f> {
             // destination's proxy counts them as successes.
             if status.is_some_and(is_client_error) && theirs.client_errors > 0 {
                 let scaled = |it: u64| it.saturating_mul(own.calls).div_ceil(theirs.calls.max(1));
-                // Allow twice the destination's share, because the two proxies report different
-                // periods.
+                // Accept up to twice the share of 4xx responses that the destination saw, because
+                // the two proxies report different periods.
                 let plausible = scaled(theirs.client_errors).saturating_mul(2);
                 let ordinary = count.saturating_sub(scaled(theirs.failed())).min(plausible);
                 own.client_errors = own.client_errors.saturating_add(ordinary);
@@ -382,7 +387,8 @@ impl<'f> Sum<'f> {
     }
 }
 
-/// Follows an effect, whose last call has the age `age`, to the last hop that explains it.
+/// Follows the failure `cause` along the path, and returns the failure at the last hop that
+/// explains it. `age` is the time since the last call at the first hop.
 fn root_cause(mut cause: Cause, age: Duration, all: &[Seen<'_>]) -> Cause {
     for hop in [Hop::Gateway, Hop::Destination] {
         let flows = all.iter().filter(|it| it.hop == hop && hop > cause.hop);
@@ -406,8 +412,8 @@ fn root_cause(mut cause: Cause, age: Duration, all: &[Seen<'_>]) -> Cause {
     cause
 }
 
-/// Returns `true` if `flow` may include a call of the age `age`. An unchanged flow is reported less
-/// often, so the margin is wide.
+/// Returns `true` if `flow` is recent enough to include a call that was made `age` ago. The margin
+/// is wide, because a proxy reports an unchanged flow less often.
 fn may_explain(flow: &Flow, age: Duration) -> bool {
     flow.last_call_age <= age.saturating_add(CURRENT_AGE)
 }

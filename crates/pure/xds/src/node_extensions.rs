@@ -1,4 +1,4 @@
-//! The extensions that are compiled into an Envoy, as far as reporting depends on them.
+//! Tracks which of the extensions that Envoy needs to report its calls are compiled into an Envoy.
 
 use prost::{
     DecodeError, Message,
@@ -6,8 +6,8 @@ use prost::{
     encoding::{DecodeContext, WireType, bytes, skip_field, string},
 };
 
-/// The extensions that reporting needs. A custom build of Envoy that lacks one of them would reject
-/// the resources for reporting.
+/// The extensions that Envoy needs to report its calls. A custom build that lacks one of them would
+/// reject the resources that configure reporting.
 const NEEDED: [&str; 5] = [
     "envoy.access_loggers.open_telemetry",
     "envoy.access_loggers.extension_filters.cel",
@@ -17,7 +17,8 @@ const NEEDED: [&str; 5] = [
 ];
 const NAME_FIELD: u32 = 1;
 
-/// The merged elements of `Node.extensions`. Its size does not depend on the request.
+/// One flag for each needed extension, set if `Node.extensions` lists it. Other names are not
+/// stored, so a request cannot make this value grow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct NodeExtensions([bool; NEEDED.len()]);
 

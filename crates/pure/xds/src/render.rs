@@ -100,8 +100,8 @@ impl Renderer {
         if has_difference { self.render_all() } else { Changes::new() }
     }
 
-    /// Refers to Envoy's existing secret for each leaf certificate that `first` does not mention.
-    /// If Envoy has none, the connections that need it fail.
+    /// Keeps using Envoy's existing secret for each leaf certificate that the stream's `first`
+    /// update does not mention. If Envoy lacks that secret, the connections that need it fail.
     pub fn keep_omitted_leaves(&mut self, first: &Update) {
         let identities = first.plan.iter().flat_map(|plan| plan.identities());
         self.inputs.leaves.extend(identities.map(|identity| (identity.clone(), None)));

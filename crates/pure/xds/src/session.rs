@@ -34,14 +34,19 @@ use crate::{
 };
 
 /// Maximum time for which routes and aggregate clusters are held back until Envoy acknowledges the
-/// clusters. Sending them earlier fails calls, so it is twice Envoy's own limit for warming.
+/// clusters.
+///
+/// Calls fail if a route arrives before its cluster is ready, so the timeout is twice Envoy's own
+/// limit for warming a cluster.
 const DEPENDENTS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum time for which a removal is held back. It exceeds [`DEPENDENTS_TIMEOUT`], so that
 /// removals still come last if both expire.
 const REMOVALS_TIMEOUT: Duration = Duration::from_secs(35);
-/// Replaces [`DEPENDENTS_TIMEOUT`] while a listener is held back, because it may revoke access.
+/// Shorter timeout that replaces [`DEPENDENTS_TIMEOUT`] while a listener is held back, because the
+/// new listener may revoke access.
 const LISTENER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Replaces [`REMOVALS_TIMEOUT`] while an extension is to be removed, which denies its callers.
+/// Shorter timeout that replaces [`REMOVALS_TIMEOUT`] while the removal of an extension is held
+/// back, because that removal revokes the access of its callers.
 const EXTENSION_REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 const DEFAULT_ACK_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -96,7 +101,7 @@ pub struct RejectedResource<'s> {
     pub is_at_fault: bool,
     /// The replacement that Envoy has accepted. Without one, Envoy keeps the previous version.
     pub fallback: Option<Fallback>,
-    /// The last rejection of its type.
+    /// Envoy's last rejection of a response with this type of resource.
     pub rejection: &'s Rejection,
 }
 

@@ -128,7 +128,7 @@ impl AdsService {
         Self(Arc::new(context))
     }
 
-    /// Adds this service, and the one at which its Envoys report their calls.
+    /// Adds the ADS service to `routes`, and the service at which Envoys report their calls.
     pub(crate) fn add_to(self, routes: Routes) -> Routes {
         routes.add_service(ReportService(Arc::clone(&self.0.report_keys))).add_service(self)
     }
@@ -270,21 +270,24 @@ impl AdsContext {
         Ok(Response::new(responses.chain(status).boxed()))
     }
 
-    /// Admits a stream that another server could also serve, once this server is current, and adds
-    /// it to the balancer. Returns `None` for any other stream.
+    /// Admits the stream of a proxy without an agent, which any server could serve: waits until
+    /// this server is current, and adds the stream to the balancer. Returns `None` for any other
+    /// stream.
     async fn admit_movable(&self, source: &ProxySource) -> Result<Option<BalancedStream>, Status> {
         let (ProxySource::Catalog(proxy), Some(_)) = (source, &self.server) else {
             return Ok(None);
         };
         self.admission.availability.check()?;
-        // The previous server may have sent newer intentions than this one has.
+        // Catch up with the leader first, or this server could replace newer intentions that the
+        // proxy has received from its previous server.
         self.admission.cluster.wait_ready().await.map_err(|error| {
             Status::unavailable(format!("this server may be outdated: {error}; try another server"))
         })?;
         self.counts.balancer.admit(proxy, Instant::now()).map(Some)
     }
 
-    /// Waits until a stream belongs on another server. Envoy keeps its configuration meanwhile.
+    /// Waits until the stream must move to another server, because this one is unavailable or
+    /// overloaded. Envoy keeps its configuration while it reconnects.
     async fn moved(&self, stream: Option<&BalancedStream>) -> Status {
         let Some(stream) = stream else { return std::future::pending().await };
         tokio::select! {
@@ -293,7 +296,7 @@ impl AdsContext {
         }
     }
 
-    /// Never returns.
+    /// Periodically ends the streams that exceed this server's share. Never returns.
     async fn balance(&self, server: &Server) {
         let healthy = self.admission.availability.servers();
         loop {

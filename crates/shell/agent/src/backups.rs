@@ -28,7 +28,7 @@ use crate::system::wall_clock;
 const RETRY: Backoff = Backoff::from_millis(1_000, 60_000);
 /// Maximum time until a restore or a new leader is noticed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Time until the loss of all files is noticed.
+/// Interval between checks that the backup directory still holds a backup.
 const LISTING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The state of the schedule, which `consul doctor` and the gauges read.
@@ -40,7 +40,7 @@ struct Progress {
     /// The series to which `newest` belongs.
     series: Option<Series>,
     newest: Option<Newest>,
-    /// Earliest time for the next check that a file remains.
+    /// Earliest time for the next check that the backup directory still holds a backup.
     next_listing: Option<Instant>,
     /// Start of the first attempt since the last success.
     due_since: Option<Instant>,
@@ -105,7 +105,8 @@ impl Backups {
         }
     }
 
-    /// Returns the time until the next backup is due, or zero after it has saved one.
+    /// Saves a backup if one is due, and then returns zero. Otherwise returns the time until the
+    /// next one is due.
     async fn save_if_due(
         &self,
         server: &Server,
@@ -123,7 +124,8 @@ impl Backups {
         if let Some(remaining) = remaining.filter(|_| !is_restored) {
             return Ok(remaining);
         }
-        // Until the first leader has registered itself, the store does not name its datacenter.
+        // Save no backup before the first leader has registered itself, because the archive would
+        // not name its datacenter.
         if state::restore::server_nodes(&server.store()).is_empty() {
             return Err(BackupError::NoLeader);
         }
@@ -174,8 +176,8 @@ impl Backups {
         Ok(self.0.lock().newest)
     }
 
-    /// Makes a backup due if no file remains. It does so at most once per `interval`, because an
-    /// operator's job may move every new file away.
+    /// Makes a backup due if all backup files have disappeared. That happens at most once per
+    /// `interval`, because an operator's job may move every new file away.
     async fn notice_loss(&self, series: &Series, interval: Duration) -> Result<(), BackupError> {
         let now = Instant::now();
         let Progress { newest, next_listing, .. } = *self.0.lock();

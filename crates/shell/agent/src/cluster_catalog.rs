@@ -52,7 +52,8 @@ impl ClusterCatalog {
         let own = self.tokens.own_caller();
         match author {
             Author::Agent | Author::Removal(None) => (own, None),
-            // The leader decides from the registrant's permissions whether a mesh gateway is used.
+            // Write a mesh gateway with the registrant's token and never with the agent's, because
+            // the leader decides from the writer's permissions whether the gateway is used.
             Author::Registration(registrant)
                 if registrant.source == Source::Api && !registered_gateways(command).is_empty() =>
             {

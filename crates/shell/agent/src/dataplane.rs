@@ -121,7 +121,8 @@ impl Dataplane {
                     .await?
                     .encode_to_vec()
             }
-            // The DNS server applies the limit, and only to lookups that read the store.
+            // Apply no rate limit here. The DNS server applies it, and only to lookups that read
+            // the store.
             QUERY => {
                 self.query_dns(call, caller, metadata, decode(message)?).await?.encode_to_vec()
             }
@@ -132,7 +133,8 @@ impl Dataplane {
 
     fn limit(&self, rpc: Rpc) -> Result<(), Status> {
         self.limiter.admit(rpc).map_err(|error| match error {
-            // This status makes the client change servers.
+            // `RESOURCE_EXHAUSTED` makes the client try another server, which has its own limit on
+            // reads.
             RateLimited::Read => Status::resource_exhausted(error.to_string()),
             RateLimited::Write => Status::unavailable(error.to_string()),
         })
@@ -157,7 +159,8 @@ impl Dataplane {
             String::from_utf8_lossy(value.unwrap_or_default()).into_owned()
         });
         let tenancy = tenancy::parse(&self.server, &partition, &namespace)?;
-        // A bad token fails only the lookups that need it, so that other domains keep resolving.
+        // Resolve the token without rejecting a bad one. Only the lookups that need the token then
+        // fail, and names in other domains keep resolving.
         self.admission.cluster.prepare(&caller).await;
         let context = DnsContext {
             cluster: self.admission.cluster.clone(),

@@ -122,7 +122,8 @@ fn bind_remedy(setting: &str, address: &str, cause: &io::Error) -> String {
     if address.parse::<std::net::SocketAddr>().is_ok() {
         return format!("; {}choose another with {setting}", capability_remedy(cause));
     }
-    // The path of a Unix socket is set in `addresses`. A missing directory has its own remedy.
+    // The address is a Unix socket, whose path is set in `addresses` instead of `ports`. The error
+    // for a missing directory already ends with a remedy, so this one is joined to it with "or".
     let separator = if cause.kind() == io::ErrorKind::NotFound { ", or" } else { ";" };
     format!("{separator} choose another with {}", setting.replace("ports.", "addresses."))
 }

@@ -1,9 +1,10 @@
-//! Evidence that an xDS client without an ACL token also reaches the HTTP API.
+//! Evidence that an xDS client without an ACL token can also reach the HTTP API.
 //!
-//! Both hand out the proxies' private keys, but the gRPC port is often open to peers while a
-//! firewall protects the API. `consul connect envoy` therefore fetches a credential over HTTP: an
-//! HMAC of the proxy's ID under a key that outlasts restarts. Consul's version of that command
-//! fetches none, and is recognized by the address from which it read the proxy's registration.
+//! Both xDS and the HTTP API hand out the proxies' private keys, but the gRPC port is often open to
+//! peers while a firewall protects the API. `consul connect envoy` therefore fetches a credential
+//! over HTTP: an HMAC of the proxy's ID under a key that outlasts restarts. Consul's version of
+//! that command fetches none, and is recognized by the address from which it read the proxy's
+//! registration.
 
 use std::{collections::VecDeque, net::IpAddr, path::PathBuf, sync::Arc};
 
@@ -24,7 +25,8 @@ const READERS_FILE: &str = "xds-readers.json";
 /// Maximum number of pairs of an address and a proxy. The oldest is dropped first.
 const MAX_READERS: usize = 4_096;
 
-/// The credentials and addresses with which other machines get xDS.
+/// The credentials and client addresses that admit an xDS client from another machine without an
+/// ACL token.
 #[derive(Debug)]
 pub struct XdsAccess {
     config: ConnectConfig,
@@ -77,8 +79,8 @@ impl XdsAccess {
         Self { config: config.connect.clone(), key, readers: Arc::new(readers) }
     }
 
-    /// Returns the credential of a proxy. The address of `client`, which others may share, then no
-    /// longer counts as evidence.
+    /// Returns the xDS credential of a proxy. The address of `client` then no longer admits a
+    /// stream for that proxy, because other clients may share the address.
     ///
     /// # Errors
     /// Fails if the key cannot be read or stored.

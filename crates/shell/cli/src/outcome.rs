@@ -76,7 +76,10 @@ impl Outcome {
     }
 
     /// Records a step, and returns `true` if the caller must perform it: it is needed, and this is
-    /// not a dry run. An imperative `summary`, such as "Write FILE", suits every state.
+    /// not a dry run.
+    ///
+    /// Write `summary` in the imperative, such as "Write FILE", because the same text is shown
+    /// whether the step is planned, done or unchanged.
     pub(crate) fn step(&mut self, is_needed: bool, summary: impl Into<String>) -> bool {
         let state = match (is_needed, self.dry_run) {
             (false, _) => StepState::Unchanged,

@@ -13,15 +13,16 @@ use syntax::filter::Field;
 
 use crate::error::Error;
 
-/// Maximum wait of a query whose index is ahead of the store. It lets a lagging follower catch up.
+/// Maximum wait of a query whose index is ahead of the store. The wait is short but not zero, so
+/// that a lagging follower can catch up.
 const UNKNOWN_INDEX_WAIT: Duration = Duration::from_secs(1);
 
 /// A request, with the fields that nearly all requests share.
 pub(crate) struct Call {
     pub(crate) agent: Agent,
     pub(crate) remote: SocketAddr,
-    /// The request's token. The agent has already substituted its default token, so this server's
-    /// must not apply.
+    /// The request's token. The calling agent has already substituted its own default token, so an
+    /// empty token is anonymous and never this server's default token.
     pub(crate) caller: Caller,
     pub(crate) options: ReadOptions,
     /// The msgpack body, or the protobuf message of a gRPC call.

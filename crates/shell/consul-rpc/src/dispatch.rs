@@ -130,8 +130,8 @@ impl Dispatcher {
         (method.handler)(call)
     }
 
-    /// Returns `true` if a rollback holds the calls of `method`. It then does so until the process
-    /// ends.
+    /// Returns `true` if calls of `method` go to `rollback::hold` instead of their handler, because
+    /// a rollback has retired this server. That lasts until the process ends.
     fn is_held(&self, method: &Method) -> bool {
         !self.standby.is_serving() && !method.name.starts_with("Status.") && self.is_retired()
     }
@@ -257,8 +257,8 @@ impl Dispatcher {
         }
     }
 
-    /// Counts a call without a label, because the caller chooses the name. Returns the name in a
-    /// form that is safe to print.
+    /// Counts and logs a call of an unknown method, and returns its name in a form that is safe to
+    /// print. The name is not a metric label, because a caller could invent any number of names.
     fn count_unknown(&self, origin: &Origin, name: &str) -> String {
         let name: String = name.escape_default().take(128).collect();
         self.agent.metrics().count("rpc.unknown_method");

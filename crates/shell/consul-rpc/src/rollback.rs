@@ -1,8 +1,9 @@
 //! Calls that reach a server after a rollback has exported its data.
 //!
-//! The other servers refuse connections while they restart, which would soon use up the retries of
-//! a lock holder. An agent stays with a server until a call fails, so this one holds all calls
-//! until Consul has a leader. It then relays those on which locks depend, and rejects the others.
+//! The other servers refuse connections while they restart, so an agent that moved to them would
+//! soon use up the retries of a lock holder. An agent stays with a server until a call fails, so
+//! this server holds the calls until Consul has a leader. This server then relays session renewals
+//! and the reads that monitor locks to that leader, and rejects the other calls.
 
 use std::time::Duration;
 

@@ -28,8 +28,8 @@ async fn ping(_: &Call) -> Result<Reply, Error> {
     Ok(Reply::empty())
 }
 
-/// Always fails. Only Consul's servers call this, and they must not count this server as a healthy
-/// peer.
+/// Always fails, so that Consul's servers, which are the only callers, do not count this server as
+/// a healthy Raft peer.
 async fn raft_stats(_: &Call) -> Result<Reply, Error> {
     Err(RpcError::NoLeader.into())
 }
@@ -43,8 +43,9 @@ pub(crate) fn is_rolled_back(agent: &Agent) -> bool {
 }
 
 async fn peers(call: &Call) -> Result<Reply, Error> {
-    // A Consul server that starts from the export has no log, so it asks whether a cluster exists.
-    // It retries an error for a minute and ignores gossip meanwhile, so it may not find its leader.
+    // After a rollback, list the servers in gossip instead of failing. A Consul server that starts
+    // from the export has no log, so it calls this method to ask whether a cluster exists. It would
+    // retry an error for a minute and ignore gossip meanwhile, and so might not find its leader.
     if is_rolled_back(&call.agent) {
         let members = call.agent.pool().members();
         let present = members.values().filter(|member| member.status != MemberStatus::Left);

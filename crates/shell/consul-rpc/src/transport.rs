@@ -58,8 +58,9 @@ impl ConsulHandler for Transport {
                 ConsulProtocol::Snapshot => Box::pin(snapshot::serve(dispatcher, client, io)),
                 ConsulProtocol::Grpc => Box::pin(grpc::serve(dispatcher, client, io)),
             };
-            // A rollback closes the connections, so that blocked readers move to another server.
-            // Later ones stay open, because an agent retries a rejected write but not a broken one.
+            // A rollback closes the open connections, so that blocked readers move to another
+            // server. Connections that arrive after the rollback stay open, because an agent
+            // retries a write that was rejected, but not one whose connection broke.
             let was_retired = dispatcher.is_retired();
             let must_close =
                 redirect::must_close(&dispatcher.agent, &dispatcher.standby, remote.ip());

@@ -112,8 +112,8 @@ async fn serve(
     }
     manager.notify_stopping();
     let stop = async {
-        // Also leave after finding only Consul's servers. A client agent that merely stopped would
-        // stay alive in gossip if it is restarted in a loop.
+        // Also leave the gossip pool if the agent stops because it found only Consul's servers.
+        // Otherwise a client agent that is restarted in a loop would keep appearing alive.
         if matches!(
             mode,
             ShutdownMode::Leave | ShutdownMode::Failed(agent::PoolFailure::ConsulServers)

@@ -186,7 +186,8 @@ impl HttpApi {
         // A server that knows the token needs no help from the cluster to resolve it.
         let is_resolved = !cluster.acls_enabled()
             || endpoint.skips_token_check
-// A standby's restore checks the token itself, to explain a denial.
+// Skip the token check for a restore on a standby. That handler checks the token itself, so that it
+// can explain a denial.
 || matches!(endpoint.body_type, BodyType::Archive) && self.agent().server().is_some_and(|it| !it.standby().is_serving())
             || self.agent().server().is_some() && cluster.identify(&caller).is_ok();
         let call = Call {

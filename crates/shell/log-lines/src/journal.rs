@@ -9,7 +9,8 @@ use tracing::Level;
 
 /// Returns `true` if `stream` is connected to the journal.
 pub fn is_journal(stream: impl AsFd) -> bool {
-    // The variable alone is not enough: a process with redirected output inherits it too.
+    // Compare the stream with the device and inode in `JOURNAL_STREAM`, because a process with
+    // redirected output inherits the variable too.
     std::env::var("JOURNAL_STREAM").is_ok_and(|journal| identity(stream) == Some(journal))
 }
 

@@ -53,13 +53,14 @@ impl Syslog {
             Level::TRACE => 7,
         };
         let priority = u32::from(self.facility) * 8 + severity;
-        // On a stream socket, a line break would start a message with a priority of its own.
+        // Replace line breaks, because on a stream socket each would start a new syslog message
+        // with a priority of its own.
         let line = line.trim_end().replace(['\n', '\0'], " ");
         let mut message =
             format!("<{priority}>consul[{}]: {line}", std::process::id()).into_bytes();
         message.truncate(MAX_LINE_BYTES - 1);
         message.push(b'\n');
-        // The second attempt reaches a daemon that has restarted.
+        // Try twice: if the daemon has restarted, the first send fails and the second reconnects.
         for _ in 0..2 {
             self.connect();
             let Some(socket) = &self.socket else { return };

@@ -35,8 +35,8 @@ pub enum ServerCsrError {
     Sign(#[from] SignError),
 }
 
-/// Returns the time of issue and the lifetime for a validity from `now - CLOCK_SKEW` to
-/// `now + ttl`.
+/// Returns the time of issue and the lifetime that make a certificate valid from `now - CLOCK_SKEW`
+/// to `now + ttl`. The signer subtracts another `BACKDATE_SECONDS` from the time of issue.
 fn period(now: u64, ttl: Duration) -> (u64, Duration) {
     (now.saturating_sub(CLOCK_SKEW.as_secs() - BACKDATE_SECONDS), ttl.saturating_add(CLOCK_SKEW))
 }

@@ -46,7 +46,8 @@ pub fn attach_cross_signed(
     Ok(())
 }
 
-/// Stores the cross-signed `copy` of `new`, and the unexpired certificates of earlier rotations.
+/// Sets the intermediates of `new` to its cross-signed `copy`, followed by the unexpired
+/// certificates of `earlier` rotations.
 pub(crate) fn attach_chain(copy: String, earlier: &[String], new: &mut CaRoot, now: u64) {
     let earlier = earlier.iter().filter(|pem| !cert_info::is_expired(pem, now));
     new.intermediate_certs =

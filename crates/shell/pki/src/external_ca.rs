@@ -192,8 +192,8 @@ pub fn first_pem(text: &str) -> Result<String, CertificateError> {
     Ok(pem::encode(pem::CERTIFICATE, cert_info::first_certificate(text)?))
 }
 
-/// Compares names and key identifiers. This detects a CA whose contents were replaced; signatures
-/// are verified in handshakes.
+/// Returns `true` if `child` names `parent` as its issuer, by subject and key identifier. That
+/// detects a replaced external CA. The signature is not checked here, because TLS handshakes do so.
 fn is_issued_by(child: &str, parent: &str) -> bool {
     let [Ok(child), Ok(parent)] = [child, parent].map(cert_info::first_certificate) else {
         return false;

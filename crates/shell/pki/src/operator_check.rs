@@ -80,8 +80,8 @@ impl OperatorIdentity {
         } else if required.client_auth && usage.is_some_and(|it| !it.client_auth) {
             defects.push(Defect::NoClientAuth);
         } else if let Err(error) = self.verify_chain(required, now.max(start).min(end)) {
-            // The chain was verified at a time within the leaf certificate's validity, so that an
-            // expiry does not hide these defects.
+            // `verify_chain` gets a time within the leaf certificate's validity, so that an expired
+            // certificate still reveals the defects of its chain.
             defects.push(match error {
                 Error::InvalidCertificate(
                     CertificateError::UnknownIssuer | CertificateError::BadSignature,

@@ -62,10 +62,12 @@ pub struct AdsStream {
     session: Session,
     plan_warnings: Vec<String>,
     inbound: InboundResources,
-    /// `true` once Envoy has accepted what inbound calls need, on this stream or an earlier one.
+    /// `true` once Envoy has accepted the resources that inbound calls need, on this stream or an
+    /// earlier one.
     has_synced: bool,
     drain_time: Duration,
-    /// The renderer's last revocation when a drain was last reported.
+    /// The value of the renderer's `last_revocation` at the last reported drain. A different value
+    /// means that another caller has lost access since then.
     drained_revocation: u64,
     /// The last report, or `None` if an update has made it outdated.
     reported: Option<Report>,
@@ -269,7 +271,8 @@ impl AdsStream {
         self.update_reporting();
     }
 
-    /// Passes the state of reporting on to Envoy and to the proxy's status.
+    /// Sends Envoy its current settings for reporting calls, and records in the proxy's status
+    /// whether it reports.
     fn update_reporting(&mut self) {
         let Some(calls) = &self.calls else { return };
         let changes = self.renderer.set_reporting(calls.settings());
@@ -391,8 +394,9 @@ impl AdsStream {
                 if outcome.status != CheckStatus::Critical {
                     let is_answered = self.session.is_subscribed(ResourceType::Listener)
                         && ResourceType::ALL.into_iter().all(|kind| self.session.is_settled(kind));
-                    // Keep a critical status until Envoy has answered for every resource, because
-                    // one without an ACK or NACK may be its cause.
+                    // Keep a critical status until Envoy has sent an ACK or NACK for every
+                    // resource, because the resource that caused that status may be among the
+                    // remaining ones.
                     if !is_answered && self.watch.is_critical() {
                         return;
                     }

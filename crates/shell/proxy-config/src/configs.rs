@@ -51,8 +51,8 @@ struct Shared {
     cluster: ClusterClient,
     feeds: Arc<Feeds>,
     statuses: Arc<StatusBoard>,
-    /// The status of the proxies of other nodes. It is separate from `statuses`, because its
-    /// reports do not depend on the agent token.
+    /// The status of the proxies of other nodes. It is separate from `statuses`, because the server
+    /// reports these proxies to the leader without using the agent token.
     catalog_statuses: Arc<StatusBoard>,
     is_server: bool,
     /// Set while reports do not reach the leader. Feeds do not show that: their reads may be stale.

@@ -18,7 +18,8 @@
 //! The agent owns the listeners and admits each stream. This crate sees the agent's registrations
 //! only through [`ProxyRegistry`].
 
-// Proving that the future of an xDS stream is `Send` takes about the default of 128 steps.
+// Raise the limit, because proving that the future of an xDS stream is `Send` takes about as many
+// steps as the default of 128 allows.
 #![recursion_limit = "256"]
 
 mod ads;

@@ -13,17 +13,19 @@ use crate::errors::ApiError;
 use crate::transport::ApiRequest;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Interval until the first update, so that a new proxy is soon known to report.
+/// Interval between attempts to report until the first configuration has arrived. It is short, so
+/// that the agent soon knows that a new proxy reports.
 const STARTUP_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval between empty reports. The agent counts a proxy as not reporting after it misses three.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Reports the calls of the registered proxy `id`. Empty reports, at the start of a stream and
-/// periodically, tell an idle proxy from one that cannot report.
+/// periodically, let the agent tell an idle proxy from one that cannot report.
 ///
-/// A report that fails is dropped, because the agent would take its calls for current ones later.
-/// If it had failures, the next one says that calls are missing, so that they do not read as idle.
+/// A report that cannot be delivered is dropped, because the agent would later mistake its calls
+/// for current ones. If it contained failed calls, the next report is marked as truncated, so that
+/// the proxy does not appear idle.
 pub(crate) async fn report_calls(
     connect: ClientFactory<'_>,
     id: &str,
@@ -59,7 +61,8 @@ pub(crate) async fn report_calls(
         };
         let sending = client.send(&ApiRequest::new(Method::PUT, &path).json(&body));
         let result = timeout(REQUEST_TIMEOUT, sending).await;
-        // An idle connection would count against the agent's limit per client address.
+        // Close the connection between reports, because it would count against the agent's limit on
+        // connections per client address.
         client.close_idle_connection();
         match result {
             Ok(Ok(_)) => {

@@ -67,7 +67,7 @@ impl<'s> Session<'s> {
     }
 
     /// Runs until `interrupted` returns, then drains open connections. `connect` creates agent
-    /// clients. With one thread, the connections share the caller's.
+    /// clients. If `threads` is 1, the connections are served on the calling thread.
     pub async fn run(
         self,
         connect: ClientFactory<'_>,

@@ -17,7 +17,8 @@ use crate::transport::{ApiRequest, Lines};
 
 /// Time after which a silent agent is considered unreachable.
 const SILENCE_TIMEOUT: Duration = Message::HEARTBEAT_INTERVAL.saturating_mul(6);
-/// Retry delays while the agent is down. A refused connection costs the agent nothing.
+/// Retry delays while the agent is down. They are short, because a refused connection costs the
+/// agent nothing.
 const RECONNECT_BACKOFF: Backoff = Backoff::from_millis(100, 500);
 /// Retry delays while the agent responds with errors.
 const ERROR_BACKOFF: Backoff = Backoff::from_millis(100, 5_000);
@@ -39,7 +40,8 @@ pub(crate) struct ConfigWatch<'c> {
     codec: DeltaCodec,
     /// The random number that names the latest stream, and the number of updates read from it.
     position: (u64, u64),
-    /// `true` if the token was accepted until the last stream ended.
+    /// `true` if a stream has delivered an update since the last error. A denial is then retried
+    /// at once on a new stream, because the token may have been rotated.
     has_update: bool,
     /// `true` once any stream has delivered a configuration, with its leaf certificates.
     is_configured: bool,
@@ -168,7 +170,7 @@ impl<'c> ConfigWatch<'c> {
                 .query("stream", &key),
             Some(body) => ApiRequest::new(Method::POST, &self.path).json(body),
         };
-        // An agent of 0.3.0 ignores the parameter, and sends whole lists.
+        // Ask for deltas. An agent of release 0.3.0 ignores this parameter and sends whole lists.
         let request = request.query("deltas", "1");
         let request = if self.is_configured { request.query("resumed", "1") } else { request };
         let opening = self.client.with_current_token(|client| client.open_stream(&request));

@@ -201,7 +201,7 @@ impl ChainHandle {
         self.configured().filter(|_| !self.suspension.is_active())
     }
 
-    /// Like [`Chain::flow_of`], also after the chain has been closed.
+    /// Like [`Chain::flow_of`], but still returns a flow after the chain has been closed.
     pub(crate) fn flow_of(&self, uri: &str) -> Option<FlowSpec> {
         self.configured().as_ref().unwrap_or(&self.accepted_by).flow_of(uri, None)
     }

@@ -20,8 +20,9 @@ use parking_lot::Mutex;
 const MAX_TRACKED: usize = 16_384;
 /// Number of reports for which an unused flow keeps what it has learned about its next hop.
 const MAX_IDLE_REPORTS: u64 = 600;
-/// Number of reports with new requests and no response, from which the next hop counts as hung.
-/// One long request, such as a blocking query, never reaches it.
+/// Number of reports with new requests but no response after which the next hop counts as hung. A
+/// single long request, such as a blocking query, is new in only one report and so does not
+/// suffice.
 const STALLED_REPORTS: u64 = 5;
 
 /// The flow of a filter chain's calls, without the caller of an inbound one.
@@ -58,7 +59,8 @@ struct Unreported {
     stall: Stall,
 }
 
-/// Counts the requests to a hung next hop as they arrive. Without a timeout, they may never end.
+/// The state for counting requests to a hung next hop as they arrive instead of when they end,
+/// because a request without a timeout may never end.
 #[derive(Debug, Default)]
 struct Stall {
     /// The number of the first request since the previous report.
@@ -69,7 +71,8 @@ struct Stall {
     max_latency: Duration,
     /// The requests that were counted while they waited, and are not counted again at their end.
     counted: Range<u64>,
-    /// The failure with which a waiting request last ended, and with which the others likely will.
+    /// The most recent failure of a waiting request. It is assumed to be the cause for the requests
+    /// that still wait.
     cause: Option<Box<LastError>>,
 }
 
@@ -78,7 +81,8 @@ impl Stall {
         self.reports >= STALLED_REPORTS + 2 * self.max_latency.as_secs()
     }
 
-    /// Notes the end of a request. Returns `false` if it has been counted.
+    /// Notes the end of a request. Returns `false` if the request was already counted while it
+    /// waited.
     fn end(&mut self, request: u64) -> bool {
         self.ended_new += u64::from(request >= self.first_new);
         !self.counted.contains(&request)

@@ -113,14 +113,15 @@ pub(crate) async fn serve(stream: Stream, context: HttpContext) {
 async fn serve_requests(stream: Stream, session: &Arc<Session>) {
     let connections = &session.connections;
     let mut builder = auto::Builder::new(Executor::new(connections));
-    // With HTTP/1.0, closing marks the end of a message, so only a reset can signal a failure.
+    // Reset an HTTP/1.0 connection that fails. A normal close marks the end of the body there, so a
+    // truncated response would look complete.
     let is_http10 = Opening::is_http10(stream.peeked());
     if is_http10 {
         stream.enable_reset_on_drop();
     }
     builder.http1().max_buf_size(MAX_HEAD_BYTES).half_close(is_http10);
-    // Another proxy's connection carries the calls of many clients. h2's default limits on resets
-    // would end them all because one client cancels its own.
+    // Raise h2's limits on reset streams. A connection from another proxy carries the calls of many
+    // clients, and with the defaults one client that cancels its calls would end them all.
     builder
         .http2()
         .max_header_list_size(MAX_HEAD_BYTES as u32)

@@ -26,7 +26,8 @@ impl JwtVerifier {
 
     /// Stores each provider's result in the request, and edits the headers as it prescribes.
     pub(crate) async fn verify(&self, head: &mut Parts) {
-        // The application trusts these headers, so a caller must not be able to set them.
+        // Remove the caller's copies of the headers that carry a verified payload, because the
+        // application trusts those headers.
         for name in self.0.iter().filter_map(|(provider, _)| provider.payload_header.as_deref()) {
             head.headers.remove(name);
         }

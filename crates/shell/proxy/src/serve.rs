@@ -79,8 +79,9 @@ enum SetupFailure {
     Disconnected,
     Handshake(String),
     Unmatched(String),
-    /// No route to a cluster's servers. This is normal while a peering is established, because the
-    /// server dials its gateway until the new route has arrived.
+    /// The gateway has no route to the servers of a peered cluster. This is normal while a peering
+    /// is being established, because a server may dial the gateway before the new route has
+    /// arrived.
     UnroutedPeering(String),
     /// The filter chain carries no traffic.
     Closed(String),

@@ -274,8 +274,8 @@ impl Counters {
         total
     }
 
-    /// Removes and returns the calls since the previous call, which should be a second ago. Returns
-    /// `None` if the plan asks for no reports.
+    /// Removes and returns the calls that were observed since this method last ran, which should be
+    /// a second ago. Returns `None` if the plan asks for no reports.
     pub fn take_calls(&self) -> Option<Report> {
         Some(self.flows.take()).filter(|_| self.registry().reports_calls)
     }

@@ -23,7 +23,8 @@ use crate::flows::{FlowStats, failure};
 const MIN_WAIT: Duration = Duration::from_millis(200);
 /// Time that the next hop has to respond, or to close in turn, after a waiting caller has closed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Age from which a connection without any data is an unused one of a pool.
+/// Age from which a connection without any data is assumed to be an unused member of a connection
+/// pool, whose end is not a failed call.
 const UNUSED_AGE: Duration = Duration::from_secs(10);
 
 /// The progress of one end of a connection.
@@ -88,7 +89,8 @@ impl TcpCall {
         if caller.has_closed && !caller.has_sent {
             self.cancel();
         } else if caller.has_closed && next_hop.has_closed && !call.flow.responds.load(Relaxed) {
-            // The protocol may have no responses, so this proves neither success nor failure.
+            // Do not count the connection. Both ends have closed, but the protocol may have no
+            // responses, so that proves neither success nor failure.
             self.0 = None;
         } else if let Some(timer) = &mut call.close_timer {
             if next_hop.has_closed || timer.as_mut().poll(cx).is_ready() {

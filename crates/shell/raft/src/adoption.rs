@@ -1,9 +1,9 @@
-//! Moves a running server into the cluster that `peers.json` has made of its own.
+//! Moves a running server that missed a `peers.json` recovery into the recovered cluster.
 //!
 //! Servers of the recovered cluster attach their `lineage` to a probe. The receiver takes the new
-//! cluster ID only if that derives from its own, its own cluster has no leader, and it gives up no
-//! entry that it knows to be committed. A mistaken recovery therefore cannot overwrite the data of
-//! a cluster that has kept working.
+//! cluster ID only if that ID derives from its current one, its current cluster has no leader, and
+//! it gives up no entry that it knows to be committed. A mistaken recovery therefore cannot
+//! overwrite the data of a cluster that has kept working.
 
 use std::{fmt::Display, sync::Arc};
 
@@ -65,8 +65,8 @@ impl Adoption {
         // Run the steps in their own task, so that a cancelled request cannot stop between them.
         let task = rt::spawn(async move {
             let Some(_change) = self.view.cluster_id.begin_change(former) else { return Ok(()) };
-            // Save the new ID together with a raised vote, so that a crash cannot leave it with a
-            // vote of the former cluster.
+            // Save the new cluster ID and a raised vote in one commit, so that a crash cannot leave
+            // this server in the new cluster with a vote of the former one.
             let term = last.map_or(0, |id| id.leader_id.term) + FOLLOWER_TERM_STEP;
             let raised = (term > vote.leader_id.term).then(|| Vote::new(term, OPERATOR));
             self.log.save_cluster_id_with_vote(cluster, raised).await.map_err(failed)?;
@@ -77,8 +77,8 @@ impl Adoption {
         task.await.map_err(failed)?
     }
 
-    /// Raises the vote above all terms of the former cluster. With `servers`, it has the same
-    /// effect on the log as `peers.json`.
+    /// Raises the vote above all terms of the former cluster. If `servers` is given, first appends
+    /// that configuration to the log, as applying `peers.json` would.
     async fn leave_former_terms(
         &self,
         mut last: Option<LogId>,
@@ -106,8 +106,9 @@ impl Adoption {
     }
 }
 
-/// Rejects a leader whose log, of which `ids` are a part, cannot continue this server's state. Raft
-/// assumes that this never happens, but a recovery or a restored disk can cause it.
+/// Rejects a leader whose log conflicts with this server's state. `ids` are log IDs from the
+/// leader's message. Raft assumes that this never happens, but a recovery or a restored disk can
+/// cause it.
 pub(crate) fn check_history(
     view: &ClusterView,
     mut ids: impl Iterator<Item = LogId>,

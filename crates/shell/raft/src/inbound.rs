@@ -127,8 +127,9 @@ impl Inbound {
         }
     }
 
-    /// Returns the reason why the disk keeps this server from handling a message. A heartbeat from
-    /// the known leader needs no write, so stalled disks do not cost that leader its lease.
+    /// Returns the disk failure or stall that keeps this server from handling a message. A stall
+    /// does not reject the known leader's heartbeats, which need no write, so that the leader keeps
+    /// its lease.
     fn disk_problem(&self, body: &RequestBody<'_>) -> Option<Arc<str>> {
         self.health.rejection_reason().or_else(|| {
             let stall = self.log.stall()?;

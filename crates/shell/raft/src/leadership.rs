@@ -52,7 +52,8 @@ pub(crate) struct Follower {
     pub(crate) last_report: Option<(Duration, Report)>,
     /// Last entry that it has acknowledged as durable.
     pub(crate) matched: Option<LogId>,
-    /// Last entry that the follower had acknowledged before its log turned out to be shorter.
+    /// Last entry that the follower had acknowledged before its log turned out to be shorter. The
+    /// follower counts as having lost entries until it has reached this entry again.
     pub(crate) lost_through: Option<LogId>,
     /// Cause of the last failure, until the server next makes progress.
     pub(crate) error: Option<Arc<str>>,

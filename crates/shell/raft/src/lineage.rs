@@ -14,12 +14,17 @@ use crate::{
     types::{LogId, TypeConfig},
 };
 
-/// Distance from the last entry's term to the term of a recovery's entry, and from there to the
-/// vote. Adding a constant keeps the order of the servers' logs. It is large, so that no other
+/// Amount by which a recovery raises the term: once from the last entry to the recovery's entry,
+/// and once more from there to the vote.
+///
+/// Adding a constant keeps the order of the servers' logs. The step is large, so that no other
 /// entry, earlier or later, has the same term and index with different content.
 pub(crate) const TERM_STEP: u64 = 1_000_000;
-/// Distance from the last entry's term to the vote of a server that has entered a recovered cluster
-/// without the recovery's entry. It makes [`lacks_recovery`] true, and deposes no leader.
+/// Amount by which a server's vote exceeds the term of its last entry after it has entered a
+/// recovered cluster without the recovery's entry.
+///
+/// The step is large enough to make [`lacks_recovery`] true. It is below the recovered cluster's
+/// own two steps, so that the vote deposes no leader there.
 pub(crate) const FOLLOWER_TERM_STEP: u64 = TERM_STEP * 7 / 4;
 /// Maximum number of successive recoveries that a server can have missed.
 const MAX_RECOVERIES: usize = 16;
@@ -51,7 +56,7 @@ pub(crate) async fn read(
     Some(recoveries)
 }
 
-/// Returns the start of the range of matching indexes that ends at `high`.
+/// Finds by binary search the lowest index from which `is_match` holds up to `high`.
 fn first_index(mut high: u64, is_match: impl Fn(u64) -> bool) -> u64 {
     let mut low = 0;
     while low < high {
@@ -78,7 +83,10 @@ pub(crate) fn first_missed(
 }
 
 /// Returns `true` if a candidate for `term` has entered a recovered cluster, while its log still
-/// ends before the recovery. It would count votes by the former cluster's configuration.
+/// ends before the recovery.
+///
+/// Such a candidate must get no vote, because it would count votes by the former cluster's
+/// configuration.
 pub(crate) fn lacks_recovery(term: u64, last: Option<LogId>) -> bool {
     term.saturating_sub(last.map_or(0, |id| id.leader_id.term)) >= TERM_STEP * 3 / 2
 }

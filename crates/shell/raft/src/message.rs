@@ -151,7 +151,7 @@ pub(crate) struct Recovery {
     /// The last entry that was taken over from the former cluster.
     pub(crate) fork: StoredLogId,
     pub(crate) servers: StoredServers,
-    /// `true` while no leader has appended an entry after it.
+    /// `true` while the recovery's entry is the last in the log, so no leader has written since.
     pub(crate) is_pending: bool,
 }
 

@@ -49,8 +49,8 @@ impl Network {
         Self { transport, view, vote_errors: Arc::default() }
     }
 
-    /// Checks that `target` is reachable and able to join this cluster, if need be by following
-    /// `recoveries`.
+    /// Checks that `target` is reachable and able to join this cluster. The probe carries
+    /// `recoveries`, so that a target which has missed them can adopt the recovered cluster.
     pub(crate) async fn probe(
         &self,
         target: &ServerInfo,

@@ -25,7 +25,7 @@ pub enum Storage {
     /// Data is stored in `raft/` under this data directory, which is created if missing.
     Directory(PathBuf),
     /// The log is empty and waits in [`STANDBY_DIRECTORY`] under this data directory, because
-    /// `raft/` is Consul's. It must get no message before [`crate::Consensus::log_moved_to`].
+    /// `raft/` is Consul's. Raft must get no message before [`crate::Consensus::log_moved_to`].
     Standby(PathBuf),
 }
 

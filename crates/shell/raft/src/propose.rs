@@ -111,8 +111,9 @@ impl Proposer {
         }
     }
 
-    /// Like [`Self::wait_for_quorum_loss`], but starts over after committed entries have been
-    /// applied. The proposal may be among them, and a restore can take longer than any timeout.
+    /// Like [`Self::wait_for_quorum_loss`], but first lets committed entries be applied and then
+    /// waits again. The proposal may be among those entries, and applying a restore can exceed any
+    /// timeout.
     async fn wait_for_failure(&self) -> ProposeError {
         loop {
             let error = self.wait_for_quorum_loss().await;

@@ -73,7 +73,8 @@ pub fn has_state(data_dir: &Path) -> Result<bool, OpenError> {
 
 /// Returns `true` if `raft/` is on another mount than `data_dir`, so that it cannot be renamed.
 pub fn is_mounted(data_dir: &Path) -> bool {
-    // Linux compares the mounts before it looks for the file, so this detects bind mounts too.
+    // Rename a file that does not exist. Linux compares the mounts before it looks for the file, so
+    // the error reveals any mount, including a bind mount.
     fs::rename(data_dir.join("raft/.absent"), data_dir.join(".absent"))
         .is_err_and(|error| error.kind() == io::ErrorKind::CrossesDevices)
 }
@@ -158,8 +159,9 @@ fn apply_peers(
     let known: Vec<_> = known.into_iter().map(|(server, _)| server).collect();
     let recovered = resolve(peers, &known, node_id).map_err(invalid)?;
     let (last, term) = disk.last_position(snapshot)?;
-    // A crash may have left the file behind, or this server has already followed the same file on
-    // another server. A second recovery would separate it from the others.
+    // Skip a recovery that the log already holds, because a second one would separate this server
+    // from the others. A crash may have left the file behind, or this server may have adopted the
+    // recovery from another server.
     let is_applied = since.leader_id.term >= TERM_STEP
         && recovered.get_joint_config() == current.get_joint_config()
         && recovered.nodes().all(|(id, server)| current.get_node(id) == Some(server));

@@ -184,8 +184,9 @@ impl OpenedStorage {
     ) -> Result<Self, OpenError> {
         let applied = version.applied.map(|id| id.index);
         let log = disk.recover(applied)?;
-        // Check this only for a single-server cluster. With several servers, a snapshot received
-        // from the leader may briefly be ahead of the log, and so may the one that seeds a cluster.
+        // Check that the log covers the snapshot only in a single-server cluster. Otherwise a
+        // snapshot from the leader may briefly be ahead of the log, and so may the one that seeds a
+        // cluster.
         let is_seed = applied == Some(1) && version.store.restored_at() > 0;
         if !is_seed && version.membership.membership().voter_ids().eq([log.server_id]) {
             disk.check_covers_snapshot(applied)?;

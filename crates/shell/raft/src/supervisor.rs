@@ -82,8 +82,9 @@ impl Supervisor {
                 }
                 continue;
             }
-            // Hand over for a stalled disk only if a quorum has synced further. If the other disks
-            // are as slow, an election would only stop the reads as well.
+            // Transfer leadership because of a stalled disk only if a quorum has synced further
+            // than this server. If the other disks are as slow, an election would only interrupt
+            // reads too.
             let is_left_behind =
                 self.log.stall().is_some() && self.view.has_quorum_beyond(self.log.synced_index());
             if is_left_behind || self.health.rejection_reason().is_some() {

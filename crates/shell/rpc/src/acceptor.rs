@@ -134,8 +134,8 @@ impl Acceptor {
         }))
     }
 
-    /// Sets the server of Consul's protocols. Without one, their connections wait for it until the
-    /// handshake timeout.
+    /// Sets the handler for the connections of Consul's agents. While there is none, those
+    /// connections wait until the handshake timeout.
     pub fn set_consul_handler(&self, handler: Option<Arc<dyn ConsulHandler>>) {
         self.0.consul_handler.send_replace(handler);
     }
@@ -252,8 +252,8 @@ impl Shared {
         if let Some(protocol) = ConsulProtocol::from_byte(first) {
             return self.admit_consul(protocol, io, remote, role).await;
         }
-        // Close Consul's Raft connections without a warning, because its leader keeps calling a
-        // standby.
+        // Close Consul's Raft connections without a warning. They are expected during a migration,
+        // because Consul's leader keeps calling a server that has become a standby.
         if consul_agent::RAFT_BYTES.contains(&first) {
             return Ok(Handshake::Closed);
         }
@@ -365,7 +365,8 @@ impl Shared {
                         if std::mem::replace(&mut is_draining, true) {
                             return;
                         }
-                        // The caller moves to a new connection, whose certificate is verified anew.
+                        // Drain the connection, so that the calling server opens a new one, whose
+                        // handshake verifies its certificate against the current CAs.
                         connection.graceful_shutdown();
                         retired = Box::pin(tokio::time::sleep(tls::DRAIN_TIMEOUT));
                         continue;

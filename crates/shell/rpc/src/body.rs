@@ -46,7 +46,8 @@ pub(crate) struct Origin {
     pub(crate) address: SocketAddr,
     /// The reason for which this end closed the connection. HTTP/2 reports only a broken pipe.
     pub(crate) close_reason: OnceLock<String>,
-    /// `None` for responses, because this agent decides how many it asks for.
+    /// The limits on incoming requests. `None` on a connection that receives responses, because
+    /// this agent itself decides how many responses it asks for.
     allowance: Option<Allowance>,
 }
 
@@ -89,7 +90,8 @@ struct Charge {
 }
 
 impl Meter {
-    /// Like [`Body::chunk`], but fails at the deadline, or when the budget revokes the bytes.
+    /// Like [`Body::chunk`], but fails if the request's deadline passes, or if the memory budget
+    /// revokes the request's reservation.
     pub async fn chunk(&mut self, body: &mut Body) -> Result<Option<Bytes>, BodyError> {
         // Fast path: most requests arrive whole, and then need neither the budget's lock nor a
         // timer.

@@ -129,7 +129,7 @@ impl Client {
     }
 
     /// Sets the cluster secret. With `requires_proof`, the client and the acceptor deal only with
-    /// servers that hold it or have a server certificate.
+    /// servers that hold the secret or have a server certificate.
     pub fn set_secret(&self, secret: &Secret<String>, requires_proof: bool) {
         if self.pool.trust.set_secret(secret, requires_proof) {
             // Drop the pooled connections, because only a handshake proves the new secret to a
@@ -168,8 +168,8 @@ impl Client {
         })
     }
 
-    /// Like [`Self::call`], but also to a server that is not admitted. Returns `true` with the
-    /// response if the server has a server certificate or the cluster secret.
+    /// Like [`Self::call`], but also calls a server that is not admitted. Returns the response, and
+    /// `true` if the server has shown a server certificate or the cluster secret.
     pub fn call_unproven(
         &self,
         address: SocketAddr,
@@ -323,8 +323,8 @@ impl Pool {
         self.trust.check(&connection.server.evidence, connection.server.cluster.as_ref())
     }
 
-    /// Returns `true` if a new handshake could show more, because the server may have joined the
-    /// cluster or received its secret since.
+    /// Returns `true` if the connection should be replaced because its handshake did not prove the
+    /// server. The server may have joined the cluster or received the cluster secret since then.
     fn is_outdated(&self, connection: &Connection, audience: Audience) -> bool {
         let RemoteServer { evidence, cluster } = &*connection.server;
         match audience {

@@ -12,7 +12,7 @@ use crate::{
     trust::{ClusterInfo, Trust},
 };
 
-/// One of the methods that an agent without a required certificate may call.
+/// A method that needs no certificate, because a client agent obtains its first one with it.
 pub const AUTO_ENCRYPT_METHOD: &str = "AutoEncrypt.Sign";
 /// A method that needs no certificate. Its request carries a JWT.
 pub const AUTO_CONFIG_METHOD: &str = "AutoConfig.InitialConfiguration";

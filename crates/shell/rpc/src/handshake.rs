@@ -59,11 +59,12 @@ pub(crate) enum Reply {
     },
 }
 
-/// A server's place in its cluster. Servers before 0.4.0 send none.
+/// A server's cluster and its half of the challenge, as sent in its reply to a greeting. Servers
+/// before 0.4.0 send none.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Standing {
     pub(crate) cluster: ClusterInfo,
-    /// Present if the greeting has one.
+    /// The server's nonce for the challenge. Present if the client's greeting has a nonce.
     pub(crate) nonce: Option<Nonce>,
     /// The response to the challenge, if the server holds a cluster secret.
     pub(crate) response: Option<Mac>,

@@ -23,8 +23,11 @@ impl Nonce {
 pub struct Mac([u64; 4]);
 
 impl Mac {
-    /// Computes the response to a challenge. For `address`, the called server uses its own and the
-    /// caller the one that it dialed, so a host at another address cannot relay the exchange.
+    /// Computes the response to a challenge.
+    ///
+    /// As `address`, the called server passes its own address and the caller passes the address
+    /// that it dialed. The responses therefore differ if a host at another address relays the
+    /// exchange.
     pub fn new(secret: &[u8], purpose: &str, address: SocketAddr, nonces: &[Nonce]) -> Self {
         let ip = address.ip().to_canonical();
         let mut message = format!("proconsul {purpose}\0{ip}\0{}\0", address.port()).into_bytes();
@@ -63,8 +66,8 @@ impl Challenge {
     }
 }
 
-/// The other end's claim to be a server. It is judged at each call, because this end may receive
-/// the cluster secret, or start to require it, while the connection is open.
+/// The proof that the other end gave for being a server. It is evaluated at each call, because this
+/// end may receive the cluster secret, or start to require it, while the connection is open.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Evidence {
     pub(crate) has_server_certificate: bool,

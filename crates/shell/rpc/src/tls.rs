@@ -72,8 +72,10 @@ impl Tls {
         self.retirements.send_replace(());
     }
 
-    /// Resolves at the first [`Self::retire_connections`] after this call, which must therefore
-    /// precede the handshake.
+    /// Returns a future that resolves at the next [`Self::retire_connections`].
+    ///
+    /// Create the future before a connection's handshake. Otherwise the connection could be
+    /// verified against the old CAs and still miss the retirement that follows their replacement.
     pub(crate) fn retired(&self) -> impl Future<Output = ()> + Send {
         let mut retirements = self.retirements.subscribe();
         async move { retirements.changed().await.unwrap_or_default() }
@@ -89,11 +91,14 @@ impl Tls {
         self.awaits_roots.store(awaits_roots, Ordering::Release);
     }
 
-    /// Returns a test for the handshake failures that need no warning, because they are expected
-    /// while a joining server lacks the Connect roots. `auto_encrypt` reports a rejection by a
-    /// member of its cluster itself.
+    /// Returns a predicate that is `true` for the handshake failures that need no warning.
     ///
-    /// A server must call this before the handshake, which does not use roots that arrive later.
+    /// A joining server that lacks the Connect roots is expected to reject certificates from
+    /// `auto_encrypt`. The rejected client agent needs no warning here either, because
+    /// `auto_encrypt` itself reports a rejection by a member of the agent's cluster.
+    ///
+    /// A server must create the predicate before the handshake, because the handshake does not use
+    /// roots that arrive later.
     pub(crate) fn expected_failures(&self) -> impl Fn(&io::Error) -> bool + Send {
         let awaits_roots = self.awaits_roots.load(Ordering::Acquire);
         move |error| match error.get_ref().and_then(|inner| inner.downcast_ref()) {

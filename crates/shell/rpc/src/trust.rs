@@ -67,8 +67,8 @@ impl Trust {
         self.0.state.write().followed = Some(cluster);
     }
 
-    /// Waits until a server has stated another cluster ID, or other voters, than the followed ones.
-    /// Only one task may call this.
+    /// Waits until a server states a cluster ID or voters that differ from those of the cluster
+    /// that this agent follows. Only one task may wait, because each notification wakes only one.
     pub async fn difference_seen(&self) {
         self.0.difference.notified().await;
     }
@@ -89,7 +89,8 @@ impl Trust {
         !state.requires_proof || state.is_proof(evidence)
     }
 
-    /// Takes note of a server's statement. Returns `false` if this agent follows another cluster.
+    /// Compares a server's stated cluster with the one that this agent follows, and wakes
+    /// `difference_seen` if they differ. Returns `false` if the agent follows another cluster ID.
     pub fn observe(&self, stated: &ClusterInfo) -> bool {
         let state = self.0.state.read();
         let own = state.followed.as_ref();

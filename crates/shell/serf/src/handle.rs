@@ -203,8 +203,9 @@ impl Serf {
         self.0.undecryptable.recent(Instant::now())
     }
 
-    /// Returns `true` if a host that is about to join returns a datagram to the gossip port. The
-    /// datagram is not encrypted, because the host has no key yet.
+    /// Tests UDP to a host that is about to join: sends it a datagram, and returns `true` if the
+    /// host echoes it to the gossip port. The datagram is not encrypted, because the host has no
+    /// key yet.
     pub async fn test_udp(&self, host: SocketAddr) -> bool {
         let nonce: [u8; 16] = rand::random();
         let mut echoes = self.0.udp_echoes.subscribe();

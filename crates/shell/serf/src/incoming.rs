@@ -1,8 +1,8 @@
 //! The limit on incoming TCP connections.
 //!
-//! At the limit, a new connection replaces the oldest one that has not delivered its request. Each
-//! connection has some time for that, so that a burst of joins is delayed instead of dropped. An
-//! address that holds more than its share has less.
+//! At the limit, a new connection replaces the oldest one that has not delivered its request. A
+//! connection cannot be replaced during a grace period, so that a burst of joins is delayed instead
+//! of dropped. That period is shorter for an address with more than its share of idle connections.
 
 use std::{collections::VecDeque, net::IpAddr, sync::Arc, time::Duration};
 
@@ -12,7 +12,7 @@ use tokio::{
 };
 
 const MAX_INCOMING: usize = 128;
-/// Idle connections of one address that get the full [`GRACE`].
+/// Maximum number of idle connections that one address can hold and still get the full [`GRACE`].
 const ADDRESS_SHARE: usize = 16;
 const GRACE: Duration = Duration::from_secs(2);
 const GRACE_ABOVE_SHARE: Duration = Duration::from_millis(250);

@@ -53,8 +53,8 @@ fn link(replica: &Replica) -> Result<&AgentCaLink, RpcError> {
 /// Stores the CA from `consul cluster init`, unless the cluster has one.
 pub(crate) async fn import(replica: &Replica) -> Result<(), RpcError> {
     if let Some(first) = awaiting_import(replica) {
-        // Wait for the ACL bootstrap, because after the import the agent deletes the bootstrap
-        // token's file together with the key's.
+        // Wait for the ACL bootstrap, because after the import the agent deletes both the CA key's
+        // file and the bootstrap token's file.
         if awaiting_bootstrap(replica).is_some() {
             return Err(RpcError::Unavailable("ACLs have not been bootstrapped yet".to_owned()));
         }
@@ -63,8 +63,8 @@ pub(crate) async fn import(replica: &Replica) -> Result<(), RpcError> {
     Ok(())
 }
 
-/// Returns the token with which `consul cluster init` has the leader bootstrap ACLs. Unlike
-/// `initial_management`, it applies only once, so that it stays deleted.
+/// Returns the token from `consul cluster init` if the leader has yet to bootstrap ACLs with it.
+/// Unlike `initial_management`, the token is not created again after an operator has deleted it.
 pub(crate) fn awaiting_bootstrap(replica: &Replica) -> Option<Secret<String>> {
     let options = replica.options();
     let secret = options.links.agent_ca.as_ref()?.bootstrap_token.lock().clone();

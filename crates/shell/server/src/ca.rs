@@ -74,7 +74,8 @@ impl CaManager {
     pub(crate) async fn initialize_ca(&self) -> Result<(), RpcError> {
         match self.replica.store().ca_state() {
             Some(ca) => self.warn_on_mismatch(&ca),
-            // The leader task creates this CA, so that an election never waits for Vault.
+            // Leave the creation of a Vault CA to the leader task, so that an election never waits
+            // for Vault.
             None if self.replica.options().ca.vault.is_some() => return Ok(()),
             None => {
                 let ca = self.generate_ca().await?;
@@ -285,7 +286,8 @@ impl CaManager {
             let changed = rt::run_blocking(move || updated_ca(&ca, params, now)).await;
             changed.map_err(|error| RpcError::internal(&error))??
         } else if is_stale {
-            // A request that will be rejected must change nothing in Vault.
+            // Check an outdated index before calling Vault, because a request that is going to be
+            // rejected must change nothing there.
             return if has_same_settings(&ca, &params.settings) {
                 Ok(())
             } else {

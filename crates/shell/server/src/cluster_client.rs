@@ -207,7 +207,7 @@ impl ClusterClient {
     }
 
     /// Runs a query on a server for all tokens that have this [`Identity::authorizer`]. The caller
-    /// must pass the result only to those whose identity is still current.
+    /// must pass the result on only for tokens whose identity is still current.
     pub fn query_with<'a>(
         &'a self,
         authorizer: &'a Arc<model::acl::Authorizer>,

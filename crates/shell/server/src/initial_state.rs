@@ -57,8 +57,9 @@ impl InitialState {
         self.initialized.is_cancelled() || self.has_initial_state()
     }
 
-    /// Waits briefly for the initial state if a leader is elected but may not be reported yet. That
-    /// leader already acknowledges writes, and a client that has written expects to see a leader.
+    /// Waits briefly for the initial state if a leader is elected, because the status names no
+    /// leader until then. A client whose write that leader has acknowledged expects to see a
+    /// leader.
     pub(crate) async fn wait_if_elected(&self) {
         if self.is_initialized() || !self.replica.consensus().has_leader() {
             return;

@@ -26,7 +26,7 @@ pub enum JoinOutcome {
     Complete,
     /// No agent responded. Holds the causes.
     Unanswered(String),
-    /// An agent is running there, but refuses this one. Holds the cause.
+    /// An agent is running at a join address, but refuses this agent. Holds the cause.
     Rejected(String),
 }
 

@@ -95,8 +95,8 @@ impl LocalBackend {
                 passed = self.barrier.pass(options.consistency).await?;
             }
             let read = engine.read(query, polled, passed);
-            // Verify a gateway after the read, so that a later registration wakes the caller's next
-            // query.
+            // Verify the gateway that the query configures only after the read. If the gateway is
+            // registered again in between, that write then wakes the caller's next query.
             let gateway =
                 self.acls_enabled().then(|| query.configured_gateway(&self.replica.store()));
             if let Some(gateway) = gateway.flatten() {

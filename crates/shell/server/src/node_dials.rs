@@ -1,4 +1,5 @@
-//! Has the agents on the nodes of mesh gateways connect to the proxies behind those gateways.
+//! Requests that make the agent on a mesh gateway's node test its connections to the proxies behind
+//! that gateway.
 
 use std::{
     net::SocketAddr,
@@ -26,11 +27,13 @@ pub struct DialRequest {
 }
 
 impl DialRequest {
-    /// Timeout of a request. It leaves time for the rest of a peer's inquiry.
+    /// Timeout of a request. It is short, so that a peer's inquiry that includes the request can
+    /// still finish in time.
     pub const TIMEOUT: Duration = Duration::from_secs(3);
 }
 
-/// The queue to this server's agent, which can reach other agents. Clones share it.
+/// The queue of dial requests from the server to its own agent, which can reach other agents.
+/// Clones share the queue.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeDials(Arc<OnceLock<mpsc::Sender<DialRequest>>>);
 

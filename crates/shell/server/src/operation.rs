@@ -183,7 +183,7 @@ operations! {
     TransferLeadership => (),
     /// Freezes the cluster for a rollback to Consul, and returns warnings.
     BeginRollback => Vec<String>,
-    /// Lifts that freeze.
+    /// Lifts the freeze that `BeginRollback` has set.
     CancelRollback => (),
 }
 

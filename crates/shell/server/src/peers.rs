@@ -93,7 +93,8 @@ pub(crate) use streams::StreamWatch;
 /// Prefix of the RPC methods that [`PeeringManager::serve_rpc`] serves.
 pub(crate) const RPC_PREFIX: &str = "peering.";
 
-/// A passive inquiry opens no connection, so its reply takes one round trip.
+/// Timeout of a passive inquiry. It is short, because the peer opens no connection for such an
+/// inquiry, so the reply takes one round trip.
 const PASSIVE_INQUIRY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Manages this cluster's peerings and their streams. Clones share the stream registry.

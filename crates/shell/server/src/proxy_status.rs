@@ -236,8 +236,8 @@ impl ProxyStatuses {
         }
         self.sequence.send_replace(table.sequence());
         drop(table);
-        // Notify only of real changes. Repetitions, new figures and expiries reach readers when
-        // their watch times out.
+        // Wake readers only if a status or the set of failing flows has changed. Repeated reports,
+        // new traffic figures and expiries reach readers when their watch times out.
         if has_changed {
             self.changed.notify_one();
         }

@@ -145,15 +145,15 @@ impl Replica {
             self.metrics().measure(name, elapsed);
         }
         match reply.map_err(|error| self.defer_to_successor(error.into()))?.into_result() {
-            // Report a freeze as `Unavailable`. Unlike other rejections it ends, so imports and
-            // anti-entropy must retry.
+            // Report a rollback's freeze as `Unavailable`, so that imports and anti-entropy retry.
+            // Unlike other rejections, a freeze is temporary.
             Err(error @ ApplyError::Frozen) => Err(RpcError::Unavailable(error.to_string())),
             result => Ok(result?),
         }
     }
 
-    /// Reports a failed disk as an election if another server takes over, so that the write is held
-    /// and retried.
+    /// Turns `Unavailable` into `NoLeader` if this server's disk has failed and another server
+    /// takes over, so that the write is held and retried there.
     fn defer_to_successor(&self, error: RpcError) -> RpcError {
         match error {
             RpcError::Unavailable(_) if self.consensus().is_handing_over() => RpcError::NoLeader,

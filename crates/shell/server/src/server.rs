@@ -344,7 +344,8 @@ impl Server {
         Box::pin(async move {
             self.standby().shutdown().await;
             self.tasks.shutdown().await;
-            // After a rollback, a final snapshot would go into Consul's directory.
+            // Skip Raft's shutdown after a rollback, because its final snapshot would go into the
+            // directory that now belongs to Consul.
             if !self.replica.gate().is_retired() {
                 self.replica.consensus().shutdown().await;
             }

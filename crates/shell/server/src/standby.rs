@@ -78,7 +78,8 @@ struct Facts {
     layout: Layout,
     invited: Vec<u64>,
     import_index: Option<u64>,
-    /// Number of servers that the last decoded snapshot needs, which saves decoding it in vain.
+    /// Number of servers that the last decoded import file needs. While fewer servers respond, the
+    /// file is not decoded again.
     import_minimum: usize,
     reported_leader: Option<String>,
     readiness: Readiness,
@@ -260,8 +261,8 @@ impl Shared {
 
     fn report(&self) -> ServerReport {
         let (options, store) = (self.replica.options(), self.replica.store());
-        // Read `invited` before the identity, so that an attempt that has ended is not reported
-        // with an outdated `has_log`.
+        // Read `invited` before the identity. Otherwise an attempt to form the cluster could end in
+        // between, and be reported as ended but with an outdated `has_log`.
         let invited = self.facts.lock().invited.clone();
         let (identity, phase) = (self.replica.consensus().identity(), self.phase());
         let former_servers = state::migration::former_servers(&store);
@@ -312,7 +313,8 @@ impl Shared {
         Ok(ServerReport { address, ..report })
     }
 
-    /// Fails with [`RpcError::Unavailable`] if there is no response.
+    /// Calls `method` on another server, which need not be admitted. Fails with
+    /// [`RpcError::Unavailable`] if there is no response.
     async fn call<T: DeserializeOwned>(
         &self,
         address: SocketAddr,

@@ -69,7 +69,8 @@ struct LoadReport {
 }
 
 impl TlsFileError {
-    /// Returns `true` if the file may be usable on the agent's machine, or by the agent's user.
+    /// Returns `true` if the file is unreadable or empty here. It may still be usable on the
+    /// agent's machine, or by the agent's user.
     pub const fn is_unavailable(&self) -> bool {
         matches!(self.cause, Cause::Unreadable(_) | Cause::Empty)
     }
@@ -109,8 +110,8 @@ impl TlsFiles {
     }
 }
 
-/// Rejects a certificate with which a server could never reach a quorum. Other agents get a
-/// warning, because they work as long as no agent verifies them.
+/// Rejects an RPC certificate of an obsolete X.509 version if it would keep a server from reaching
+/// a quorum. Other agents only get a warning, because they work as long as no agent verifies them.
 fn check_rpc_version(
     agent: &AgentConfig,
     loaded: &ListenerSettings,

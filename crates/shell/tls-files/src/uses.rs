@@ -91,8 +91,8 @@ impl CertificateUses {
             let is_for_rpc = is_mutual || it.file.key.starts_with("tls.internal_rpc");
             is_for_rpc && tls.verify_outgoing && !startup.tls.auto_encrypt.tls
         });
-        // Check no CA or name for the listeners, because those that API clients verify are unknown.
-        // `ca_file` only verifies the clients.
+        // Check neither the CA nor the name of the HTTPS and gRPC certificates, because the CAs and
+        // names that API clients expect are unknown. `ca_file` only verifies the clients.
         let listener = || Requirements { server_auth: true, ..Requirements::default() };
         let https = startup.ports.https.and_then(|_| of(&tls.https, &files.https, listener()));
         let grpc = startup.ports.grpc_tls.and_then(|_| of(&tls.grpc, &files.grpc, listener()));
@@ -111,11 +111,12 @@ impl CertificateUses {
         problems
     }
 
-    /// Checks that `next` may replace these certificates.
+    /// Checks that a reload may replace these certificates with `next`.
     ///
     /// # Errors
-    /// Fails on a kind of problem that the same use does not have already. An agent that runs with
-    /// a problem can therefore reload its other settings, and renew that certificate.
+    /// Fails if a certificate of `next` has a kind of problem that the one it replaces does not
+    /// have. An agent that already runs with a problem can therefore still reload its other
+    /// settings, and renew that certificate.
     pub fn check_reload(&self, next: &Self, now: Timestamp) -> Result<(), Box<CertificateProblem>> {
         for (old, new) in self.uses.iter().zip(&next.uses) {
             let known = self.check(old.as_ref(), now);

@@ -21,7 +21,7 @@ const MAX_TTL: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// The `agent_ca` section, if it is enabled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AgentCaConfig {
-    /// The directory of the files that the agent replaces.
+    /// The directory of the CA and certificate files, which the agent replaces when it renews them.
     pub directory: PathBuf,
     pub cert_ttl: Duration,
     pub ca_ttl: Duration,

@@ -31,7 +31,8 @@ const JWT_FIELDS: [(&str, &str); 13] = [
     ("oidc_discovery_url", "OIDCDiscoveryURL"),
 ];
 
-/// The `auto_config` section. Its SANs are part of [`super::AutoEncrypt`].
+/// The `auto_config` section, except for `dns_sans` and `ip_sans`, which are read into
+/// [`super::AutoEncrypt`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AutoConfig {
     /// Set on a client agent with `auto_config.enabled`.
@@ -52,7 +53,8 @@ pub struct AutoConfigClient {
 }
 
 impl AutoConfig {
-    /// Reads the settings, whose address templates must be resolved.
+    /// Reads the section. The caller must already have resolved the address templates in
+    /// `settings`.
     pub(super) fn build(settings: &Settings, tls: &TlsConfig) -> Result<Self, ConfigError> {
         let client =
             is_enabled(settings, "auto_config.enabled").then(|| read_client(settings, tls));
@@ -65,7 +67,8 @@ impl AutoConfig {
     }
 }
 
-/// Warns if no assertion restricts the node whose credentials an intro token obtains.
+/// Warns if no claim assertion mentions `${node}`, because an intro token then obtains the
+/// credentials of any node.
 pub(super) fn unbound_token_warning(settings: &Settings) -> Option<Warning> {
     let assertions = settings.strings(&format!("{RULES_PREFIX}claim_assertions"));
     let is_bound = assertions.iter().any(|it| it.replace(' ', "").contains("${node}"));
@@ -114,7 +117,8 @@ fn read_rules(settings: &Settings, tls: &TlsConfig) -> Result<IntroTokenRules, S
         tls.internal_rpc.identity.is_some(),
         "authorization.enabled requires TLS; set tls.internal_rpc.cert_file and key_file",
     )?;
-    // Ignoring a misspelled rule would admit more tokens than the operator intends.
+    // Reject unknown keys under `authorization.static`. Ignoring a misspelled rule would admit more
+    // intro tokens than the operator intends.
     let mut unknown = settings.iter().filter(|it| it.key.path.ends_with('*'));
     if let Some(name) = unknown.find_map(|it| it.path.strip_prefix(RULES_PREFIX)) {
         return Err(format!("authorization.static.{name} is not a setting; check its spelling"));

@@ -9,7 +9,8 @@ use crate::settings::Settings;
 /// The `auto_encrypt` section.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AutoEncrypt {
-    /// Requests a certificate from the servers, also for `auto_config`. Never set on a server.
+    /// `auto_encrypt.tls` or `auto_config.enabled`: the agent requests its certificate from the
+    /// servers. Never set on a server.
     pub tls: bool,
     /// Issues certificates to client agents. Never set on a client agent.
     pub allow_tls: bool,

@@ -29,8 +29,8 @@ impl BackupConfig {
                 choices: "at least 1",
             });
         };
-        // A schedule without a directory would silently save nothing. An empty directory is
-        // deliberate: it overrides an earlier file.
+        // Reject a schedule without `backup.directory`, because it would silently save nothing. An
+        // explicitly empty directory is accepted: it disables the backups of an earlier file.
         let has_schedule =
             settings.is_explicit("backup.interval") || settings.is_explicit("backup.retain");
         if has_schedule && !settings.is_explicit("backup.directory") {

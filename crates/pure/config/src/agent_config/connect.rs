@@ -158,7 +158,8 @@ fn collect_ca_config(settings: &Settings, uses_vault: bool) -> Value {
     ];
     let value = |name| Some(settings.get(&format!("connect.ca_config.{name}"))?.value.clone());
     let names = NAMES.into_iter().chain(VAULT_KEYS.into_iter().filter(|_| uses_vault));
-    // Default limits are not stored, because Consul does not show them in the CA configuration.
+    // Include the signing rate limits only if the operator set them, because Consul does not show
+    // their defaults in the CA configuration.
     let limits = ["csr_max_per_second", "csr_max_concurrent"].into_iter();
     let names = names
         .chain(limits.filter(|name| settings.is_explicit(&format!("connect.ca_config.{name}"))));

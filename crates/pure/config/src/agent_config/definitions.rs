@@ -64,7 +64,8 @@ pub struct CheckSettings {
     pub enable_local_scripts: bool,
     /// `enable_agent_tls_for_checks`: checks use the agent's CA and certificate.
     pub uses_agent_tls: bool,
-    /// `server_name`: a name that such checks accept besides their host name.
+    /// `server_name`: a name that a check accepts in its target's certificate, besides the target's
+    /// host name. It applies only with `uses_agent_tls`.
     pub server_name: Option<String>,
     /// `discard_check_output`.
     pub discards_output: bool,

@@ -21,7 +21,7 @@ impl JoinTarget {
         if Discovery::is_discovery(value) {
             return Ok(vec![Self::Discovery(Discovery::parse(value)?)]);
         }
-        // A template may expand to several addresses.
+        // Split the value, because an address template may have expanded to several addresses.
         Ok(value.split_whitespace().map(|it| Self::Address(it.into())).collect())
     }
 }
@@ -41,7 +41,7 @@ pub struct JoinConfig {
 }
 
 impl JoinConfig {
-    /// Reads the settings, whose address templates must be resolved.
+    /// Reads the settings. The caller must already have resolved their address templates.
     pub(super) fn build(
         settings: &Settings,
         warnings: &mut Vec<Warning>,

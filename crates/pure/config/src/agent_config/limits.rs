@@ -12,7 +12,7 @@ const MAX_VALUE_SIZE: u64 = 32 << 20;
 
 /// Default limit for a request's headers. A filter expression alone can be 64 KiB.
 const DEFAULT_HEADER_BYTES: u32 = 128 << 10;
-/// The smallest read buffer that hyper accepts.
+/// Minimum of `http_config.max_header_bytes`, because hyper accepts no smaller read buffer.
 const MIN_HEADER_BYTES: i64 = 8 << 10;
 const MAX_HEADER_BYTES: i64 = 16 << 20;
 

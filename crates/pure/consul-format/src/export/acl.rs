@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{encode, go};
 
-/// The rules of a policy in this datacenter, as each program applies them.
+/// The rules of a policy in this datacenter, as Proconsul applies them and as Consul would.
 #[derive(Default)]
 struct Effect {
     here: Rules,
@@ -30,7 +30,7 @@ struct Effect {
 struct Exported<'s> {
     effects: BTreeMap<String, Effect>,
     roles: BTreeMap<String, &'s Role>,
-    /// Policies that replace the templates that the target lacks.
+    /// Policies that replace the policy templates that the target Consul release lacks.
     templates: BTreeMap<Str, Policy>,
 }
 
@@ -144,7 +144,8 @@ impl Effect {
 }
 
 impl Exported<'_> {
-    /// Compares a combination of grants, since one policy can restrict another.
+    /// Fails the export if the grants in `all` together allow more in Consul than here. Checking
+    /// each policy alone is not enough, because one policy can restrict another.
     fn compare(&self, writer: &mut Writer<'_>, all: &[&Grants], name: &str) {
         let links = all.iter().flat_map(|grants| &grants.policies);
         let effects: Vec<&Effect> =
@@ -165,8 +166,8 @@ impl Exported<'_> {
         Effect { here, in_consul }.refuse_if_wider(writer, name);
     }
 
-    /// Replaces the templates that the target lacks by policies with the same rules. Dropping one
-    /// could grant access, because its read rules override a default policy of allow.
+    /// Replaces each policy template that the target release lacks by a policy with the same rules.
+    /// Dropping it could grant access, because its read rules override a default policy of allow.
     fn replace_templates(&mut self, writer: &mut Writer<'_>, grants: &mut Grants) {
         let is_known = |template: &TemplatedPolicy| {
             writer.version.has(template_since(&template.template_name))

@@ -95,7 +95,8 @@ fn unverified_gateways(writer: &Writer<'_>) -> BTreeSet<(String, String)> {
     .collect()
 }
 
-/// Adds the index records of a peer's tables, and returns the prefix of their keys.
+/// Notes which index records the catalog tables of `peer` need, and returns the prefix of those
+/// records' keys. An empty `peer` stands for the local catalog.
 fn index_prefix(writer: &mut Writer<'_>, peer: &str) -> String {
     let prefix = format!("peer.{}:", if peer.is_empty() { "~" } else { peer });
     let tables = ["nodes", "services", "checks", "service_last_extinction", "node_last_extinction"];
@@ -127,7 +128,7 @@ fn registration(writer: &mut Writer<'_>, node: &Node, peer: &str, has_valid_id: 
 fn encode_service(writer: &mut Writer<'_>, original: &NodeService, peer: &str) -> GoValue {
     let mut service = NodeService { peer_name: PeerName::from(peer), ..original.clone() };
     let name = named("service", &service.service);
-    // Consul validates the metadata while it restores.
+    // Drop the metadata that Consul would reject, because it validates metadata during a restore.
     if validate_meta(&service.meta).is_err() {
         service.meta.retain(|key, value| {
             validate_meta(&BTreeMap::from([(key.clone(), value.clone())])).is_ok()
@@ -179,7 +180,8 @@ pub(super) fn write_kv(writer: &mut Writer<'_>) {
             writer.record(kinds::KEY, &encode::kv_entry(entry));
         }
     }
-    // A key and a prefix can have the same text, for which Consul holds one tombstone.
+    // A deleted key and a deleted prefix can have the same text. Consul holds one tombstone for
+    // both, so write the newer index.
     let mut tombstones: BTreeMap<String, u64> = BTreeMap::new();
     for (key, index) in writer.tables.kv.tombstones() {
         if let [partition, namespace, key] = &key.parts()[..]

@@ -1,4 +1,5 @@
-//! Exports config entries, without the kinds, fields and references that the target lacks.
+//! Exports config entries, without the kinds, fields and references that the target Consul release
+//! lacks.
 
 use std::sync::Arc;
 
@@ -14,13 +15,14 @@ use super::{
 };
 use crate::{encode, go, go_value::GoValue};
 
-/// A field that Consul 1.14.0 lacks: its kinds, the end of its path, and its first releases.
+/// A config entry field that Consul 1.14.0 lacks: the entry kinds that have the field, the end of
+/// its path, and the releases that introduced it.
 type NewerField = (&'static [&'static str], &'static str, Since);
 
 const DEFAULTS: &[&str] = &["service-defaults", "proxy-defaults"];
 const HEALTH_CHECKED: &[&str] = &["service-defaults", "ingress-gateway"];
 
-/// Fields whose omission admits no additional request.
+/// Fields that may be omitted for a release that lacks them, because that admits no more requests.
 const OPTIONAL_FIELDS: &[NewerField] = &[
     (DEFAULTS, "AccessLogs", &[(15, 0)]),
     (DEFAULTS, "MutualTLSMode", &[(16, 0)]),
@@ -42,7 +44,8 @@ const OPTIONAL_FIELDS: &[NewerField] = &[
     (&["terminating-gateway"], "DisableAutoHostRewrite", &[(18, 2)]),
 ];
 
-/// Fields that restrict requests, or the scope of other settings.
+/// Fields that restrict requests, or the scope of other settings. The export fails if one is set
+/// and the target release lacks it.
 const PROTECTIVE_FIELDS: &[NewerField] = &[
     (DEFAULTS, "EnvoyExtensions", &[(15, 0)]),
     (DEFAULTS, "EnvoyExtensions.ConsulVersion", &[(16, 0)]),
@@ -58,8 +61,10 @@ const PROTECTIVE_FIELDS: &[NewerField] = &[
     (&["service-router"], "CaseInsensitive", &[(17, 3)]),
 ];
 
-/// References without which a listener would serve plain text, or requests would reach a service
-/// from which they are now routed away.
+/// References that fail the export if Consul cannot express them.
+///
+/// Without them, a listener would serve plain text, or requests would reach a service from which
+/// they are now routed away.
 const PROTECTIVE_REFERENCES: [&str; 5] =
     ["Listeners.TLS.Certificates", "Redirect", "Routes.Destination", "Rules.Services", "Splits"];
 
@@ -152,7 +157,7 @@ fn convert(writer: &mut Writer<'_>, entry: &ConfigEntry, groups: &CachedEntries)
     Some(json)
 }
 
-/// Removes from one entry what the target cannot hold.
+/// Removes from one config entry the fields and references that the target release cannot hold.
 struct Pruner<'w, 's> {
     writer: &'w mut Writer<'s>,
     kind: &'static str,
@@ -216,7 +221,8 @@ impl Pruner<'_, '_> {
         })
     }
 
-    /// Refuses extensions that the target would skip, or direct at the wrong service.
+    /// Fails the export for an Envoy extension that the target release would skip as unknown, or
+    /// would apply to the wrong service because it ignores the tenancy in the arguments.
     fn check_extensions(&mut self, entry: &Json) {
         for extension in entry["EnvoyExtensions"].as_array().into_iter().flatten() {
             let name = extension["Name"].as_str().unwrap_or_default();

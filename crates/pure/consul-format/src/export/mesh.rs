@@ -86,7 +86,8 @@ pub(super) fn write_peerings(writer: &mut Writer<'_>) {
         }
         let mut peering = row.peering.clone();
         peering.stream_status = StreamStatus::default();
-        // Consul stores the role, and derives the live state from its stream.
+        // For a live peering, Consul stores only the initial state of a dialer or an acceptor, and
+        // derives the current state from the stream.
         match peering.state {
             PeeringState::Deleting => {
                 peering.deleted_at = peering.deleted_at.or(Some(Timestamp(1)))
@@ -161,7 +162,8 @@ pub(super) fn write_virtual_addresses(writer: &mut Writer<'_>) {
     let free = writer.tables.free_virtual_addresses.entries();
     let free =
         free.filter_map(|(key, ())| Some((key.parts().first()?.parse::<u32>().ok()?, false)));
-    // Without the counter, Consul would assign the addresses above a second time.
+    // Write the allocation counter too. Without it, Consul would assign the exported virtual IPs a
+    // second time.
     let counter = writer.tables.last_virtual_address.rows().map(|last| (*last, true));
     for (number, is_counter) in free.chain(counter) {
         writer.record(

@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-/// A Consul release, 1.14 or later. Without a patch number, it is the first of its series.
+/// A Consul release, 1.14 or later. A version without a patch number, such as 1.16, means 1.16.0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ConsulVersion(u16, u16, u16);
 
@@ -19,7 +19,8 @@ impl ConsulVersion {
         Self(major, minor, patch)
     }
 
-    /// Parses a release number of any age, ignoring a suffix such as `-dev` or `:REVISION`.
+    /// Parses a release number, also one before 1.14. A suffix such as `-dev` or `:REVISION` is
+    /// ignored.
     pub fn parse_any(text: &str) -> Option<Self> {
         let text = text.strip_prefix('v').unwrap_or(text);
         let numbers = text.split(|c: char| c != '.' && !c.is_ascii_digit()).next()?;

@@ -1,4 +1,4 @@
-//! Collects the records of a `state.bin`, and the notes about what it lacks.
+//! Collects the records of a `state.bin`, and the notes about the data that it leaves out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use state::{Store, consul_snapshot::kinds, table_view::Tables};
 use super::version::{ConsulVersion, Since};
 use crate::{go, go_value::GoValue};
 
-/// Consul's tables whose index a blocking query reports.
+/// Consul's tables that get an index record, because blocking queries report their index.
 const INDEXED_TABLES: [&str; 22] = [
     "acl-auth-methods",
     "acl-binding-rules",
@@ -166,7 +166,7 @@ pub(super) fn named(kind: &str, name: &str) -> String {
     format!("the {kind} \"{}\"", sanitize_name(name))
 }
 
-/// Makes a note fit for an HTTP header.
+/// Replaces all but printable ASCII with `?`, so that a note can be sent in an HTTP header.
 fn ascii(text: &str) -> String {
     text.replace(|c: char| !matches!(c, ' '..='~'), "?")
 }

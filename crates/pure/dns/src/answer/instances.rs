@@ -28,8 +28,10 @@ impl<'r> Instance<'r> {
 }
 
 impl Answerer<'_> {
-    /// Builds at most `max_records` records for `instances`, preserving their order. The first
-    /// record that cannot fit is the last one built, so that truncation notices the omission.
+    /// Builds at most `max_records` records for `instances`, preserving their order.
+    ///
+    /// Building stops after the first record that cannot fit in the response. That record is
+    /// included, so that the truncation step sees that the response is incomplete.
     pub(super) fn instance_records<'r>(
         &self,
         question: &Question<'_>,
@@ -140,7 +142,8 @@ impl Answerer<'_> {
         let is_imported = !scope.is_local();
         let mut endpoint =
             address::instance_endpoint(self.zone, row, is_imported, question.kind, question.name)?;
-        // A tagged address translates only the default port.
+        // Use a named port's own number unless it is the default port. The endpoint already has the
+        // default port, which a tagged address may have replaced.
         if let Some(named) = port.and_then(|name| row.service.port_named(name))
             && !named.default
         {

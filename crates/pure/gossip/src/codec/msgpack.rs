@@ -219,8 +219,8 @@ impl Writer {
         self
     }
 
-    /// Writes a length. One below `limit` is encoded in the marker `short`. A larger one follows
-    /// the marker `long` in 16 bits, or `long + 1` in 32 bits.
+    /// Writes the length `len`. If it is below `limit`, it is encoded in the marker `short`.
+    /// Otherwise it follows the marker `long` in 16 bits, or `long + 1` in 32 bits.
     fn length(self, len: usize, limit: usize, short: u8, long: u8) -> Self {
         match u16::try_from(len) {
             Ok(_) if len < limit => self.append(&[short | len as u8]),

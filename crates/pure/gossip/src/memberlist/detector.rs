@@ -160,8 +160,8 @@ impl Memberlist {
         if alive.name == self.local.name {
             if alive.incarnation >= self.local.incarnation && alive != self.local && !self.has_left
             {
-                // This member sent the announcement before a restart. Supersede it with a higher
-                // incarnation.
+                // The announcement is about this member, and dates from before its restart.
+                // Supersede it with a higher incarnation.
                 self.local.incarnation = alive.incarnation.saturating_add(1);
                 self.announce(now);
             }
@@ -270,8 +270,8 @@ impl Memberlist {
         if let Some(probe) = self.probes.current.take_if(|probe| probe.ping.sequence == sequence) {
             self.probes.improve_health();
 
-            // After an escalation the ack may have been relayed, which distorts the round-trip
-            // time.
+            // Measure the round-trip time only if no indirect probes were requested. Otherwise
+            // another member may have relayed the ack, which takes longer.
             if probe.escalate_at.is_some() {
                 let time = now.saturating_sub(probe.sent);
                 self.events.push_back(Event::RoundTrip { name: probe.target.name, time, payload });

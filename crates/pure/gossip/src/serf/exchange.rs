@@ -24,9 +24,11 @@ pub enum Admission {
     /// The request was merged. This is the response.
     Accepted(PushPull),
     Rejected(Rejection),
-    /// The caller must send `ping` to `holder` over TCP. If it is acknowledged, the caller rejects
-    /// the join with `rejection`. If not, it repeats the request with `holder` listed as
-    /// unreachable.
+    /// The joiner's node ID belongs to `holder`, which may be gone, so the caller must send it
+    /// `ping` over TCP.
+    ///
+    /// If the ping is acknowledged, the caller rejects the join with `rejection`. If not, the
+    /// caller repeats the request with `holder` listed as unreachable.
     Verify {
         holder: Holder,
         ping: Ping,
@@ -69,8 +71,9 @@ impl Pool {
             Err(rejection) => return Admission::Rejected(rejection),
         };
 
-        // A conflict with an accusation may be the same agent after a restart at a new address. It
-        // is resolved if the old address is unreachable. Any other conflict rejects the join.
+        // If a conflict comes with an accusation, the joiner may be the holder of the node ID
+        // itself, restarted at a new address. Admit the joiner once the holder's address is known
+        // to be unreachable. Any other conflict rejects the join.
         for conflict in found {
             match conflict {
                 (Rejection::IdInUse { holder, .. }, Some(accusation))
@@ -179,8 +182,8 @@ impl Pool {
             } else {
                 (IntentKind::Join, time)
             };
-            // Intents about unknown members are not buffered: the member list of this exchange has
-            // been merged, so they concern members that are gone.
+            // Skip intents about unknown members instead of buffering them. The member list of this
+            // exchange is already merged, so a member that is still unknown is gone.
             if self.roster.is_newer(name, time) {
                 self.apply_intent(&Intent { kind, time, name: name.into() }, now);
             }
@@ -191,7 +194,8 @@ impl Pool {
     }
 }
 
-/// A rejection, and the accusation to apply instead if the holder turns out to be unreachable.
+/// The reason to reject a join, and the accusation to apply instead if the member that holds the
+/// joiner's node ID turns out to be unreachable.
 type Conflict = (Rejection, Option<Accusation>);
 
 fn check_datacenters(pool: &Pool, remote: &PushPull) -> Result<(), Rejection> {
@@ -208,7 +212,8 @@ fn conflicts(pool: &Pool, remote: &PushPull) -> Result<Vec<Conflict>, Rejection>
         return Ok(Vec::new());
     }
 
-    // Consul does not name the sender, which is then known only if it lists no other node.
+    // Find the joining member. Consul does not name the sender of a request, so a Consul sender can
+    // be identified only if it lists no node besides itself.
     let sender = match (&remote.sender, &remote.nodes[..]) {
         (Some(name), nodes) => nodes.iter().find(|(alive, _)| alive.name == *name),
         (None, [only]) => Some(only),

@@ -245,15 +245,19 @@ impl Pool {
         Ok(())
     }
 
-    /// Returns a ping for another member that counts as alive, and its address.
+    /// Returns the address of the member `name` and a ping to send there, or `None` unless it is
+    /// another member that counts as alive.
     pub fn ping_for(&mut self, name: &str) -> Option<(SocketAddr, Ping)> {
         let member = self.roster.get(name)?;
         (member.status == MemberStatus::Alive && member.name != self.config.name)
             .then(|| (member.address, self.memberlist.new_ping(name.into())))
     }
 
-    /// Like [`Self::force_leave`], for a member that has ignored [`Self::ping_for`]. It counts as
-    /// leaving until its failure is detected, so it can still refute the leave.
+    /// Like [`Self::force_leave`], for a member that has not acknowledged the ping from
+    /// [`Self::ping_for`].
+    ///
+    /// The member counts as leaving until its failure is detected, so it can still refute the
+    /// leave.
     pub fn force_leave_unresponsive(&mut self, name: &str, prune: bool, now: Duration) {
         let kind = if prune { IntentKind::Prune } else { IntentKind::Leave };
         self.broadcast_intent(kind, name.into(), now);
@@ -365,8 +369,9 @@ impl Pool {
             if node.is_some_and(|node| alive.incarnation < node.alive.incarnation) {
                 return;
             }
-            // Another member may change its address if it keeps its node ID. The local member never
-            // refutes such a move, because two copies of one agent would refute each other forever.
+            // Another member may change its address if it keeps its node ID. Anything else is
+            // reported as a name conflict. An announcement of this member at another address is
+            // never refuted, because two copies of one agent would refute each other forever.
             if !is_same_node || is_local {
                 let notice = Notice::NameConflict { name: alive.name, known, other: alive.address };
                 self.outputs.push_back(Output::Notice(notice));

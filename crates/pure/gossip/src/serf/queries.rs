@@ -157,7 +157,8 @@ impl Pool {
         }
         if *incoming.name == *CONFLICT_QUERY {
             let name = str::from_utf8(incoming.payload.expose()).unwrap_or_default();
-            // The members that claim the name do not vote.
+            // Vote with the address under which this member knows the disputed name. A member that
+            // has that name itself is a party to the conflict, and does not vote.
             if *name != *self.config.name {
                 let holder = encode_holder(self.roster.get(name).map(|member| &**member));
                 let _ = self.send_response(&incoming, Some(holder));
@@ -195,7 +196,8 @@ impl Pool {
     pub(super) fn start_name_vote(&mut self, now: Duration) {
         if self.config.resolve_name_conflicts && self.queries.name_vote.is_none() {
             let name = self.config.name.as_bytes().to_vec();
-            // If the query cannot start, the next conflicting announcement tries again.
+            // Ignore a failure to start the query, because the next conflicting announcement starts
+            // the vote again.
             self.queries.name_vote = self.query(CONFLICT_QUERY, name, <_>::default(), now).ok();
         }
     }

@@ -75,7 +75,9 @@ impl BoundGateways {
             let mut attached: Vec<_> =
                 routes.iter().filter(|route| route.listeners.contains(&listener)).collect();
             let has_conflict = listener.protocol == Protocol::Tcp && attached.len() > 1;
-            // If only a route with a JWT were omitted, a broader route would get its requests.
+            // Give the listener no routes if it has several TCP routes, or needs a protection that
+            // the agent cannot apply. Omitting only a route that requires a JWT would let a broader
+            // route serve its requests without one.
             if has_conflict
                 || attached.iter().copied().any(requires_jwt)
                 || !self.can_protect(reader, gateway, listener)

@@ -11,12 +11,14 @@ use state::consul_snapshot::rows::USER_MAP_FIELDS;
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Capabilities {
-    /// `true` if an Envoy extension with `Required` is applied, or else fails the proxy.
+    /// `true` if the agent honours `Required` on an Envoy extension: it either applies the
+    /// extension or fails the proxy.
     required_extensions: bool,
     ext_authz: bool,
     pub(super) jwt: bool,
     pub(super) certificate_files: bool,
-    /// `Contains` and `IgnoreCase` in the header conditions of intentions.
+    /// `true` if the agent understands `Contains` and `IgnoreCase` in the header conditions of
+    /// intentions.
     pub(super) loose_headers: bool,
 }
 
@@ -29,7 +31,8 @@ impl Capabilities {
         Self {
             required_extensions: is_at_least([1, 15, 0]),
             ext_authz: is_at_least([1, 16, 0]),
-            // 1.16.0 accepts a JWT regardless of the caller's identity.
+            // Consul 1.16.0 does not count, because it accepts a JWT regardless of the caller's
+            // identity.
             jwt: is_at_least([1, 16, 1]),
             certificate_files: is_at_least([1, 19, 0]),
             loose_headers: is_at_least([1, 20, 1]),

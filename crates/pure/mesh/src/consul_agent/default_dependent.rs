@@ -19,7 +19,8 @@ use state::{
 use super::{Capabilities, EnforcedIntentions, Enforcer, intentions::BELOW_WILDCARDS};
 use crate::{authorize::DefaultPolicy, inbound::rules_for, rule::Rule};
 
-/// Query for the description of each such intention, with the nodes whose proxies must enforce it.
+/// Query for the intentions that Consul's agent enforces only if it denies by default. The result
+/// maps the description of each to the nodes whose proxies must enforce it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DefaultDependentRules {
     /// Consul's client agents, by node name in lowercase.

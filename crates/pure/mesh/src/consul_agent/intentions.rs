@@ -16,7 +16,7 @@ use state::Reader;
 use super::capabilities::Capabilities;
 use crate::{authorize::DefaultPolicy, callers::InboundPolicy, plan::Protocol, rule::Rule};
 
-/// A precedence that no stored intention has.
+/// A precedence that is lower than that of any stored intention, including wildcards.
 pub(super) const BELOW_WILDCARDS: u8 = 0;
 
 /// The part of Consul's agent that evaluates the intentions.
@@ -67,8 +67,9 @@ impl EnforcedIntentions {
             }
             self.restrict(&mut rule, verifies_jwt);
 
-            // In Envoy, the agent lets a rule take effect although a wildcard or another spelling
-            // of its source precedes it, so such a rule gets the verdict of the earlier one.
+            // When it configures Envoy, Consul's agent lets a rule take effect although a wildcard
+            // or another spelling of its source precedes it. Copy the earlier rule's verdict into
+            // this rule, so that the outcome is the same whichever applies.
             let key = |name| (rule.source.peer.clone(), name);
             let own = *first.entry(key(rule.source.name.folded())).or_insert(rules.len());
             let deciding = first.get(&key("*".into())).map_or(own, |wildcard| own.min(*wildcard));
@@ -125,7 +126,8 @@ impl EnforcedIntentions {
             rule.source.action = Some(Action::Deny);
             rule.source.permissions.clear();
         }
-        // The agent would deny only the callers that do present the JWT.
+        // Drop the JWT requirement of a rule that denies. Otherwise Consul's agent would deny only
+        // the callers that present the JWT.
         if rule.source.action == Some(Action::Deny) {
             rule.jwt = None;
         }
@@ -133,7 +135,8 @@ impl EnforcedIntentions {
             && self.enforcer != Enforcer::Authorize
             && self.states_denial(&rule.source.peer)
         {
-            // Without conditions, the permission matches every remaining request.
+            // Append a permission that denies the requests that no earlier one matches. It has no
+            // conditions, so it matches all of them.
             let http = Some(HttpPermission::default());
             let action = Some(Action::Deny);
             rule.source.permissions.push(IntentionPermission { action, http, jwt: None });
@@ -141,9 +144,12 @@ impl EnforcedIntentions {
     }
 }
 
-/// Ranks the rules that require a JWT below a wildcard that denies. An agent that denies by default
-/// discards the wildcard and verifies the JWT. One that allows by default ignores the requirement,
-/// but no longer exempts the source from the wildcard.
+/// Ranks the rules that require a JWT below a wildcard that denies, so that they fail closed
+/// whatever the default policy of Consul's agent is.
+///
+/// An agent that denies by default discards the wildcard and verifies the JWT. An agent that allows
+/// by default ignores the JWT requirement, but applies the higher-ranking wildcard and denies the
+/// source.
 fn rank_jwt_rules_last(rules: &mut [Rule]) {
     let mut wildcards = BTreeMap::new();
     for Rule { source, .. } in rules.iter().filter(|rule| rule.source.name.is_wildcard()) {

@@ -105,8 +105,8 @@ impl MeshServices {
     }
 }
 
-/// Query for the trust bundles of peers. As in a plan, no peer's roots are valid for the trust
-/// domain of another cluster.
+/// Query for the trust bundles of peers. As in a plan, the result never makes one peer's roots
+/// valid for the trust domain of another cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TrustBundles {
     /// The bundle that verifies upstreams in a peer.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 /// A location of tokens. The derived order is the one in which Envoy collects them.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Location {
-    /// The name is in lowercase.
+    /// A request header, whose `name` is in lowercase.
     Header {
         name: Str,
         prefix: Str,

@@ -23,14 +23,14 @@ const MAX_PATH_SEGMENTS: usize = 16;
 #[serde(rename_all = "PascalCase")]
 pub struct Provider {
     pub name: Str,
-    /// Never empty.
+    /// The required value of a token's `iss` claim. Never empty.
     pub issuer: Str,
     /// If empty, the audience is not checked.
     pub audiences: Vec<Str>,
     pub keys: Keys,
-    /// Sorted, and never empty.
+    /// The parts of a request that are searched for tokens. Sorted, and never empty.
     pub locations: Vec<Location>,
-    /// Leaves a verified token in the request.
+    /// `true` if a verified token stays in the request that is forwarded to the application.
     pub forwards_token: bool,
     /// The header that gives the application the verified payload, in lowercase.
     pub payload_header: Option<Str>,
@@ -74,7 +74,8 @@ pub fn providers(
             let provider = entry.and_then(Provider::new);
             let provider = provider
                 .map_err(|reason| format!("JWT provider {name:?} is unusable: {reason}"))?;
-            // Claims are looked up by the requirement's spelling of the name.
+            // Name the provider as the requirement spells it, because the verified claims are later
+            // looked up by that spelling.
             providers.push(Provider { name: name.clone(), ..provider });
         }
     }
@@ -85,12 +86,14 @@ impl Provider {
     /// # Errors
     /// Returns the reason that proxies cannot apply the entry, with the fix.
     pub fn new(entry: &JwtIssuer) -> Result<Self, String> {
-        // Consul compares `iss` even with an empty `Issuer`, and so accepts no real token.
+        // Reject an empty `Issuer`. Consul compares a token's `iss` claim even with an empty one,
+        // so the provider would accept no real token there either.
         if entry.issuer.is_empty() {
             return Err("it has no Issuer; set it to the iss claim of the tokens".into());
         }
         let forwarding = entry.forwarding.as_ref();
-        // Envoy has one flag for all locations, which Consul takes from the last header.
+        // Envoy has a single setting for forwarding tokens, whatever their location. Like Consul,
+        // take it from the last header location.
         let last_header = entry.locations.iter().rev().find_map(|it| it.header.as_ref());
         Ok(Self {
             name: entry.name.clone(),

@@ -17,7 +17,8 @@ const DEFAULT_BACKOFF: Duration = Duration::from_secs(1);
 /// Minimum of the configurable durations, because Envoy rejects shorter ones.
 const MIN_DURATION: Duration = Duration::from_millis(1);
 const MAX_DURATION: Duration = Duration::from_secs(365 * 24 * 3600);
-/// Maximum number of retries of one fetch, for which requests wait.
+/// Maximum number of retries of one fetch of the keys. It is limited because requests wait until
+/// the fetch ends.
 const MAX_RETRIES: u32 = 10;
 const MAX_HOST_BYTES: usize = 255;
 
@@ -110,7 +111,8 @@ impl Roots {
         if !ca.environment_variable.is_empty() {
             return Ok(Self::Variable(ca.environment_variable.clone()));
         }
-        // At most one of the two inline forms is set.
+        // At most one of the two inline forms is set, so their concatenation is the configured
+        // text.
         let bytes = STANDARD.decode(&*ca.inline_bytes).unwrap_or_default();
         let pem = format!("{}{}", ca.inline_string, String::from_utf8_lossy(&bytes));
         if !pem.contains("-----BEGIN CERTIFICATE-----") {

@@ -36,7 +36,8 @@ pub(super) fn validate(exports: &[QualifiedName], callers: &[QualifiedName]) -> 
         if service.name.is_consul() || service.name.ends_with(SIDECAR_SUFFIX) {
             return Err(format!("{service} cannot be exported; name an application's service"));
         }
-        // An intention for `*` would be exempt from the JWT requirement of every single service.
+        // Reject callers for `*`. An intention with that destination would let them call any
+        // service without meeting that service's JWT requirement.
         if service.name.is_wildcard() && !callers.is_empty() {
             return Err(format!("callers cannot be allowed for {service}; name each service"));
         }

@@ -22,7 +22,7 @@ pub struct Cluster {
     pub description: Str,
     pub discovery: Discovery,
     pub protocol: Protocol,
-    /// TLS that the proxy originates. With `None`, it forwards the bytes unchanged.
+    /// TLS that the proxy originates. With `None`, the proxy forwards the bytes unchanged.
     pub tls: Option<UpstreamTls>,
     /// Timeout for connecting to an endpoint, including the TLS handshake.
     pub connect_timeout: Duration,

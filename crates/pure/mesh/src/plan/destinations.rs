@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 use model::{PeerName, QualifiedName, ServiceName, Str, Tenancy, mesh::traffic::FlowEnd};
 use serde::{Deserialize, Serialize};
 
-/// The service that callers ask for, by the part of the plan that identifies it. Consul's names for
-/// those parts cannot be parsed, because a service's name may contain their separators.
+/// Maps the names of filter chains, virtual hosts and clusters to the service that their calls are
+/// counted for.
+///
+/// The service cannot be parsed from those names, because its own name may contain their
+/// separators.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Destinations {

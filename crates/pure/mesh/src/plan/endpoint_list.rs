@@ -68,7 +68,8 @@ impl Endpoint {
     }
 }
 
-/// Applies the finalizer of SplitMix64. The standard library's hashes may change between releases.
+/// Scrambles `value` with the finalizer of `SplitMix64`. The standard library's hashers are not
+/// used, because their results may change between releases.
 pub(crate) const fn mix(value: u64) -> u64 {
     let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -162,7 +163,9 @@ impl EndpointList {
     }
 
     /// Returns the encodings of consecutive runs of endpoints, or `None` if `encode` rejects a run.
-    /// Each is cached for all versions that share the run, so `encode` must always be the same.
+    ///
+    /// A run's encoding is cached for all versions of the list that share the run, so every call
+    /// must pass the same `encode`.
     pub fn encoded_runs(&self, encode: Encoder) -> Option<Vec<&[u8]>> {
         let leaves = self.0.leaves();
         leaves
@@ -194,7 +197,8 @@ impl EndpointList {
         healthy.map(|(locality, _)| caller.proximity(locality.as_deref())).min()
     }
 
-    /// Returns the sum of the endpoints' hashes. It detects faults, and does not resist forgery.
+    /// Returns the sum of the endpoints' hashes. It reveals accidental differences between two
+    /// copies of a list, but is not cryptographically secure.
     pub(super) fn digest(&self) -> u64 {
         totals(&self.0).digest
     }

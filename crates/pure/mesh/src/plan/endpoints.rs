@@ -53,7 +53,7 @@ impl Eq for Endpoints {}
 #[serde(rename_all = "PascalCase")]
 pub struct EndpointsDelta {
     upserts: Vec<Endpoint>,
-    /// Addresses and ports.
+    /// Address and port of each removed endpoint.
     removals: Vec<(Str, u16)>,
     error: Option<UpstreamError>,
     /// Digest of the list after the change.
@@ -117,7 +117,10 @@ impl Endpoints {
     }
 }
 
-/// Reason that an upstream has no usable endpoint. Add variants last: digests use their positions.
+/// Reason that an upstream has no usable endpoint.
+///
+/// Add new variants at the end: digests include a variant's position, which must be the same in
+/// every release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "PascalCase")]
 pub enum UpstreamError {

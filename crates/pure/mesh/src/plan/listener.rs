@@ -101,14 +101,15 @@ pub enum DownstreamTls {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Certificate {
-    /// `KIND/PARTITION/NAMESPACE/NAME`.
+    /// Identifier of the config entry, in the form `KIND/PARTITION/NAMESPACE/NAME`.
     pub name: Str,
     pub source: CertificateSource,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CertificateSource {
-    /// PEM text. A plan has it only if its reader may also read the `inline-certificate` entry.
+    /// PEM text. A plan includes it only if the token that reads the plan may also read the
+    /// `inline-certificate` entry.
     Inline { chain: Str, key: PrivateKey },
     /// Paths on the gateway's machine.
     Files { chain: Str, key: Str },

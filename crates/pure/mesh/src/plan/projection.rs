@@ -22,15 +22,16 @@ const MAX_SNI_LEN: usize = 255;
 #[derive(Clone, Default)]
 pub(crate) struct Basis {
     pub(crate) visible: Lookups,
-    /// The same lookups without ACL filtering. They are updated only when the result has an error,
-    /// to find out whether ACLs are its cause.
+    /// The lookups of `visible`, without ACL filtering. They are updated only when the result has
+    /// an error, to find out whether ACLs are its cause.
     pub(crate) unfiltered: Lookups,
 }
 
 #[derive(Clone, Default)]
 pub(crate) struct Lookups {
     pub(crate) main: Projection,
-    /// The service behind the terminating gateways among `main`.
+    /// The instances of the service itself, if `main` contains terminating gateways that forward to
+    /// it.
     pub(crate) linked: Projection,
 }
 
@@ -74,14 +75,14 @@ pub(crate) struct Selection {
     pub(crate) filter: Str,
     pub(crate) only_passing: bool,
     pub(crate) prepared: Option<PreparedQueryService>,
-    /// If set, instances that spell this name differently are omitted.
+    /// If set, instances whose service name differs from this one in case are omitted.
     pub(crate) exact_name: Option<ServiceName>,
     /// `true` if the service behind the terminating gateways has no healthy instance. The gateways
     /// are then taken out of service.
     pub(crate) is_linked_down: bool,
 }
 
-/// Numbers of instances on which a [`Selection`] depends.
+/// Counts over all instances of a lookup, from which its [`Selection`] is derived.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Counts {
     pub(crate) exact_spellings: isize,
@@ -107,7 +108,8 @@ pub(crate) struct Projection {
 #[derive(Clone, Default)]
 pub(crate) struct UniqueEndpoints {
     pub(crate) list: EndpointList,
-    /// The omitted duplicates, with their numbers. One of them replaces a removed endpoint.
+    /// The endpoints that `list` omits because it has their address and port, with the number of
+    /// copies of each. If a listed endpoint is removed, one of its duplicates takes its place.
     duplicates: OrdMap<Rank, usize>,
 }
 
@@ -118,8 +120,11 @@ impl Projection {
         self.instances.as_ref().is_some_and(|set| set.hidden_count() > 0)
     }
 
-    /// Reads `lookup`, which like the filter must be the same in each call. Returns `None` if the
-    /// filter is invalid or too costly.
+    /// Reads `lookup` again and returns its endpoints, or `None` if the filter is invalid or too
+    /// costly.
+    ///
+    /// Every call must have the same lookup and filter, because only the instances that changed are
+    /// evaluated.
     pub(crate) fn update(
         &mut self,
         reader: &Reader<'_>,
@@ -176,7 +181,7 @@ impl Counts {
 }
 
 impl Selection {
-    /// Returns `None` for an instance that is not selected.
+    /// Returns the endpoint of an instance, or `None` if the instance is not selected.
     fn evaluate(
         &self,
         instance: &CheckServiceNode,
@@ -189,7 +194,8 @@ impl Selection {
         {
             return None;
         }
-        // A terminating gateway applies the filter to the instances behind it.
+        // Do not apply the filter to a terminating gateway, because the gateway itself applies it
+        // to the instances behind it.
         let filter = filter.filter(|_| instance.service.kind != ServiceKind::TerminatingGateway);
         match filter.map_or(Some(true), |filter| filter.matches(instance)) {
             Some(true) => self.endpoint(instance).map(Ok),
@@ -198,7 +204,7 @@ impl Selection {
         }
     }
 
-    /// Returns `None` for an instance without an address or a port.
+    /// Returns the endpoint of an instance, or `None` if the instance lacks an address or a port.
     pub(crate) fn endpoint(&self, instance: &CheckServiceNode) -> Option<Endpoint> {
         let (address, port) = instance.dial_address(self.is_imported);
         let weight = self.weight(instance);
@@ -216,14 +222,15 @@ impl Selection {
         })
     }
 
-    /// Returns 0 for an instance that must get no traffic.
+    /// Returns the load balancing weight of an instance, which is 0 if it must get no traffic.
     fn weight(&self, instance: &CheckServiceNode) -> u16 {
         let service = &instance.service;
         match instance.status() {
             _ if self.is_linked_down && service.kind == ServiceKind::TerminatingGateway => 0,
             CheckStatus::Passing => service.weights.passing,
             CheckStatus::Warning if !self.only_passing => service.weights.warning,
-            // A prepared query has already filtered by health, and may ignore a failing check.
+            // Treat every instance of a prepared query as passing. The query has already filtered
+            // by health, and may ignore a failing check on purpose.
             _ if self.prepared.is_some() => service.weights.passing,
             CheckStatus::Warning | CheckStatus::Critical | CheckStatus::Maintenance => 0,
         }
@@ -288,7 +295,7 @@ impl UniqueEndpoints {
         *self.duplicates.entry(rank).or_insert(0) += 1;
     }
 
-    /// Returns `false` if there is no such duplicate.
+    /// Removes one duplicate with this rank. Returns `false` if there is none.
     fn take_duplicate(&mut self, rank: &Rank) -> bool {
         let Some(count) = self.duplicates.remove(rank) else { return false };
         if count > 1 {
@@ -311,7 +318,8 @@ fn rank(endpoint: &Endpoint) -> Rank {
 /// Returns an imported instance's metadata, if it suffices to verify the instance.
 pub(crate) fn peer_meta(instance: &CheckServiceNode) -> Option<&PeerMeta> {
     let meta = instance.service.connect.peer_meta.as_ref();
-    // The peer chooses these names, and one invalid name would make Envoy reject the whole update.
+    // Validate the server names, because the peer chooses them, and one invalid name would make
+    // Envoy reject the whole update.
     let is_sni = |sni: &Str| {
         (1..=MAX_SNI_LEN).contains(&sni.len()) && !sni.contains(|letter: char| letter.is_control())
     };

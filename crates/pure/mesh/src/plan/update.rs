@@ -9,10 +9,10 @@ use super::{Endpoints, EndpointsDelta, EndpointsQuery, Identity, Plan};
 
 /// The parts of a proxy's configuration that changed since the previous update.
 ///
-/// The first update has a plan. An update with a plan also has the endpoints and leaves that the
-/// previous plan did not name, so the receiver's state is complete after each update. The receiver
-/// forgets those that the new plan does not name. A proxy that resumes an earlier stream keeps its
-/// leaves until an update mentions them.
+/// The first update has a plan. An update with a plan also has the endpoints and leaf certificates
+/// that the previous plan did not name, so the receiver's state is complete after each update. The
+/// receiver drops the endpoints and certificates that the new plan does not name. A proxy that
+/// resumes an earlier stream keeps its certificates until an update mentions them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Update {
     pub plan: Option<Arc<Plan>>,

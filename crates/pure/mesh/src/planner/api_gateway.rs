@@ -38,7 +38,8 @@ use crate::{
 type CheckedRoute<'e> = (GatewayRoute<'e>, bool);
 
 pub(super) fn plan(builder: &mut Builder<'_>, proxy: &LocalProxy) {
-    // The plan reveals the routes, whose header values may be credentials.
+    // Require permission to read routes, because the plan reveals them, and their header values may
+    // be credentials.
     let required = required_to_read(&builder.plan.tenancy, HttpRoute::KIND, &Str::default());
     let missing = builder.reader.missing_permission(&required);
     let reason = format!(
@@ -106,7 +107,8 @@ fn checked_routes<'r>(builder: &mut Builder<'r>, entry: &'r ApiGateway) -> Vec<C
     let mut routes = gateway_routes(reader, entry);
     routes.sort_by_key(|route| HttpRoute::of(route.entry).map(|it| it.create_index));
     let check = |route: GatewayRoute<'r>| {
-        // A route keeps its traffic while the leader has yet to check it again.
+        // If the leader has yet to store a verdict on the route, check the route here, so that it
+        // keeps serving traffic meanwhile.
         let verdict = match RouteVerdict::stored(route.entry) {
             None | Some(RouteVerdict::Pending { .. }) => checker.check(route.entry),
             Some(verdict) => verdict,

@@ -90,7 +90,8 @@ impl<'r> Builder<'r> {
         }
     }
 
-    /// Counts the calls through the entry `name` of a table as calls to `service`.
+    /// Records that the calls through the filter chain, virtual host or cluster `name` count as
+    /// calls to `service`. `table` selects which of the three `name` is.
     pub(super) fn count_calls(
         &mut self,
         table: fn(&mut Destinations) -> &mut BTreeMap<Str, FlowEnd>,

@@ -287,7 +287,8 @@ fn split_route(splits: &[ChainSplit], resolved: &BTreeMap<&Str, Resolved>) -> Op
     Some(Route { clusters: clusters.collect(), timeout, ..Route::default() })
 }
 
-/// Returns a route's only timeout, which must not cut short a request that any destination allows.
+/// Returns the longest of the destinations' timeouts, where zero means no timeout. A route has a
+/// single timeout, which must not cut short a request that any of its destinations allows.
 pub(super) fn longest_timeout(all: impl Iterator<Item = Option<Duration>>) -> Option<Duration> {
     all.max_by_key(|timeout| match *timeout {
         Some(Duration::ZERO) => Duration::MAX,

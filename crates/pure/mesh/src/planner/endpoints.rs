@@ -46,8 +46,11 @@ impl Query for EndpointsQuery {
         true
     }
 
-    /// Lets callers share the unfiltered result. Each calling service has its own ACL rules, so
-    /// each would otherwise hold its own copy of a large upstream.
+    /// Returns `true` if ACL filtering would remove nothing from `output`, so that callers can
+    /// share the unfiltered result.
+    ///
+    /// Each calling service has its own ACL rules, so each would otherwise hold its own copy of a
+    /// large upstream.
     fn is_fully_visible(&self, output: &Endpoints, authorizer: &Authorizer) -> bool {
         let required = match self {
             Self::Connect { scope, namespace, name, .. }
@@ -56,8 +59,8 @@ impl Query for EndpointsQuery {
                 state::query::StoreQuery::permissions(&lookup, KeyListPolicy::Disabled)
             }
             Self::Service { .. } => Required::Nothing,
-            // These results come from instances that are not in the basis, so they cannot be
-            // checked.
+            // The basis does not hold the instances behind these results, so their visibility
+            // cannot be checked.
             Self::LocalGateways { .. } | Self::Servers => return false,
         };
         required.check(&Caller::ANONYMOUS, &|permission| authorizer.allows(permission)).is_ok()
@@ -120,7 +123,8 @@ impl EndpointsQuery {
                 let prepared = reader.prepared_query_criteria(partition, query).ok();
                 let is_unknown = prepared.is_none();
                 let selection = Selection { prepared, ..Selection::default() };
-                // Read the instances even for an unknown query, so that the index never decreases.
+                // Read the instances even if the prepared query does not exist, so that the index
+                // of the result does not decrease when the prepared query is deleted.
                 let lookup = lookup(scope, namespace, name, true);
                 let found = select(lookups, reader, &lookup, selection);
                 if is_unknown {
@@ -180,7 +184,9 @@ fn select(
 }
 
 /// Returns `false` if the service behind terminating gateways has no healthy instance in `subset`.
-/// The gateways are then taken out of service, so that failover needs no failed call.
+///
+/// The gateways are then taken out of service, so that callers fail over without first making a
+/// call that fails.
 fn linked_may_work(
     visible: &mut Projection,
     reader: &Reader<'_>,

@@ -1,7 +1,7 @@
-//! Adds Envoy extensions to a plan that has its listeners.
+//! Adds Envoy extensions to a plan whose listeners are already planned.
 //!
-//! An extension that cannot be applied is a warning, unless it is protective. Then the filter
-//! chains that it is for are closed.
+//! If an optional extension cannot be applied, the plan gets a warning. If a protective extension
+//! cannot be applied, the filter chains that it should protect are closed.
 
 mod scope;
 mod selection;
@@ -142,7 +142,8 @@ fn add_server(
     }
 }
 
-/// Records that an extension cannot be applied to the affected filter chains of `scope`.
+/// Handles an extension that cannot be applied to the affected filter chains of `scope`. Closes
+/// those chains if the extension is protective, and only warns otherwise.
 fn fail(
     builder: &mut Builder<'_>,
     extension: &EnvoyExtension,

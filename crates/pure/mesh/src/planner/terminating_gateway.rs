@@ -32,8 +32,10 @@ struct Linked<'a> {
     resolver: Option<&'a ServiceResolver>,
 }
 
-/// The local server name whose filter chain also serves a peer's server name. If several services
-/// claim one name, the export's primary target is preferred, and then the first by `local_name`.
+/// The local server name whose filter chain also serves a peer's server name.
+///
+/// If several services claim one name, the derived order decides: the export's primary target wins,
+/// and otherwise the first by `local_name`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Claim {
     is_indirect: bool,

@@ -284,7 +284,7 @@ impl<'u> Destination<'u> {
 
     fn query_target(&self, builder: &mut Builder<'_>, target: ServiceQuery) -> NamedCluster {
         let ServiceQuery { scope, namespace, name, .. } = target;
-        // The query's calls count as calls to its first target.
+        // Count the calls to the prepared query as calls to the service that is its first target.
         let service = FlowEnd::new(&scope.peer, &scope.partition, &namespace, &name);
         builder.count_calls(
             |it| &mut it.chains,

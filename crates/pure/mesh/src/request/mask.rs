@@ -19,7 +19,8 @@ use syntax::request_scanner::RequestScanner;
 const MASKS: [(u8, &str); 4] =
     [(b'"', "\u{fdd0}"), (b'<', "\u{fdd1}"), (b'>', "\u{fdd2}"), (b'`', "\u{fdd3}")];
 const MASK_BYTES: usize = 3;
-/// Number of bytes that a [`Masker`] can restore. It is well above hyper's read buffer.
+/// Number of most recent output bytes that a [`Masker`] can still unmask. It is well above the size
+/// of hyper's read buffer, which is the most that has to be restored.
 const MAX_RESTORED_BYTES: u64 = 256 * 1024;
 
 pub(super) fn mask(mut target: String) -> String {
@@ -80,7 +81,8 @@ pub struct Masker {
 }
 
 impl Masker {
-    /// Converts the next bytes. Returns `None` if they stay as they are.
+    /// Masks the request targets in the next bytes from the client. Returns `None` if nothing needs
+    /// a mask.
     pub fn mask(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
         let oldest = self.length.saturating_sub(MAX_RESTORED_BYTES);
         while self.positions.0.pop_front_if(|(position, _)| *position < oldest).is_some() {}
@@ -99,7 +101,8 @@ impl Masker {
         (done > 0).then(|| [&masked, rest].concat())
     }
 
-    /// Restores the end of the output, which has turned out to belong to an upgraded protocol.
+    /// Unmasks `end`, the last bytes of the output. They were masked as HTTP, but have turned out
+    /// to belong to the protocol that the connection was upgraded to.
     pub fn restore(&self, end: &[u8]) -> Vec<u8> {
         self.positions.restore(end, self.length.saturating_sub(end.len() as u64))
     }
@@ -141,7 +144,8 @@ impl Unmasker {
         Some(self.positions.restore(unwritten.find(|slice| !slice.is_empty())?, self.written))
     }
 
-    /// Records a write of `length` bytes, and returns the number of hyper's bytes that it covers.
+    /// Records that `length` unmasked bytes were written. Returns the length of those bytes with
+    /// their masks, which is the count to report to hyper.
     pub fn advance(&mut self, mut length: usize) -> usize {
         while self.positions.0.pop_front_if(|(at, _)| *at < self.written + length as u64).is_some()
         {

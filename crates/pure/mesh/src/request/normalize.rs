@@ -10,7 +10,7 @@ use super::{
     mask::unmask,
 };
 
-/// The expression with which Envoy makes the check of `has_dot_segment`.
+/// Regular expression with which Envoy matches the same paths as `has_dot_segment`.
 pub const DOT_SEGMENT_PATTERN: &str = r".*/\.\.?;.*";
 
 /// The compiled `RequestNormalization` of the `mesh` config entry.

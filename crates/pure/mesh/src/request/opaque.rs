@@ -22,7 +22,8 @@ pub fn opaque_cluster(chain: &FilterChain) -> Option<&Str> {
     // A mesh gateway must never relay: the next proxy trusts its `x-forwarded-client-cert`.
     let may_pass_header = match http.client_cert_header {
         ClientCertHeader::Sanitize => chain.tls.is_none(),
-        // In relayed bytes, a caller could forge the header with a JWT's payload.
+        // Do not relay if the chain verifies JWTs. Relayed bytes are not inspected, so a caller
+        // could forge the header that gives the application a JWT's payload.
         ClientCertHeader::AppendForward => {
             chain.authorization.as_ref().is_some_and(|it| it.jwt_providers.is_empty())
         }

@@ -52,8 +52,8 @@ impl Opening {
         if lines.any(is_header_or_end) { Self::Http } else { fallback }
     }
 
-    /// Classifies the bytes of a server that did not wait for a complete request. An HTTP/2 server
-    /// may send its `SETTINGS` frame at once.
+    /// Classifies the first bytes from a server that sent them before it had a complete request.
+    /// They count as HTTP if they start an HTTP/1 response, or the `SETTINGS` frame of HTTP/2.
     pub fn of_server(bytes: &[u8]) -> Self {
         match bytes {
             [0, 0, _, 4, 0, 0, 0, 0, 0, ..] => Self::Http,

@@ -55,7 +55,7 @@ pub fn response_failure(
     grpc_status: Option<u32>,
     is_from_application: bool,
 ) -> Option<Reason> {
-    // The HTTP equivalents of gRPC's codes.
+    // A failed gRPC call has status 200, so translate its gRPC code to the equivalent HTTP status.
     let status = match grpc_status {
         _ if status != 200 => status,
         Some(2 | 4 | 12..=15) => 500,

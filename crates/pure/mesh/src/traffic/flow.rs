@@ -55,9 +55,10 @@ impl Plan {
     }
 }
 
-/// Returns the caller whose verified certificate has `uri`. If that is a local mesh gateway's, the
-/// caller is the peer's service in `forwarded_uri`. `trust` is from [`Plan::trust_for`], and
-/// `partition` is the proxy's.
+/// Identifies the caller whose verified certificate has `uri`. If the certificate belongs to a
+/// local mesh gateway, the caller is the peer's service in `forwarded_uri`.
+///
+/// `trust` is from [`Plan::trust_for`], and `partition` is the proxy's partition.
 pub fn caller(
     trust: &Trust,
     partition: &str,

@@ -31,7 +31,8 @@ struct History {
     last_call_at: Duration,
     by_step: Tally,
     by_second: Tally,
-    /// Latencies in two periods of half a window: that of the last call, and the one before it.
+    /// Latency histograms of two consecutive periods, each half a window long: the period of the
+    /// last call, and the period before it.
     latency: [Histogram; 2],
     last_error: Option<Box<(Duration, LastError)>>,
 }

@@ -47,7 +47,8 @@ pub struct AccessLogs {
 pub struct EnvoyExtension {
     /// Name of a built-in Consul extension, such as `builtin/lua`.
     pub name: Str,
-    /// If `true`, the listeners that the extension is for close when it cannot be applied.
+    /// If `true` and the extension cannot be applied, the listeners that it would change are
+    /// closed.
     pub required: bool,
     /// Opaque extension settings. Serialized as `null` when absent.
     pub arguments: Option<Map<String, Value>>,

@@ -5,7 +5,8 @@
 
 use crate::{CheckServiceNode, HealthCheck};
 
-/// The text of the mark. Peers and stored rows depend on it.
+/// The `Notes` that mark a check as stale. The text must not change, because the checks of peers
+/// and stored checks are compared with it.
 pub const STALE_HEALTH_NOTES: &str =
     "Health is stale: the agent of this node cannot sync. Run consul doctor in its cluster.";
 

@@ -42,8 +42,8 @@ settings! {
 
     /// TLS settings of a listener.
     pub struct ApiGatewayTls {
-        /// References to certificate entries. Without any, the other settings select the gateway's
-        /// leaf certificate, and TLS is disabled if they are unset too.
+        /// References to certificate entries. If there are none, the listener uses the gateway's
+        /// leaf certificate if another TLS setting is present, and no TLS otherwise.
         certificates: Nullable<Vec<ResourceReference>> as "Certificates",
         /// Maximum TLS version: empty, `TLS_AUTO`, or `TLSv1_0` to `TLSv1_3`.
         max_version: Str as "MaxVersion",

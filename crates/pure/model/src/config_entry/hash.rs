@@ -1,9 +1,10 @@
 //! Serialization and content hashing of config entries. In JSON, the hash precedes the Raft
 //! indexes.
 //!
-//! The derived code for all kinds is large. Both directions pass through an intermediate value, so
-//! that it is compiled once, in this crate, instead of for each format in each dependent crate.
-//! The kinds that can list thousands of services skip that copy in the log and between agents.
+//! The derived serde code for all kinds is large. Encoding and decoding therefore pass through an
+//! intermediate value, so that the code is compiled once, in this crate, instead of for each format
+//! in each dependent crate. In the log and between agents, the kinds that can list thousands of
+//! services bypass the intermediate value, to avoid copying them.
 
 use std::fmt;
 
@@ -72,7 +73,8 @@ impl<'de> Deserialize<'de> for ConfigEntry {
     }
 }
 
-/// Decodes a large kind directly if `Kind` is the first key, as every release writes it.
+/// Decodes a binary config entry. `service-intentions` and `exported-services`, which can be large,
+/// skip the intermediate value if `Kind` is the first key, as every release writes it.
 struct BinaryVisitor;
 
 impl<'de> Visitor<'de> for BinaryVisitor {

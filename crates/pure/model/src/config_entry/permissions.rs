@@ -57,8 +57,8 @@ pub fn required_to_write(tenancy: &Tenancy, entry: &ConfigEntry) -> Required {
             let targets = splitter.splits.iter();
             targets.map(|target| (&target.service, &target.namespace, &target.partition)).collect()
         }
-        // Lua and Wasm run with the proxy's access to its machine, which is more than control of
-        // one service should grant.
+        // Also require write access to the `mesh` entry. Lua and Wasm code runs with the proxy's
+        // access to its machine, which is more than control of one service should grant.
         ConfigEntry::ServiceDefaults(defaults)
             if defaults.envoy_extensions.iter().any(EnvoyExtension::runs_code) =>
         {
@@ -81,7 +81,8 @@ pub fn required_to_write(tenancy: &Tenancy, entry: &ConfigEntry) -> Required {
     Required::All([on_entry].into_iter().chain(on_targets).collect())
 }
 
-/// The service, namespace and partition of a target. An empty one stands for the entry's own.
+/// The service, namespace and partition of a target. An empty element stands for that of the config
+/// entry.
 type LocalTarget<'e> = (&'e ServiceName, &'e Str, &'e Str);
 
 /// Returns a resolver's redirect and failover targets, except those in a peer.

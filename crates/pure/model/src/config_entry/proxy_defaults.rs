@@ -58,8 +58,8 @@ pub struct ProxyDefaults {
 }
 
 impl ProxyDefaults {
-    /// Returns the default protocol for services that have no protocol in `service-defaults`, in
-    /// the case in which it was written.
+    /// Returns the default protocol for services that have no protocol in `service-defaults`. The
+    /// name is not converted to lowercase.
     pub fn protocol(&self) -> Protocol {
         let entry =
             self.config.iter().flatten().find(|(key, _)| key.eq_ignore_ascii_case("protocol"));

@@ -32,7 +32,8 @@ impl ConfigEntry {
         Some(format!("{} {:?} {problem}", self.kind(), &**self.name()))
     }
 
-    /// Describes a setting of an API gateway or route that stops traffic despite a good status.
+    /// Describes a setting of an API gateway or route that stops traffic although the entry's
+    /// `Status` reports no problem.
     fn gateway_problem(&self) -> Option<&'static str> {
         if self.gateway_jwt_requirements().iter().any(|jwt| jwt.providers.is_empty()) {
             return Some(

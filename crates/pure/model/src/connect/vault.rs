@@ -71,7 +71,8 @@ pub struct VaultStatus {
     pub is_checked: bool,
     /// Cause and fix of the last check's failure.
     pub error: Option<String>,
-    /// `true` despite an error if only the renewal of the token or the intermediate fails.
+    /// `true` if the leader can sign certificates. It stays `true` despite an `error` if only the
+    /// renewal of the Vault token or of the intermediate certificate fails.
     pub can_sign: bool,
     /// Time since which this leader has been unable to sign.
     pub failing_since: Option<Timestamp>,
@@ -130,7 +131,8 @@ impl VaultSettings {
     }
 
     /// # Errors
-    /// Returns the first problem. It quotes no value, because a credential may be misplaced.
+    /// Returns the first problem. The message quotes no value, because the operator may have put a
+    /// credential in the wrong setting.
     pub fn validate(&self) -> Result<(), &'static str> {
         let host = ["https://", "http://"].into_iter().find_map(|it| self.address.strip_prefix(it));
         let is_plain = |c: char| c.is_ascii_graphic() && !"@?#".contains(c);
@@ -165,7 +167,8 @@ impl VaultSettings {
     /// Replaces each [`KEY_PLACEHOLDER`] with the stored credential.
     ///
     /// # Errors
-    /// Fails if there is none, or if the update would send it to another address.
+    /// Fails if no credential is stored for a placeholder, or if the update changes Vault's
+    /// address, which would send the stored credential to another server.
     pub fn keep_credentials(&mut self, stored: Option<&Self>) -> Result<(), &'static str> {
         let stored = stored.filter(|stored| stored.address == self.address);
         let resolve = |value: &Str, previous: Option<&Str>| {

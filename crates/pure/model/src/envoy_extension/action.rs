@@ -5,7 +5,8 @@ use serde_json::{Map, Value};
 
 use crate::{ServiceName, Str, Tenancy};
 
-/// The places at which a configuration names the cluster of its [`Server`], as JSON pointers.
+/// JSON pointers to the fields in which a filter's or logger's configuration names the Envoy
+/// cluster of its [`Server`].
 const CLUSTER_POINTERS: [&str; 4] = [
     "/grpc_service/envoy_grpc/cluster_name",
     "/common_config/grpc_service/envoy_grpc/cluster_name",
@@ -23,13 +24,15 @@ pub enum ExtensionError {
     Unsupported(String),
 }
 
-/// One change, with the traffic that it is for.
+/// One change that an extension makes to a proxy's Envoy configuration, with the direction of the
+/// traffic to which the change applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Action {
     pub traffic: Traffic,
     /// The upstreams to which the change is limited. If empty, it applies to all.
     pub upstreams: Vec<(Tenancy, ServiceName)>,
-    /// The server for which [`Change::set_cluster`] must be called.
+    /// The server that the added filter or logger calls. If it is set, the caller must create an
+    /// Envoy cluster for it and pass the cluster's name to [`Change::set_cluster`].
     pub server: Option<Server>,
     pub change: Change,
 }
@@ -69,7 +72,8 @@ pub struct Filter {
     pub position: Position,
 }
 
-/// The place of a filter among the others, which are named as in Envoy.
+/// The position at which a filter is inserted into a filter chain. The variants with a name refer
+/// to an existing filter by its name in Envoy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Position {
     First,
@@ -102,7 +106,7 @@ pub enum PatchedResource {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct FieldEdit {
-    /// Field numbers, from the resource down.
+    /// The protobuf field numbers that lead from the Envoy resource to the replaced field.
     pub path: Vec<u32>,
     pub value: FieldValue,
 }
@@ -144,7 +148,8 @@ impl Change {
 }
 
 impl EnvoyConfig {
-    /// `name` is Envoy's, without the leading `envoy.`. It also names the package of `message`.
+    /// Creates the configuration of the Envoy extension `name`, given without the leading `envoy.`.
+    /// The protobuf package of its type `message` is derived from `name`.
     pub(super) fn new(name: &str, message: &str, json: Value) -> Self {
         Self {
             name: format!("envoy.{name}"),
@@ -158,7 +163,7 @@ impl EnvoyConfig {
     }
 }
 
-/// Returns the members of an object and of its nested objects that are not `null`.
+/// Returns the members of a JSON object, without those that are `null` in it or in a nested object.
 fn set_fields(json: Value) -> Map<String, Value> {
     let Value::Object(mut fields) = json else { return Map::new() };
     fields.retain(|_, value| !value.is_null());

@@ -59,7 +59,7 @@ pub(super) fn read_duration(
     key: &'static str,
 ) -> Parsed<Option<Duration>> {
     let Some(duration) = fields.duration(key).filter(|it| it.0 != 0) else { return Ok(None) };
-    // Envoy truncates to milliseconds, and takes a timeout of zero as unlimited.
+    // Reject less than 1ms, because Envoy would truncate it to zero, which means no timeout.
     let duration = duration.to_std().filter(|it| it.as_millis() > 0);
     duration.map(Some).ok_or_else(|| invalid(fields, key, "must be at least 1ms"))
 }
@@ -92,7 +92,8 @@ pub(super) fn read_target(
     Ok((address, read_duration(fields, "Timeout")?))
 }
 
-/// Accepts only loopback addresses, because the connection is not encrypted.
+/// Parses the host and port of `uri`. Accepts only loopback addresses, because Envoy's connection
+/// to that server is not encrypted.
 fn loopback_address(uri: &str) -> Option<ServerAddress> {
     let (host, port) = uri.split_once("://").map_or(uri, |(_, rest)| rest).rsplit_once(':')?;
     let host = match host {

@@ -68,7 +68,8 @@ fn read_config(
     config["failure_mode_allow"] = json!(!is_required);
     config["include_peer_certificate"] = json!(fields.flag("IncludePeerCertificate"));
     config["bootstrap_metadata_labels_key"] = json!(fields.text("BootstrapMetadataLabelsKey"));
-    // The network filter has only the settings above, and cannot call an HTTP server.
+    // Build the network filter now, because it supports only the settings above. It is omitted for
+    // an HTTP authorization server, which it cannot call.
     let filter = |layer, config| EnvoyConfig::filter(layer, "ext_authz", "ExtAuthz", config);
     let network = server.is_grpc.then(|| filter("network", config.clone()));
 
@@ -116,7 +117,7 @@ fn read_http_service(fields: &mut Fields<'_, '_>) -> Parsed<(Server, Value)> {
         lists.map(|(key, name)| read_matchers(response, key).map(|list| (name, list))).collect()
     });
     let service = json!({
-        // Envoy requires a URI, but uses only the cluster.
+        // The URI is a placeholder: Envoy requires one, but connects through the cluster.
         "server_uri": http_uri("ext-authz", timeout),
         "path_prefix": fields.text("PathPrefix"),
         "authorization_request": {"headers_to_add": added},

@@ -9,8 +9,9 @@ use super::{
 };
 
 /// Code that is appended to a required script, and denies a request whose handler raises an error.
-/// Envoy would forward that request, so a caller could pass a check by omitting a header that it
-/// reads.
+///
+/// Envoy would otherwise forward that request, so a caller could bypass the script's check by
+/// omitting a header that the script reads.
 const DENY_ON_ERROR: &str = r#"
 local handler = envoy_on_request
 if handler then

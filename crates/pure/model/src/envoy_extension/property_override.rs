@@ -10,11 +10,11 @@ use super::{
 };
 
 const RESOURCE_TYPES: [&str; 4] = ["cluster", "cluster-load-assignment", "listener", "route"];
-/// Number of the only field of a wrapper, `value`.
+/// Protobuf field number of `value`, the only field of a wrapper message such as `UInt32Value`.
 const WRAPPED_FIELD: u32 = 1;
 
 pub(super) fn read(fields: &mut Fields<'_, '_>) -> Parsed<Vec<Action>> {
-    // In Consul, `Debug` lengthens the list of fields in an error. Here it is always complete.
+    // Ignore `Debug`. In Consul it makes errors list more fields; here they always list all.
     fields.ignore(&["Debug"]);
     let patches = fields.objects("Patches", read_patch);
     if patches.is_empty() {
@@ -86,7 +86,8 @@ impl Field {
 
     /// Adds the edits that replace the field by `value`, which the user wrote at `key`.
     fn set(self, key: &str, value: &Value, edits: &mut Vec<FieldEdit>) -> Parsed<()> {
-        // HCL makes no difference between a list of one element and the element.
+        // Accept a single value as a list, and a list of one element as that value, because HCL
+        // does not distinguish them.
         let items = value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice);
         let value = if let [only] = items { only } else { value };
         let (converted, expected) = match (self.kind, value) {

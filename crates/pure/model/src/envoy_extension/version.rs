@@ -12,7 +12,8 @@ pub(crate) fn find_malformed_constraint(text: &str) -> Option<&str> {
     if text.is_empty() { None } else { text.split(',').find(is_malformed) }
 }
 
-/// Returns `true` if the release `version` meets a constraint. None meets a malformed one.
+/// Returns `true` if the release `version` meets `constraint`, and `false` if the constraint is
+/// malformed.
 pub fn satisfies(version: &str, constraint: &str) -> bool {
     let (actual, _) = parse(version);
     let is_met = |part: &str| {

@@ -11,7 +11,7 @@ use super::{
     },
 };
 
-/// A part of the configuration, and the server from which Envoy downloads the module.
+/// A part of the Wasm filter's JSON, and the server from which Envoy downloads a remote module.
 type Part = (Value, Option<Server>);
 
 /// Parses the arguments. Unless the extension `is_required`, calls bypass a plugin that has failed.
@@ -88,7 +88,7 @@ fn read_remote(fields: &mut Fields<'_, '_>) -> Parsed<Part> {
         let timeout = read_duration(source, "Timeout")?;
         Ok((http_uri(&uri, timeout), ServerAddress::Service(tenancy, name)))
     })?;
-    // Envoy compares the text with a lowercase digest.
+    // Lowercase the digest, because Envoy compares it as text with the lowercase one it computes.
     let digest = fields.text("SHA256").to_ascii_lowercase();
     if digest.len() != 64 || !digest.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Err(invalid(fields, "SHA256", "must have 64 hexadecimal digits"));

@@ -22,7 +22,8 @@ pub struct ImportUsage {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct OverQuota {
-    /// The first [`Self::MAX_NAMES`] incomplete services. Sidecars have their own names.
+    /// The first [`Self::MAX_NAMES`] services that lack instances. A sidecar is listed under its
+    /// own service name.
     pub services: Vec<QualifiedName>,
     /// Number of incomplete services, including those that are not named.
     pub service_count: u64,
@@ -58,7 +59,7 @@ pub enum LimitKind {
     Bytes,
 }
 
-/// One limit with its usage.
+/// One limit of an import quota, with the amount that is used of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct LimitUsage {

@@ -20,10 +20,12 @@ pub enum NameOwner {
     FormerNode,
 }
 
-/// A rejection. [`Self::describe`] words it for the operator. Only `Unavailable` is worth a retry.
+/// The reason that a join was rejected. [`Self::describe`] words it for the operator. Only
+/// `Unavailable` is worth a retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum JoinError {
-    /// The ID or the secret is wrong. A caller without the secret learns nothing else.
+    /// The join token's ID or secret is wrong. A caller without the secret gets only this error,
+    /// and so learns nothing about the token.
     #[error("the cluster does not know this join token, which may have expired")]
     UnknownToken,
     #[error("the join token expired at {at}")]

@@ -35,7 +35,7 @@ pub enum TokenPurpose {
     #[serde(rename = "DNS")]
     Dns,
     Gateway,
-    /// `NAME` or `NAMESPACE/NAME`.
+    /// A service, named as `NAME` or `NAMESPACE/NAME`.
     Service(Str),
 }
 
@@ -137,9 +137,9 @@ pub struct HostRemoval {
     pub found: bool,
     /// Accessor IDs of the deleted ACL tokens.
     pub deleted_tokens: Vec<Str>,
-    /// The remaining holder of the name, if any.
+    /// The holder that still keeps another host from joining under the node name, if any.
     pub name_held_by: Option<NameOwner>,
-    /// `true` for a server, which can return until the agent CA is rotated.
+    /// `true` for a server. It has the agent CA's key, so it can rejoin until that CA is rotated.
     #[serde(rename = "HasCAKey")]
     pub has_ca_key: bool,
 }
@@ -149,7 +149,7 @@ pub struct HostRemoval {
 pub struct JoinedHost {
     pub node: NodeName,
     pub partition: Str,
-    /// `None` if an operator requested the host's tokens.
+    /// The request with which the host joined. `None` if an operator requested its ACL tokens.
     pub claim: Option<JoinClaim>,
     pub tokens: Vec<HostToken>,
 }

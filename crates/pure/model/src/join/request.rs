@@ -17,18 +17,21 @@ pub const MAX_CLOCK_SKEW: GoDuration = GoDuration::from_secs(60);
 pub struct JoinRequest {
     pub token_id: Str,
     pub secret: Secret<String>,
-    /// At least 32 random characters, which the host saves before its first request. A request
-    /// that repeats them gets the same ACL tokens, and takes no further use.
+    /// At least 32 random characters, which the host saves before its first request. A retry with
+    /// the same value gets the same ACL tokens, and does not count as another use of the join
+    /// token.
     pub attempt: Secret<String>,
     pub node: Str,
-    /// Asks for a server's certificate. A server token requires it, except for a check.
+    /// The signing request for a server's certificate. It is required with a join token for
+    /// servers, unless `check_only` is set.
     pub server_csr_pem: Option<String>,
     /// Asks for a mesh gateway's ACL token.
     pub gateway: bool,
     /// Runs the checks, but changes and grants nothing.
     pub check_only: bool,
-    /// Addresses on which the host listens during a check, so that a server can detect a firewall.
-    /// The first is for gossip, and returns the datagrams that start with [`UDP_TEST_PREFIX`].
+    /// Addresses on which the host listens with `check_only`, so that a server can detect a
+    /// firewall. The first is for gossip, and echoes the datagrams that start with
+    /// [`UDP_TEST_PREFIX`].
     #[serde(default)]
     pub listeners: Vec<std::net::SocketAddr>,
     /// The host's clock.
@@ -50,7 +53,7 @@ pub struct JoinAccepted {
     /// Settings that the host takes over from the server: dotted keys with values in JSON, which
     /// are strings, numbers or booleans.
     pub settings: BTreeMap<String, String>,
-    /// `None` for a check.
+    /// The host's credentials. `None` if the request was `check_only`.
     pub grant: Option<JoinGrant>,
 }
 

@@ -32,7 +32,8 @@ impl fmt::Display for JoinRole {
     }
 }
 
-/// A request for a new token. A misspelled limit is rejected instead of taking its default.
+/// A request for a new join token. Unknown fields are rejected, so that a misspelled `TTL` or
+/// `Uses` does not silently take its default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct JoinTokenSpec {
@@ -43,7 +44,7 @@ pub struct JoinTokenSpec {
     pub ttl: Option<String>,
     /// Number of hosts that may join. One if absent.
     pub uses: Option<u32>,
-    /// Each is `NAME` or `NAMESPACE/NAME`.
+    /// The services that a joined host may run, each as `NAME` or `NAMESPACE/NAME`.
     pub services: Vec<Str>,
     pub gateway: bool,
 }
@@ -141,7 +142,7 @@ impl JoinTokenInfo {
         is_for_first_servers.then(|| self.uses.saturating_add(1))
     }
 
-    /// Returns `true` for the form of a token's ID, which no secret has.
+    /// Returns `true` if `text` has the form of a join token's ID. No secret has that form.
     pub fn is_id(text: &str) -> bool {
         text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
     }

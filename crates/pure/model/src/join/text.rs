@@ -45,7 +45,7 @@ pub enum InvalidJoinToken {
 }
 
 impl JoinToken {
-    /// The start of the text in every version.
+    /// The prefix that the text of a join token has in every version of the format.
     pub const PREFIX: &str = "pcj";
     /// Maximum length of the text, in bytes.
     pub const MAX_LEN: usize = 4_096;

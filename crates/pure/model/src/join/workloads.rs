@@ -17,7 +17,7 @@ const MAX_SERVICES: usize = 64;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct Workloads {
-    /// Each is `NAME` or `NAMESPACE/NAME`.
+    /// The services that the host may run, each as `NAME` or `NAMESPACE/NAME`.
     pub services: Vec<Str>,
     pub gateway: bool,
 }

@@ -17,8 +17,10 @@ pub struct ProxyStatus {
     /// Time at which the latest stream received its first configuration.
     pub connected_at: Option<Timestamp>,
     pub last_acknowledged_at: Option<Timestamp>,
-    /// Set while no stream is connected, if one was recently denied. Any caller can open a stream,
-    /// so this explains a failure but never proves one.
+    /// The reason why an xDS stream for this proxy was recently denied, while none is connected.
+    ///
+    /// Any caller can open a stream in the proxy's name, so a denial can explain a failure of the
+    /// proxy but never proves one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub denied_stream: Option<StreamDenial>,
     /// Remains after the proxy has recovered.
@@ -33,8 +35,8 @@ pub struct ProxyStatus {
     pub hidden_upstreams: Vec<String>,
     /// The leaf certificate that expires first, among those sent to the proxy.
     pub leaf: Option<LeafValidity>,
-    /// Set while Envoy drains after a denial: the time until which a denied caller may still use
-    /// its open connections.
+    /// Set while Envoy drains connections because a caller is no longer allowed: the time until
+    /// which that caller may still use its open connections.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub draining_until: Option<Timestamp>,
     /// Set while the agent keeps the proxy out of the catalog, because the token that registered it

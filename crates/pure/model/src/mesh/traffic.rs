@@ -1,8 +1,8 @@
 //! The recent calls that a proxy has observed. They are never stored, and hold no paths, headers or
 //! bodies.
 //!
-//! A call is an HTTP request, or a connection of a TCP service. Times are ages, so that no verdict
-//! depends on two clocks.
+//! A call is an HTTP request, or a connection of a TCP service. Times are reported as ages instead
+//! of timestamps, so that a difference between two hosts' clocks cannot change a diagnosis.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -65,11 +65,11 @@ pub struct FlowKey {
 #[serde(rename_all = "PascalCase")]
 pub struct Flow {
     pub key: FlowKey,
-    /// `false` if the calls are connections.
+    /// `true` if the calls are HTTP requests, and `false` if they are TCP connections.
     pub is_http: bool,
     /// The calls of the last `period`.
     pub recent: Counts,
-    /// At most [`WINDOW`].
+    /// Length of the time that `recent` covers; at most [`WINDOW`].
     pub period: Duration,
     /// The calls of the [`LATEST_PERIOD`] that ends with the last call. They decide the state, so
     /// that both a fault and its repair show quickly.
@@ -83,7 +83,7 @@ pub struct Flow {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Counts {
-    /// Includes the failed calls.
+    /// Number of calls, including the failed ones.
     pub calls: u64,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failures: BTreeMap<Reason, u64>,
@@ -190,7 +190,8 @@ impl Traffic {
         self
     }
 
-    /// Applies the limits of a report. Flows with failures are omitted last.
+    /// Cuts the report down to the maximum number of flows and length of texts. If there are too
+    /// many flows, those in the worst state are kept.
     #[must_use]
     pub fn truncated(mut self) -> Self {
         let count = self.flows.len();
@@ -210,7 +211,8 @@ impl Traffic {
         self
     }
 
-    /// Returns the part that decides verdicts, and must therefore reach readers at once.
+    /// Returns the state of each flow without its counts, so that a caller can detect the changes
+    /// that affect a diagnosis.
     pub fn states(&self) -> impl Iterator<Item = (&FlowKey, FlowState)> {
         self.flows.iter().map(|flow| (&flow.key, flow.state()))
     }

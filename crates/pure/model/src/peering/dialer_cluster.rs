@@ -9,14 +9,16 @@ use crate::Str;
 /// A cluster that opens a peering's stream. It is self-reported, so it is not a credential.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DialerCluster {
-    /// Raft's cluster ID, in hexadecimal. A snapshot archive does not carry it.
+    /// Raft's cluster ID, in hexadecimal. A snapshot archive does not carry it, so a cluster that
+    /// is restored from the dialer's backup has another ID.
     pub id: Str,
     /// Advertised IP address of the cluster's leader.
     pub address: Str,
 }
 
 impl DialerCluster {
-    /// Validates a peer's input, which ends up in logs and reports.
+    /// Parses the identity that a dialer sent. Returns `None` if it is malformed, so that a peer
+    /// cannot put arbitrary text into logs and reports.
     pub fn parse(id: &str, address: &str) -> Option<Self> {
         let id = u64::from_str_radix(id, 16).ok()?;
         let address: IpAddr = address.parse().ok()?;

@@ -123,7 +123,7 @@ pub enum Finding {
     ChainsBypassed { services: Vec<Str> },
     /// Imported services are healthy, but their mesh endpoints are not.
     ImportsUncallable { services: Vec<Str> },
-    /// Mesh calls to exported or imported services work, but some endpoints get none.
+    /// Mesh calls to exported or imported services work, but some endpoints receive no calls.
     CallsDegraded { services: Vec<Str>, reason: String },
     /// The stored facts do not show whether mesh calls to exported services work.
     CallsUnchecked { services: Vec<Str>, reason: String },
@@ -170,7 +170,8 @@ pub enum Finding {
     SharedCa { peers: Vec<Str>, is_local: bool },
     /// Certificates do not distinguish the peer's services from those of the named peers.
     IndistinguishablePeers { peers: Vec<Str> },
-    /// The peer shares a CA, and its datacenter is unknown or is this cluster's.
+    /// The peer shares its CA with another cluster, so only the datacenter identifies its
+    /// certificates, but its datacenter is unknown or equals this cluster's.
     UnidentifiablePeer,
     /// An import quota rejects instances. `limits` are those known to be too low. `at_peer` is set
     /// if the quota is the peer's, and so applies to this cluster's exports.

@@ -33,8 +33,8 @@ pub struct LiveStatus {
     /// Number of times the peer has reconnected to this leader.
     #[serde(default)]
     pub reconnects: u64,
-    /// Time since which this leader has waited for its first proof. A proof that an earlier leader
-    /// received is older than this.
+    /// Time since which this leader has waited for its first proof that the imported data is
+    /// current. Any proof that an earlier leader received is older than this time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unverified_since: Option<Timestamp>,
     /// This cluster's quota for the peer's exports. `None` from a server of an earlier release.
@@ -51,7 +51,8 @@ impl LiveStatus {
         if let Some(rejected) = self.import_quota.as_ref().and_then(|it| it.rejected.as_ref()) {
             return Some(format!("this cluster's import quota rejects instances of {rejected}"));
         }
-        // Every reader of imports sees this text, so it names no local service.
+        // Do not name the rejected exports. Every token that may read imports sees this text, even
+        // if it may not read those local services.
         let is_rejected = self.export_quota.as_ref()?.rejected.is_some();
         is_rejected.then(|| "the peer's import quota rejects exported instances".to_owned())
     }

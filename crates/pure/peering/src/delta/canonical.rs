@@ -27,8 +27,9 @@ pub fn instance_hash(instance: &CheckServiceNode) -> u128 {
     names.map(|sni| sni_hash(sni)).fold(form.finish(), u128::wrapping_add)
 }
 
-/// Hashes the only field that differs between peers. It is a separate term of [`instance_hash`], so
-/// that an exporter hashes the rest once for all peers.
+/// Hashes the SNI, which is the only field of an instance that differs between peers. It is a
+/// separate term of [`instance_hash`], so that an exporter hashes the other fields once for all
+/// peers.
 pub(crate) fn sni_hash(sni: &str) -> u128 {
     let mut form = Form::default();
     form.texts(&[sni]);
@@ -51,7 +52,8 @@ impl Form {
         self.texts(&[&service.address, &service.socket_path]);
         self.list(&service.tags);
         self.map(&service.meta);
-        // The store copies the default port into `port`.
+        // Ignore `port` if the service has named ports, because the store copies the default port
+        // into it, which must not change the hash.
         self.number(if service.ports.is_empty() { service.port } else { 0 });
         self.number(service.ports.len());
         for port in &service.ports {

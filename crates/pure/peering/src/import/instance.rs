@@ -215,9 +215,11 @@ impl InstanceReader<'_> {
     }
 }
 
-/// Keeps the check IDs of different instances distinct in the store, which lowercases them. A
-/// capital sigma has another lowercase form at the end of a word, so the instances `AΣ` and `aσ`
-/// would otherwise share one `<ID>:overall-check`, and the one without it would look healthy.
+/// Keeps the check IDs of different instances distinct in the store, which lowercases them.
+///
+/// A capital sigma has another lowercase form at the end of a word. The instances `AΣ` and `aσ`
+/// would therefore share one `<ID>:overall-check`, and the instance that lost its check would look
+/// healthy.
 fn distinct_check_id(id: Str, instance: &str) -> Str {
     let Some(suffix) = id.strip_prefix(instance).filter(|_| !instance.is_ascii()) else {
         return id;

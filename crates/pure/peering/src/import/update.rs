@@ -13,9 +13,10 @@ use crate::proof::Digest;
 /// Maximum size of a whole service or a delta in the log, in bytes. Each instance repeats its node
 /// there, so a small payload could otherwise fill the store's staging capacity.
 pub(crate) const MAX_UPDATE_BYTES: usize = 256 * 1024 * 1024;
-/// Bytes charged for each part that has a successor, so that empty parts also reach the limit.
+/// Bytes counted against `MAX_UPDATE_BYTES` for each part except the last, so that an endless
+/// series of empty parts also reaches that limit.
 const PART_BYTES: usize = 4 * 1024;
-/// Bytes charged for a removed instance, besides its names.
+/// Bytes counted against `MAX_UPDATE_BYTES` for a removed instance, besides its node name and ID.
 const REMOVAL_BYTES: usize = 96;
 
 /// A change to some instances of an imported service.
@@ -25,11 +26,13 @@ pub struct ServiceDelta {
     pub(crate) upserts: ImportedService,
     /// Node and ID of each removed instance.
     pub(crate) removed: Vec<(NodeName, Str)>,
-    /// Digest of the version that the peer changed, unless it does not know the local version.
+    /// Digest of the version that the delta applies to, or `None` if the peer does not know which
+    /// version this cluster has.
     pub(crate) before: Option<Digest>,
     pub(crate) after: Digest,
     pub(crate) range_bits: u32,
-    /// Key ranges in which `upserts` has every instance.
+    /// Key ranges for which `upserts` is complete, so that any other stored instance in them must
+    /// be removed.
     pub(crate) replace: Option<RangeSet>,
     /// `true` if the peer asks for range digests in case of a mismatch.
     pub(crate) compare: bool,

@@ -26,7 +26,8 @@ pub(super) fn plan(
             patches.push(patch);
             continue;
         }
-        // Only the first service of an entry can be staged. Any other starts the next batch.
+        // The patch does not fit in the entry. Stage it in parts if it is the entry's first
+        // service, and otherwise leave it for the next batch.
         if patches.is_empty() {
             batch.withheld.push(withheld);
             let mut parts = patch.split(max_entry_bytes);

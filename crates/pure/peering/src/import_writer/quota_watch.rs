@@ -6,14 +6,15 @@ use state::{Store, imports};
 use super::ImportWriterOptions;
 use crate::link::LocalQuota;
 
-/// The last reading of the quota. Every stream polls it after every commit, so it rereads only what
-/// may have changed.
+/// The last reading of a peering's quota and its use. Every stream polls its watch after every
+/// commit, so a poll rereads only the values that may have changed.
 #[derive(Debug, Default)]
 pub(super) struct QuotaWatch {
     last: LocalQuota,
     store_index: Option<u64>,
     config_index: Option<u64>,
-    /// `true` once the stream has exceeded the quota. Until then, nothing waits for capacity.
+    /// `true` once the stream has exceeded the quota. Until then the free capacity is not read,
+    /// because no rejected service is waiting for it.
     watches_capacity: bool,
 }
 

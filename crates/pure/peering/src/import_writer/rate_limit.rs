@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Time for which an unused rate accumulates.
+/// Burst allowance. A stream that was idle may write the bytes of this period without a delay.
 const BURST: Duration = Duration::from_secs(4);
 
 /// Maximum time from the arrival of a resource to its last write. The link may have stopped reading

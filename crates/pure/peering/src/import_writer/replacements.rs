@@ -1,7 +1,8 @@
 //! Caches some instances that a quota withheld, to replace the ones that later deltas remove.
 //!
-//! Above a quota, only the update that frees capacity may reuse it. A deploy that adds each new
-//! instance before it removes an old one would otherwise leave the service without instances.
+//! While a peering exceeds its quota, the capacity that a removal frees is available only to the
+//! same update. Without this cache, a deploy that adds each new instance before it removes an old
+//! one would have all additions withheld, and leave the service without instances.
 
 use std::collections::BTreeMap;
 

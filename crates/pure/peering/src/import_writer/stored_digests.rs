@@ -20,7 +20,7 @@ use crate::proof::Digest;
 /// Maximum number of diverged services that are reported at a time.
 const MAX_REPORTED: usize = 256;
 
-/// All names are lowercase.
+/// The digests of one peer's stored services, keyed by lowercase service name.
 #[derive(Debug)]
 pub(super) struct StoredDigests {
     scope: Scope,
@@ -37,7 +37,8 @@ struct StoredService {
     cursor: Option<u64>,
     hashes: BTreeMap<Key, Digest>,
     digest: Digest,
-    /// Digest of the acknowledged version, or `None` if the peer knows of a difference.
+    /// Digest of the version that was acknowledged to the peer, or `None` if the last delta did not
+    /// match, which the peer learns from its NACK.
     expected: Option<Digest>,
 }
 
@@ -79,7 +80,8 @@ impl StoredDigests {
             .collect()
     }
 
-    /// Records the services that writing `upserts` may change. Must precede the write.
+    /// Records the services that writing `upserts` may change. Call this before the write, because
+    /// it takes the current digest of an untracked service as the expected one.
     pub(super) fn watch_side_effects(&mut self, upserts: &ImportedService, store: &Store) {
         for name in imports::affected_services(store, &self.scope, upserts) {
             if !self.services.contains_key(&name) {

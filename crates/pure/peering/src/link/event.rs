@@ -29,14 +29,14 @@ pub enum Event {
         /// secrets.
         result: Result<(), String>,
     },
-    /// A service was imported without the instances that exceed the quota. Replaces
+    /// A service was imported without the instances that exceed the quota. Reported instead of
     /// [`Self::Imported`].
     OverQuota { ticket: Ticket, withheld: Withheld },
-    /// A delta was written, but the stored service does not have the peer's digest. Replaces
-    /// [`Self::Imported`].
+    /// A delta was written, but the stored service does not have the peer's digest. Reported
+    /// instead of [`Self::Imported`].
     Mismatched { ticket: Ticket, mismatch: DeltaMismatch },
     /// The stored rows of these services, by lowercase name, differ from their acknowledged
-    /// version. Replaces the previous set.
+    /// version. Each event has the complete set, and supersedes the previous one.
     Diverged(Vec<QualifiedName>),
     /// The peering's quota or its use has changed.
     QuotaChanged(LocalQuota),

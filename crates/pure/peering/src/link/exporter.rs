@@ -86,7 +86,7 @@ pub(super) struct Exporter {
 struct Lag {
     /// Store index of the oldest version that may be sent.
     min_index: u64,
-    /// Exported services that have changed since then.
+    /// Exported services that have changed since `min_index`.
     changed: BTreeSet<Str>,
 }
 
@@ -104,7 +104,8 @@ impl Exporter {
         self.supports_proofs |= peer.proofs;
         match resource {
             Resource::ExportedService => {
-                // Digests are defined only for names that are not flattened.
+                // Deltas also need a peer with namespaces, because their digests are not defined
+                // for the flattened names that other peers receive.
                 self.supports_deltas = peer.deltas && peer.namespaces;
                 self.window.has_deltas = self.supports_deltas;
                 self.stored_at_peer = StoredServices::decode(stored);
@@ -185,8 +186,11 @@ impl Exporter {
         }
     }
 
-    /// Handles the peer's report that its copy of a service differs. The nonce names the service,
-    /// so a peer can compare only what it was sent. Returns `true` if no repair follows.
+    /// Handles the peer's report that its copy of a service differs. Returns `true` if the exporter
+    /// gives up repairing the service.
+    ///
+    /// The service is identified by the nonce of a response, so a peer can compare only services
+    /// that it was sent.
     pub(super) fn on_mismatch(&mut self, nonce: &str, ranges: &[u8]) -> bool {
         let key = self.take_in_flight(nonce);
         let Some(key) = key.filter(|key| self.sent.contains(key)) else { return false };
@@ -322,7 +326,8 @@ impl Exporter {
         self.refresh_stale(source, status);
         let response =
             self.next_part().or_else(|| self.dequeue_response(source, peer_name, status));
-        // Try the parts again: the queued response that held them back may have become unnecessary.
+        // Try the open updates again. They pause while a queued response waits for the window, and
+        // that response may just have turned out to be unnecessary.
         let response = response.or_else(|| self.next_part());
         self.update_status(status);
         response

@@ -414,7 +414,7 @@ impl Importer {
         pending.withheld = Some(withheld);
     }
 
-    /// Queues an ACK or NACK for each completed import whose turn has come.
+    /// Queues an ACK or NACK for each completed import that need not wait for an earlier response.
     pub(super) fn ack_completed(&mut self, now: u64, status: &mut LinkStatus) {
         while let Some(response) = self.take_completed() {
             if let Some(delta) = response.delta {
@@ -557,7 +557,7 @@ fn proof_entry(response: &Response) -> Option<(ProofKey, Digest)> {
         other => ProofKey::Singleton(other),
     };
     if response.delta.is_some() {
-        // The digest is known only once the update is complete.
+        // Use a placeholder digest for a delta. The real one is set when its last part arrives.
         return Some((key, Digest::default()));
     }
     if let Some(unchanged) = &response.unchanged {

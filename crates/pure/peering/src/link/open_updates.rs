@@ -19,7 +19,7 @@ struct OpenUpdate {
     /// Lowercase name of the service.
     name: QualifiedName,
     delta: PartialDelta,
-    /// Time of the first timer event after the latest part.
+    /// Start of the wait for the next part. The first timer event after a part sets it.
     idle_since: Option<u64>,
 }
 

@@ -15,20 +15,23 @@ const MAX_TRACKED: usize = 4_096;
 const MAX_REQUESTED: usize = 256;
 /// Minimum time between two searches for services that fit, in milliseconds.
 const CHECK_INTERVAL_MS: u64 = 1_000;
-/// Delay of the next search per withheld instance of the requested services, in milliseconds. It
-/// grows with their number because the peer sends all of them again, even if only one fits.
+/// Delay of the next search, in milliseconds per withheld instance of the requested services. Large
+/// services are requested less often, because the peer resends every instance even if only one
+/// fits.
 const INTERVAL_PER_INSTANCE_MS: u64 = 5;
 const MAX_CHECK_INTERVAL_MS: u64 = 60_000;
 /// Minimum age at which a stream is restarted if all rejected instances fit, in milliseconds.
 const MIN_STREAM_AGE_MS: u64 = 30_000;
-/// Minimum age if only some fit, which is the steady state of a peering at its quota.
+/// Minimum age at which a stream is restarted if only some rejected instances fit, in milliseconds.
+/// It is longer, because that is the steady state of a peering at its quota.
 const MIN_STREAM_AGE_PARTIAL_MS: u64 = 300_000;
 
 #[derive(Debug, Default)]
 pub(super) struct OverQuotaServices {
     /// Services by lowercase name.
     services: BTreeMap<QualifiedName, RejectedService>,
-    /// The last service that exceeded [`MAX_TRACKED`]. It stands for all of them.
+    /// The withheld instances of the last service that was not tracked because of [`MAX_TRACKED`].
+    /// They represent all untracked services.
     untracked: Option<Withheld>,
     available: ImportUsage,
     check_at: Option<u64>,
@@ -83,7 +86,8 @@ impl OverQuotaServices {
         self.services.retain(|name, _| list.retains(name));
     }
 
-    /// Handles a matching proof, which shows that no untracked service is outstanding.
+    /// Forgets the untracked services. Call this after a matching proof, which shows that all of
+    /// them have since been imported in full.
     pub(super) const fn clear_untracked(&mut self) {
         self.untracked = None;
     }

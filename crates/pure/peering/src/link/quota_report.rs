@@ -18,7 +18,8 @@ pub(super) struct QuotaReporter {
 impl QuotaReporter {
     pub(super) fn update(&mut self, local: LocalQuota) {
         self.local = Some(local);
-        // The first reading travels with the stream's first proof.
+        // Treat the first reading as already reported, so that it causes no extra heartbeat. The
+        // heartbeat with the stream's first proof carries it.
         self.reported.get_or_insert_with(|| to_wire(&local, None));
     }
 
@@ -42,7 +43,7 @@ impl QuotaReporter {
     }
 }
 
-/// Replaces the use with whole tenths of its limit.
+/// Rounds the usage in a report down to tenths of its limits, so that small changes compare equal.
 fn rounded(report: Quota) -> Quota {
     let tenths = |used: u64, limit: Option<u64>| {
         limit.and_then(|limit| used.saturating_mul(10).checked_div(limit)).unwrap_or(0)
@@ -54,7 +55,8 @@ fn rounded(report: Quota) -> Quota {
     }
 }
 
-/// Omits `local.available`, which depends on the use of other peers.
+/// Builds the report for the peer. It omits `local.available`, which would reveal how much other
+/// peers use.
 fn to_wire(local: &LocalQuota, rejected: Option<&OverQuota>) -> Quota {
     let missing = rejected.map(|rejected| rejected.missing).unwrap_or_default();
     Quota {

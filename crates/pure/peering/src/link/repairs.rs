@@ -25,7 +25,7 @@ pub(super) struct Repairs {
     mismatched: BTreeMap<QualifiedName, u32>,
     /// Services that differ although the peer has an ACK for them.
     diverged: Vec<QualifiedName>,
-    /// Time at which they are requested even if no proof has arrived.
+    /// Time at which the diverged services are requested even if no proof has arrived.
     overdue_at: u64,
     /// Number of requests for diverged services since the last valid proof.
     requests: u32,
@@ -67,8 +67,10 @@ impl Repairs {
         }
     }
 
-    /// Returns `true` if a peer that considers its exports delivered cannot repair a difference on
-    /// this stream.
+    /// Returns `true` if a service differs and only a new stream can repair it, because its
+    /// mismatch is unresolved or its resource ID is unknown.
+    ///
+    /// The result is meaningful only when the peer considers all its exports delivered.
     pub(super) fn needs_new_stream(&self) -> bool {
         !self.mismatched.is_empty()
             || self.diverged.iter().any(|name| !self.received.contains_key(name))

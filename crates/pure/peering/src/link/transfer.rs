@@ -25,8 +25,8 @@ pub(super) struct Transfer {
 #[derive(Debug)]
 enum Remaining {
     Changes(std::vec::IntoIter<Change>),
-    /// The instances in `ranges` from the key `start`. They are not listed, because they may be the
-    /// whole service.
+    /// The instances in `ranges`, from the key `start` onwards. They are read as parts are built
+    /// instead of being collected first, because they may be the whole service.
     Ranges {
         ranges: RangeSet,
         start: Option<Key>,

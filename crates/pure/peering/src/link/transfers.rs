@@ -14,7 +14,8 @@ const ALWAYS_WHOLE_BYTES: usize = 1024;
 /// Size up to which sending a service whole is preferred to a comparison's round trip, in bytes.
 pub(super) const MAX_WHOLE_BYTES: usize = 16 * 1024;
 
-/// Maximum number of consecutive mismatches before a repair, and of repairs of one version.
+/// Maximum number of consecutive mismatches before the exporter compares key ranges instead of
+/// sending another delta. Also limits the attempts to repair one version.
 const MAX_ATTEMPTS: u8 = 3;
 
 #[derive(Debug, Default)]
@@ -22,7 +23,8 @@ pub(super) struct Transfers {
     copies: BTreeMap<ResourceKey, Box<PeerCopy>>,
     /// Updates with unsent parts, in the order of their turns.
     open: VecDeque<OpenUpdate>,
-    /// Services whose update needs several parts while too many are open.
+    /// Services whose update needs several parts, and must wait because `MAX_OPEN_UPDATES` updates
+    /// are open.
     waiting: Queue,
 }
 
@@ -39,7 +41,7 @@ struct PeerCopy {
     ranges: Option<RangeDigests>,
     /// Number of consecutive mismatches.
     mismatches: u8,
-    /// Number of those that were for the version `digest`.
+    /// Number of consecutive mismatches of the version with `digest`.
     failures: u8,
 }
 
@@ -63,8 +65,8 @@ pub(super) enum Plan {
 }
 
 impl Transfers {
-    /// Plans the update to `target`. Unless the last version `is_confirmed`, the peer is made to
-    /// verify its copy even if nothing has changed.
+    /// Plans the response that brings the peer's copy to `target`. Unless `is_confirmed`, a
+    /// response is sent even if nothing has changed, so that the peer verifies its copy.
     pub(super) fn plan(
         &mut self,
         key: &ResourceKey,
@@ -160,8 +162,11 @@ impl Transfers {
         }
     }
 
-    /// Handles a NACK. Over a quota, the peer has applied what fits, so deltas can continue. A
-    /// small service is sent whole instead, which tells the peer exactly what it lacks.
+    /// Handles a NACK of a service.
+    ///
+    /// If the reason is the quota, the peer has applied the instances that fit, so a large service
+    /// continues with deltas. Otherwise the peer's copy is forgotten. A small service is then sent
+    /// whole, which tells the peer exactly what it lacks.
     pub(super) fn on_nack(&mut self, key: &ResourceKey, is_over_quota: bool) {
         let base = self.copies.get(key).and_then(|copy| copy.base.as_ref());
         let is_large = base.is_some_and(|base| base.bytes() > MAX_WHOLE_BYTES);
@@ -188,8 +193,10 @@ impl Transfers {
             copy.mismatches = copy.mismatches.saturating_add(1);
             copy.failures = copy.failures.saturating_add(1);
         }
-        // Another service may have delivered a later version of a shared node. The next delta then
-        // resolves the mismatch without a comparison.
+        // Forget the base, so that the next update assumes nothing about the peer's copy. The
+        // exception is a service that has changed again: another service may have delivered a later
+        // version of a shared node, and the next delta then resolves the mismatch without a
+        // comparison.
         if !has_changed || was_open || compared_bits.is_some() || copy.mismatches >= MAX_ATTEMPTS {
             copy.base = None;
         }

@@ -11,12 +11,12 @@ pub(super) const MAX_IN_FLIGHT_FRAMES: usize = 32;
 /// window is empty.
 pub(super) const MAX_IN_FLIGHT_BYTES: usize = 1024 * 1024;
 
-/// Limit on unacknowledged bytes if the peer accepts deltas. It is lower, because no service then
-/// needs a large response.
+/// Limit on unacknowledged bytes if the peer accepts deltas. It is lower than
+/// `MAX_IN_FLIGHT_BYTES`, because large services are then sent in small parts.
 const MAX_IN_FLIGHT_DELTA_BYTES: usize = 256 * 1024;
 
-/// Size of the unacknowledged parts at which open updates pause, in bytes. The transport cannot
-/// reorder, so this bounds the delay that they cause for other frames.
+/// Total size of unacknowledged parts at which open updates pause, in bytes. A frame cannot
+/// overtake the parts that were sent before it, so this bounds the delay of other frames.
 const PAUSE_THRESHOLD_PART_BYTES: usize = 96 * 1024;
 
 #[derive(Debug, Default)]
@@ -32,7 +32,8 @@ pub(super) struct InFlight {
     bytes: usize,
     /// `true` for a part of an update that has several.
     is_part: bool,
-    /// `true` if another part of the update was rejected, so the reply means nothing.
+    /// `true` if another part of the same update was rejected, so the peer's reply to this part is
+    /// ignored.
     pub(super) is_abandoned: bool,
 }
 

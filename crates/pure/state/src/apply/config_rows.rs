@@ -97,8 +97,8 @@ pub(super) fn reconcile_gateways(tx: &mut Transaction<'_>) {
     }
 }
 
-/// Binds the routes to their gateways. A route without a `known` verdict is checked while the
-/// budget lasts, and is otherwise left pending.
+/// Binds the routes to their gateways. A route without a `known` verdict is checked until this
+/// write's budget for compiling discovery chains is spent, and is left pending after that.
 pub(super) fn update_status(
     tx: &mut Transaction<'_>,
     known: &dyn Fn(&ConfigEntry) -> Option<RouteVerdict>,

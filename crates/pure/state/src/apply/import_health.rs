@@ -50,14 +50,16 @@ pub(super) fn reduce(store: &Store, received: &ImportedInstance<'_>) -> Option<C
 
     let statuses = received.checks.values().map(|check| check.status.or_critical());
     let mut status = statuses.max().unwrap_or(CheckStatus::Passing);
-    // An instance must not stay healthy with an address or a mesh identity that it no longer has.
+    // Mark the instance critical if its new address or mesh identity is too large to be stored, so
+    // that callers do not use the outdated one.
     if !is_reachable_at(&moved, &reduced) {
         status = status.max(CheckStatus::Critical);
     }
     if reduced.status() < status {
         let id = &reduced.service.id;
         let check_id = format!("{id}:{AGGREGATE_CHECK}").into();
-        // Normalization keeps the last check of an ID, so this replaces a stored aggregate check.
+        // Add an aggregate check with the worse status. It replaces an aggregate check that is
+        // already in the list, because normalization keeps the last check of each ID.
         reduced.checks.push(Arc::new(HealthCheck {
             name: AGGREGATE_CHECK.into(),
             status: status.as_str().into(),

@@ -93,15 +93,17 @@ pub(super) fn patch_service(
     patch: &ServicePatch,
 ) -> Result<Vec<OverQuota>, ApplyError> {
     let scope = &target.scope;
-    // A patch removes first and may reuse what it frees, even above a quota. Otherwise a redeploy
-    // after the quota was lowered would leave the service without instances.
+    // Raise exceeded limits to the current usage, so that the upserts may reuse what the removals
+    // free. Otherwise a redeploy after the quota was lowered would leave the service without
+    // instances.
     let limits = limits.at_least_usage(tx.store, scope);
     let removed = apply_removals(tx, scope, patch);
     let mut over_quota = Vec::new();
     for (position, received) in patch.upserts.iter().enumerate() {
         let instance = target.normalize(&patch.namespace, &patch.name, received);
         let available = limits.available(tx.store, scope);
-        // Fast path: far from the quota, the replaced rows need not be read.
+        // Fast path: if the instance's full size fits the quota, skip reading the rows that it
+        // replaces to compute the exact growth.
         let mut growth = instance.charge();
         if !growth.fits(available) {
             growth = instance.growth(tx.store);
@@ -148,7 +150,8 @@ fn apply_removals<'p>(
         patch.upserts.iter().map(|instance| node_key(scope, &instance.node.node)).collect();
     for (node, id) in &patch.removed {
         let key = service_key(scope, node, &patch.namespace, id);
-        // The ID may have moved to another service, whose update arrived first.
+        // Remove the instance only if it still belongs to this service. Its ID may have moved to
+        // another service, whose update arrived first.
         if tx.store.services.get(&key).is_some_and(|stored| stored.service.matches(&patch.name))
             && let Some(service) = catalog::remove_service_rows(tx, scope, node, &key)
         {

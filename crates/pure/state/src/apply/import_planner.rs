@@ -1,7 +1,8 @@
 //! Reduces received services and deltas to the patches that the leader writes to the log.
 //!
-//! A patch omits what exceeds a quota, or every health change would log the withheld instances
-//! again. Near a quota, the planner therefore applies the patch to its own copy of the store.
+//! A patch omits the instances that exceed a quota. Otherwise every health change would write those
+//! instances to the log again. To find them when usage is near a quota, the planner applies the
+//! patch to its own copy of the store.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,7 +50,8 @@ pub struct PlannedImport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Withheld {
     pub instances: u64,
-    /// Upper bound on the usage that they would add. A new node counts once per instance.
+    /// Upper bound on the usage that the withheld instances would add. A new node is counted once
+    /// for each of its instances.
     pub missing: ImportUsage,
     /// Growth of the smallest new instance, and of the smallest update of a stored one.
     smallest: [Option<ImportUsage>; 2],
@@ -156,14 +158,15 @@ impl ImportPlanner {
                 return true;
             }
             if is_stored {
-                // Other services affect this one only through the rows of a shared node.
+                // A patch of another service affects this stored service only if it changes a node
+                // that both use, or that node's checks.
                 let upserted = patch.upserts.iter().map(|row| &row.node.node);
                 let mut changed =
                     upserted.chain(patch.removed_node_checks.iter().map(|key| &key.0));
                 return changed.any(|node| nodes.contains(&*node.key()));
             }
-            // Every instance of a new service is upserted, so only the node-level checks that it
-            // removes can depend on other services.
+            // Every instance of a new service is upserted, whatever the store holds. Only the
+            // node-level checks that its patch removes can depend on another service's patch.
             let mut checks = patch.upserts.iter().flat_map(|row| &row.checks);
             checks.any(|check| check.service_id.is_empty())
         })
@@ -178,7 +181,8 @@ impl ImportPlanner {
 
     fn apply(&mut self, patch: &ServicePatch) -> Vec<OverQuota> {
         let tx = &mut Transaction::new(&mut self.store);
-        // An invalid patch fails in the same way when it is committed, which reports the error.
+        // Ignore an error here. An invalid patch fails again when it is committed, and the error is
+        // reported then.
         import_patch::patch_service(tx, &self.target, self.limits, patch).unwrap_or_default()
     }
 
@@ -234,7 +238,8 @@ impl ImportPlanner {
 
     /// Applies a patch to the planner's store, and returns the part of it that took effect.
     fn fit_to_quotas(&mut self, mut patch: ServicePatch) -> PlannedImport {
-        // Updates that free capacity go first, and stored instances precede new ones.
+        // Order the upserts by their claim to the remaining quota: updates that need no more
+        // capacity, then other updates of stored instances, then new instances.
         patch.upserts.sort_by_cached_key(|row| {
             let instance = self.target.normalize(&patch.namespace, &patch.name, row);
             let growth = instance.growth(&self.store);

@@ -24,17 +24,18 @@ use crate::{
 const RETENTION_NANOS: i64 = 24 * 3_600 * 1_000_000_000;
 const MAX_HOST_TOKENS: usize = 256;
 
-/// The relation of an acceptable request to earlier ones.
+/// The relation of an acceptable join request to the host's earlier requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attempt {
     First,
-    /// The same host presents the same token, which takes no use.
+    /// The same host retries with the same join token, which does not count as another use.
     Repeated,
     /// The same host presents another token.
     WithNewToken,
 }
 
-/// Finds a token. Hashes are compared, so the time taken reveals nothing about the secret.
+/// Returns the join token with this ID and secret. Only the secret's hash is compared, so the time
+/// that the comparison takes reveals nothing about the secret.
 pub fn authenticate<'s>(
     store: &'s Store,
     id: &str,
@@ -152,14 +153,16 @@ fn is_reserved(store: &Store, partition: &str, node: &str) -> bool {
     store.reserved_names.get(&host_key(partition, node)).is_some()
 }
 
-/// Finds a holder of the name besides the host, its node, and the tokens in `deleted`.
+/// Finds what would still hold the node name after its host is removed. The host's own record, its
+/// node and the ACL tokens in `deleted` do not count.
 fn remaining_owner(
     store: &Store,
     partition: &Str,
     node: &NodeName,
     deleted: &[Str],
 ) -> Option<NameOwner> {
-    // All partitions share one gossip pool, and so one set of agents' names.
+    // A host of another partition also holds the name, because all partitions share one gossip
+    // pool, in which names must be unique.
     let mut hosts = store.joined_hosts.rows.values().map(|row| &row.value);
     if hosts.any(|it| it.partition != *partition && it.claim.is_some() && node.matches(&it.node)) {
         return Some(NameOwner::JoinedHost);
@@ -301,7 +304,7 @@ pub(super) fn add_host(
 }
 
 fn remove_policy(tx: &mut Transaction<'_>, partition: &Str, token: &HostToken) {
-    // Only a gateway's token has a policy, and an operator may have deleted it.
+    // Ignore a missing policy: only a gateway's token has one, and an operator may have deleted it.
     let _ = acl::delete_policy(tx, &acl_key(&token.purpose.tenancy(partition), &token.accessor_id));
 }
 

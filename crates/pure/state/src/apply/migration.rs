@@ -59,7 +59,8 @@ pub(super) fn check_writable(store: &Store, command: &Command) -> Result<(), App
     Err(ApplyError::Frozen)
 }
 
-/// Replies `Bool(false)` if another step has come first.
+/// Begins, seals or cancels the freeze of a rollback. Replies `Bool(false)` if the step conflicts
+/// with the current state, as when a sealed freeze is cancelled.
 pub(super) fn freeze(tx: &mut Transaction<'_>, step: &FreezeStep) -> Reply {
     let mut state = current(tx.store).cloned().unwrap_or_default();
     state.frozen = match (step, state.frozen) {

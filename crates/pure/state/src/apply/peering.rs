@@ -123,7 +123,8 @@ pub(super) fn promote_secret(
     Ok(Reply::Done)
 }
 
-/// Omits the locality while the cluster may have a server that would not store it.
+/// Returns `remote` without its locality until the apply version supports that field, because a
+/// server of an earlier release would not store it.
 fn storable_remote(store: &Store, remote: &RemoteInfo) -> RemoteInfo {
     let locality = remote.locality.clone().filter(|_| store.apply_version >= LOCALITY_VERSION);
     RemoteInfo { locality, ..remote.clone() }

@@ -6,7 +6,8 @@ use model::Node;
 use super::{agent_ca, transaction::Transaction};
 use crate::{Key, Store};
 
-/// Returns `true` for a local node with an ID. Gossip affects no other nodes.
+/// Returns `true` for a local node with an ID. Only those can be deregistered through gossip, so
+/// the names of other nodes need no reservation.
 fn may_have_agent(node: &Node) -> bool {
     node.peer_name.is_local() && !node.id.is_empty()
 }
@@ -17,7 +18,8 @@ pub(super) fn reserve(tx: &mut Transaction<'_>, key: Key, removed: &Node) {
     }
 }
 
-/// Reserves the names of `running` in a store that is about to replace it.
+/// Reserves the node names that `running` uses or reserves in the restored store that is about to
+/// replace it.
 pub(super) fn keep(tx: &mut Transaction<'_>, running: &Store) {
     let nodes = running.nodes.rows.iter().filter(|(_, row)| may_have_agent(&row.value));
     for key in nodes.map(|(key, _)| key).chain(running.reserved_names.rows.keys()) {

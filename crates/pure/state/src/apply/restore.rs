@@ -104,7 +104,8 @@ pub(super) fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result
     if let Some(current) = quota {
         import_quota::put(tx, &current, Some(0));
     }
-    // The running agents trust this CA, and the archive may hold one that was rotated out.
+    // Keep the running cluster's agent CA, because the agents trust it. The archive may hold a CA
+    // that has since been rotated out.
     if let Some(current) = running_ca {
         agent_ca::put(tx, current);
     }
@@ -118,7 +119,8 @@ pub fn has_staged_restore(store: &Store) -> bool {
     !store.restores.rows.is_empty()
 }
 
-/// Removes the agent CA from a store that is restored on servers that would not present it.
+/// Removes the agent CA from a store that is about to be restored on servers without
+/// `agent_ca.enabled`, whose certificates do not come from that CA.
 pub fn discard_agent_ca(store: &mut Store) {
     store.agent_ca = Table::new(TableId::AgentCa);
 }

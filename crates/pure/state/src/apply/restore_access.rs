@@ -1,7 +1,9 @@
-//! Keeps the hosts and the operator of a cluster from `consul cluster init` across a restore.
+//! Preserves the ACL tokens of the joined hosts and of the operator across a restore, in a cluster
+//! that `consul cluster init` created.
 //!
-//! Such a cluster generates its ACL tokens, so no configuration could bring them back. The leader
-//! merges them into the archive's store before it proposes the restore, which thus stays atomic.
+//! That command and later joins generate the tokens, so no configuration file could bring them
+//! back. The leader merges them into the archive's store before it proposes the restore, so that
+//! the restore stays atomic.
 
 use model::{
     Scope, Secret, Tenancy,
@@ -13,7 +15,7 @@ use super::{acl, awaited_nodes, catalog, join, reserved_names, transaction::Tran
 use crate::{ApplyError, Key, Store, keys::acl_key};
 
 const MAX_LISTED_HOSTS: usize = 20;
-/// Precedes the ID in the name of a copied policy or role whose own name the archive uses.
+/// Prefix for renaming a copied policy or role to `kept-ID` if the archive already uses its name.
 const RENAMED_PREFIX: &str = "kept-";
 
 /// Replaces the joined hosts of `archive` with those of `running`, and adds the `caller`'s token.
@@ -55,15 +57,18 @@ pub fn keep(archive: &mut Store, running: &Store, caller: Option<&Secret<String>
     warnings
 }
 
-/// Removes the hosts that were removed since the snapshot, or that belong to a lost cluster.
-/// Neither kind can return without a new join, which needs the name to be free.
+/// Removes the archive's joined hosts that `running` lacks, and returns a warning that names them.
+///
+/// Such a host was removed since the snapshot, or belongs to a lost cluster. It can return only
+/// through a new join, which needs its name to be free.
 fn remove_other_hosts(tx: &mut Transaction<'_>, running: &Store) -> Option<String> {
     let servers = awaited_nodes::server_node_names(tx.store);
     let hosts = tx.store.joined_hosts.clone();
     let mut names = Vec::new();
     for (key, row) in hosts.rows.iter() {
         let host = &row.value;
-        // A host without a claim is the first server, or an agent that was configured by hand.
+        // A host without a claim is either the first server, which counts as joined, or an agent
+        // that was configured by hand, which is left in place.
         let has_joined = host.claim.is_some() || servers.iter().any(|it| host.node.matches(it));
         if has_joined && running.joined_hosts.get(key).is_none() {
             join::remove_host(tx, &host.partition, &host.node, false);
@@ -96,7 +101,8 @@ fn keep_host(
     for token in earlier.iter().flat_map(|it| &it.tokens) {
         let key = acl_key(&token.purpose.tenancy(&host.partition), &token.accessor_id);
         acl::tokens::remove(tx, &key);
-        // Only a gateway's token has a policy, which shares its ID.
+        // Delete the token's policy, which has the token's ID. Ignore a failure, because only a
+        // gateway's token has a policy.
         let _ = acl::delete_policy(tx, &key);
     }
     if tx.store.nodes.get(key).zip(running.nodes.get(key)).is_some_and(|(a, b)| a.id != b.id) {

@@ -14,8 +14,8 @@ use super::{
 };
 use crate::{Command, Reply, Store, keys::config_key};
 
-/// Checks the pending routes, and returns the commands that store the verdicts. The cost has no
-/// limit.
+/// Checks the pending routes, and returns the commands that store the verdicts. Unlike the check
+/// during a write, this one has no budget and can take long.
 pub fn check_pending_routes(store: &Store) -> Vec<Command> {
     let entries = config_view(store);
     let mut checker = RouteChecker::new(&entries);

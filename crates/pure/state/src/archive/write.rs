@@ -28,7 +28,8 @@ impl Store {
     /// Fails only if a row cannot be serialized.
     pub fn prepare_archive(&self, term: u64, now: u64) -> io::Result<PreparedArchive> {
         let mut store = self.clone();
-        // The reply cache and staged parts are specific to this cluster.
+        // Leave out the reply cache and the staged parts of restores and imports, because they
+        // describe this cluster's own requests.
         store.replies = Default::default();
         store.restores = Table::new(TableId::Restores);
         store.staged_imports = Table::new(TableId::StagedImports);

@@ -88,7 +88,8 @@ impl Affected {
     }
 }
 
-/// Rules out imported rows and unrelated tables without decoding the key.
+/// Returns `false` for rows that cannot affect exports, such as imported rows and KV entries. It is
+/// a fast pre-check that does not decode the key.
 fn may_affect_exports(row: &Touched) -> bool {
     match row.table {
         TableId::Ca | TableId::Config => true,

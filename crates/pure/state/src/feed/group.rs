@@ -61,7 +61,7 @@ impl InstanceGroup {
         self.read_one(&Reader::index_only(store), key).filter(|_| key.starts_with(&self.prefix))
     }
 
-    /// Returns all instances, and records one dependency.
+    /// Returns all instances, and records one dependency on the group instead of one for each row.
     pub(crate) fn read(&self, reader: &Reader<'_>) -> Vec<CheckServiceNode> {
         reader.with_dependency(self.dependency(), |reader| {
             self.read_all(reader).map(|(_, instance)| instance).collect()
@@ -90,8 +90,10 @@ impl InstanceGroup {
         reader.instance(&self.service_key(key)?)
     }
 
-    /// Returns the index to which reaped tombstones raise a read of any instance. The floor of
-    /// `checks` is never above that of `checks_by_instance`.
+    /// Returns the minimum index of a read of this group: the highest floor of the tables that it
+    /// reads. Reaping tombstones raises a table's floor.
+    ///
+    /// `checks` is left out, because its floor is never above that of `checks_by_instance`.
     pub(super) fn floor(&self, store: &Store) -> u64 {
         let rows = store.nodes.floor.max(store.services.floor).max(store.checks_by_instance.floor);
         rows.max(self.table(store).floor)

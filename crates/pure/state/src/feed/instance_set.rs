@@ -29,7 +29,7 @@ pub struct InstanceSet {
 struct Origin {
     lineage: Arc<()>,
     cursor: u64,
-    /// Index of the rows that were read, including those that are not in the set.
+    /// Highest Raft index of the rows that were read, including those that are not in the set.
     index: u64,
     groups: Vec<InstanceGroup>,
     were_empty: Vec<bool>,
@@ -37,7 +37,7 @@ struct Origin {
     hidden: OrdSet<(usize, Key)>,
 }
 
-/// A query's verdict on one instance.
+/// A query's decision on whether one instance belongs in its result.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Selection {
     Included,
@@ -173,10 +173,11 @@ impl InstanceSet {
         Self { tree, origin: Some(Arc::new(origin)) }
     }
 
-    /// Rereads the instances that have changed, or returns `None` if they are unknown.
+    /// Rereads the instances that have changed since this set was read. Returns `None` if the feed
+    /// cannot tell which those are, so that the caller must read all of them.
     ///
-    /// The index of a group never decreases, so that of a full read is the highest of the previous
-    /// index, the indexes of the changed rows and the floors of the tables.
+    /// The result has the same Raft index as a full read. A group's index never decreases, so it is
+    /// the highest of the previous index, the changed rows' indexes and the tables' floors.
     fn refreshed(
         &self,
         rows: &Reader<'_>,
@@ -193,8 +194,8 @@ impl InstanceSet {
         let mut origin = previous.clone();
         let mut tree = self.tree.clone();
         for (number, (group, was_empty)) in groups.iter().zip(&previous.were_empty).enumerate() {
-            // An empty group has no history, but a gateway without instances must not cause a full
-            // read of the other groups.
+            // A group that was empty has no history, so read all of its keys. Returning `None`
+            // instead would let a gateway without instances force a full read of every group.
             let keys = if *was_empty {
                 rows.watch(group.table(store), &group.prefix);
                 group.keys(store)

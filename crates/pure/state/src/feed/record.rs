@@ -109,8 +109,8 @@ fn append_history(store: &mut Store, group: &InstanceGroup, changes: &[Change]) 
     let index = store.index;
     let table = group.table(store).clone();
     let history = store.feed.groups.entry(id).or_insert_with(|| {
-        // A group without a history was either unchanged since the load, or empty. In the second
-        // case, its earlier removals are unknown.
+        // A group without a history was either unchanged since the store was loaded, or empty. If
+        // it was empty, its earlier removals are unknown, so its history starts at this index.
         let existed = table.range(&group.prefix).any(|(_, row)| row.index < index);
         History::starting_at(if existed { 0 } else { index })
     });

@@ -36,7 +36,8 @@ impl Row {
 
     fn digest(&self) -> u64 {
         *self.hash.get_or_init(|| {
-            // Client agents of an earlier release drop the hints and must get the same digest.
+            // Hash the instance without its encoding hints. Client agents of an earlier release
+            // drop the hints, and must still compute the same digest as the server.
             let instance = self.instance.without_encoding_hints();
             // Encoding a row into memory cannot fail.
             let bytes = msgpack::write(Vec::with_capacity(1_024), &instance);

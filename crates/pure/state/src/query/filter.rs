@@ -28,7 +28,8 @@ impl<Q: StoreQuery> Filter<Q> {
         Self { apply: Some(apply), keeps_all: |_, _| false }
     }
 
-    /// Sets the test for [`Self::keeps_all`].
+    /// Adds a test that returns `true` if filtering would leave a result unchanged, so that
+    /// filtering can be skipped. See [`Self::keeps_all`].
     pub(super) fn unless(self, keeps_all: fn(&Q::Rows, &Authorizer) -> bool) -> Self {
         Self { keeps_all, ..self }
     }

@@ -106,7 +106,8 @@ impl GroupInstances {
             return None;
         }
         let instances = read(&self.member_query(&scope));
-        // A member that ACLs hide still contributes to the index.
+        // Read the outage even if ACLs hide all of the member's instances, so that the result's
+        // index does not depend on the caller's permissions.
         let exists = !instances.is_empty() || instances.hidden_count() > 0;
         let is_disconnected = exists && reader.is_disconnected(&scope);
         (!instances.is_empty()).then_some(MemberInstances { scope, is_disconnected, instances })

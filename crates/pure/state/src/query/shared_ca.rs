@@ -41,7 +41,8 @@ impl SharedCa {
         shared.collect()
     }
 
-    /// Returns `false` if all peerings lead to one remote datacenter.
+    /// Returns `true` if several clusters use this trust domain, and `false` if it only appears in
+    /// several peerings with the same remote datacenter.
     pub fn spans_clusters(&self) -> bool {
         self.is_local || self.peers.windows(2).any(|pair| pair[0].1 != pair[1].1)
     }

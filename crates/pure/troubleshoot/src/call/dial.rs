@@ -262,8 +262,8 @@ impl Dials<'_> {
         }
     }
 
-    /// Reports a request that the gateway did not relay. That is inconclusive, because the
-    /// application may treat the probe's request differently from real ones.
+    /// Reports a probe request that the peer's mesh gateway did not relay. The finding is
+    /// inconclusive, because the application may treat the probe differently from real requests.
     fn not_relayed(&self, result: &str) -> Finding {
         let summary =
             format!("`OPTIONS /` through the mesh gateway of {} got {result}", self.target);

@@ -22,7 +22,8 @@ use crate::{
 
 /// Time since the last failure after which a successful probe suggests that the fault was fixed.
 const REPAIR_AGE: Duration = Duration::from_secs(5);
-/// Findings that name a possible cause, each with the reasons that confirm it.
+/// Codes of the findings that name only a suspected cause, each with the failure reasons that
+/// confirm the suspicion.
 const SUSPICIONS: [(&str, &[Reason]); 9] = [
     ("intention.l7", &[]),
     (CLOSED, &[]),
@@ -50,9 +51,9 @@ pub struct Evidence {
     pub remote: Vec<String>,
     /// Set if ACLs may hide calls from the trace.
     pub may_be_filtered: bool,
-    /// The services to which the discovery chain leads.
+    /// The facts about each service to which the destination's discovery chain leads.
     pub destinations: Vec<(Subject, Facts)>,
-    /// The address that the source must call.
+    /// The address of the listener that the source's application must call.
     pub listener: Option<String>,
     /// The request that the trace has sent.
     pub exchange: Option<Exchange>,
@@ -73,7 +74,8 @@ pub fn is_not_forwarded(flow: &Flow) -> bool {
     )
 }
 
-/// Returns `true` for a probe that a proxy has ended without giving its reason.
+/// Returns `true` if `finding` is about a probe whose connection was closed, or got no handshake,
+/// for a reason that the probe cannot see.
 pub fn is_unexplained(finding: &Finding) -> bool {
     matches!(finding.code.as_str(), CLOSED | "reach.no-handshake")
 }
@@ -100,7 +102,8 @@ impl Evidence {
         self.outbound.iter().map(|(flow, _)| (Hop::Source, flow)).chain(local).chain(later)
     }
 
-    /// Explains a failure of the flow at `position` in [`Self::flows`], unless it is the source's.
+    /// Explains why the flow at `position` in [`Self::flows`] fails for `reason`. Returns `None`
+    /// for a flow of the source's own proxies.
     fn explain_inbound(&self, position: usize, reason: Reason) -> Option<Finding> {
         let position = position.checked_sub(self.outbound.len())?;
         if let Some((flow, gateway)) = self.local_gateways.get(position) {
@@ -113,7 +116,8 @@ impl Evidence {
         facts.explain(subject, index, reason)
     }
 
-    /// Returns the reason for which a later proxy is closing new connections, such as a probe's.
+    /// Explains why the trace's probe was closed, if a gateway or a proxy of the destination has
+    /// just reported an error that closes new connections.
     pub fn explain_probe(&self) -> Option<Finding> {
         self.flows().enumerate().find_map(|(position, (_, flow))| {
             let error = flow.last_error.as_ref().filter(|error| error.age <= REPAIR_AGE)?;
@@ -127,7 +131,8 @@ impl Evidence {
         })
     }
 
-    /// Returns `true` if a call has just failed, and the report of its reason may be on its way.
+    /// Returns `true` if a call has just failed and no proxy has reported the cause yet. The trace
+    /// then waits for the next reports and reads them again.
     pub fn awaits_reason(&self) -> bool {
         let seen = self.assess();
         let Some(cause) = seen.cause else {
@@ -216,8 +221,8 @@ impl Evidence {
         self.remote.iter().all(has_succeeded).then(|| Finding::ok("reach", summary))
     }
 
-    /// Adjusts the finding of a broken hop to the observed calls. Its status becomes unknown if
-    /// they succeed although they pass through that hop.
+    /// Adjusts the finding of a broken hop to the observed calls. The finding's status becomes
+    /// unknown if the latest calls succeeded although they pass through that hop.
     fn revise(&self, broken: &mut Finding, seen: &Assessment) {
         let tls = self.settings.find(TLS_KEYS);
         let is_negotiation = ["ProtocolVersion", "HandshakeFailure", "incompatible"]
@@ -230,8 +235,8 @@ impl Evidence {
             broken.details = tls;
             broken.details.push(TLS_ADVICE.to_owned());
         }
-        // Successful calls cannot disprove a fault at these hops, because a call that fails before
-        // it reaches the source's proxy is not counted.
+        // Successful calls cannot disprove a fault at the source, proxy, upstream or DNS hop,
+        // because a call that fails before it reaches the source's proxy is not counted.
         let is_observable = !matches!(hop_of(broken), "source" | "proxy" | "upstream" | "dns");
         let has_failed = self.exchange.as_ref().is_some_and(Exchange::has_failed);
         if seen.is_succeeding_now() && is_observable && !has_failed {
@@ -271,8 +276,8 @@ impl Evidence {
             finding.details.extend(self.settings.find(REWRITE_KEYS));
         }
         let is_old = seen.last_call_age.is_some_and(|age| age > REPAIR_AGE);
-        // A mix of failures and successes may come from a caller that retried until its destination
-        // had started.
+        // Allow the trace to disprove failures that are mixed with successes, because they may come
+        // from a caller that retried until its destination had started.
         let has_successes = seen.latest.failed() < seen.latest.calls;
         if (is_old || has_successes) && self.is_disproved(cause, earlier) {
             finding.status = if finding.is_broken() && !has_successes {
@@ -355,8 +360,8 @@ impl Evidence {
         finding
     }
 
-    /// Reports requests that mostly get a 4xx status. That may be ordinary, unless a route changes
-    /// what the application receives.
+    /// Reports that most requests get a 4xx status. Applications also send those in normal use, so
+    /// this is a warning, or inconclusive if a route rewrites the requests.
     fn client_errors(&self, seen: &Assessment) -> Option<Finding> {
         let summary = seen.has_mostly_client_errors().then(|| seen.summary())?;
         let details = self.settings.find(REWRITE_KEYS);

@@ -25,8 +25,8 @@ pub fn is_caller(proxy: &CheckServiceNode) -> bool {
     matches!(proxy.service.kind, ServiceKind::ApiGateway | ServiceKind::IngressGateway)
 }
 
-/// Returns the address of an HTTP listener for the liveness probe. A TCP listener would pass the
-/// probe on to its backend.
+/// Returns the address of one of the gateway's HTTP listeners, for the liveness probe. TCP
+/// listeners are skipped, because they would pass the probe on to their backend.
 pub fn probe_address(
     gateway: &CheckServiceNode,
     plan: &Plan,
@@ -148,8 +148,8 @@ impl GatewayFacts<'_> {
         })
     }
 
-    /// Explains that [`Self::find`] found nothing. `is_complete` is set if ACLs cannot have removed
-    /// the route from the plan.
+    /// Reports that [`Self::find`] found no route to the destination. `is_complete` is set if ACLs
+    /// cannot have removed the route from the plan.
     pub fn missing(&self, is_complete: bool) -> Finding {
         let source = self.source();
         let destination = self.destination;
@@ -203,7 +203,8 @@ impl GatewayFacts<'_> {
         has_any
     }
 
-    /// Describes the closed listeners and failing routes, whose backends the plan does not name.
+    /// Describes the gateway's closed listeners and failing routes. The plan does not name their
+    /// backends, so any of them may be the missing route to the destination.
     fn failures(&self) -> Vec<String> {
         let mut lines = Vec::new();
         for Listener { address, filter_chains, .. } in &self.plan.listeners {

@@ -54,7 +54,8 @@ pub struct Exchange {
 }
 
 impl Exchange {
-    /// Returns `true` for a result that a proxy may have caused.
+    /// Returns `true` if the request got no response, or an error status that a proxy may have
+    /// sent.
     pub(super) const fn has_failed(&self) -> bool {
         matches!(self.result, Err(_) | Ok(401 | 403 | 408 | 429 | 500..))
     }

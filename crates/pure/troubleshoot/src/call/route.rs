@@ -8,7 +8,8 @@ use model::{Str, config_entry::HttpRouteMatch};
 use super::target::Target;
 use crate::report::Finding;
 
-/// Start of the detail that ties a fault to a branch.
+/// Start of the detail line that says which branch of a discovery chain has a fault. The trail
+/// recognizes the line by this prefix, and copies it to the finding with the cause.
 pub(super) const CONTEXT: &str = "The discovery chain of";
 /// The weight of a split that takes all of a route's requests.
 const FULL_WEIGHT: u32 = 10_000;

@@ -66,8 +66,8 @@ fn text<'v>(value: &'v Value, key: &str) -> &'v str {
     value.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// Blanks the list items that name another service, so that the rest keep their positions. Returns
-/// `true` if an item names a destination.
+/// Replaces the items of `Overrides` and `Services` that name no destination with `null`, so that
+/// the other items keep their positions. Returns `true` if an item names a destination.
 fn clear_other_services(value: &mut Value, is_destination: &dyn Fn(&str) -> bool) -> bool {
     let mut is_named = false;
     for (key, field) in value.as_object_mut().into_iter().flatten() {

@@ -93,16 +93,16 @@ impl SidecarFacts<'_> {
 
     fn adapt(&self, finding: &mut Finding) {
         match finding.code.as_str() {
-            // The trace's token may see more than the gateway's, so the trace may have planned a
-            // route that the gateway lacks. The warning is therefore inconclusive.
+            // Treat a gateway's warning as inconclusive. The trace's token may see more than the
+            // gateway's, so the trace may have planned a route that the gateway lacks.
             "proxy.closed" | "proxy.unsupported"
                 if self.is_gateway() && finding.status == Status::Warning =>
             {
                 finding.status = Status::Unknown;
             }
             "proxy.closed" if self.is_gateway() => {}
-            // Outbound calls do not use the public listener, and a closed upstream listener is
-            // reported by the upstream's hop.
+            // Only warn of a sidecar's closed listener: outbound calls do not use the public
+            // listener, and the upstream's hop reports a closed upstream listener.
             "proxy.closed" if self.status.is_some_and(|status| status.leaf.is_some()) => {
                 finding.status = Status::Warning;
             }

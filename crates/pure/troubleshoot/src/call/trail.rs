@@ -91,8 +91,8 @@ impl Verdict {
     }
 }
 
-/// Replaces a symptom with the destination's hops up to its cause. If they show no cause, returns
-/// the inconclusive hops followed by the symptom itself.
+/// Replaces a `symptom` that the caller sees with the destination's `hops`, up to the broken hop
+/// that causes it. If none is broken, returns the hops that are not OK, followed by the symptom.
 pub fn explain(mut symptom: Finding, may_be_denial: bool, mut hops: Vec<Finding>) -> Vec<Finding> {
     // The application and intentions come after the handshake, so they cannot prevent it.
     let is_before_handshake = symptom.code.starts_with("reach") || symptom.code == UNTRUSTED;
@@ -151,8 +151,10 @@ pub struct Trail {
 }
 
 impl Trail {
-    /// Adds a finding, unless another branch of the path has already added it. Stale health
-    /// has one remedy, so further hops with it become details of the first.
+    /// Adds a finding, unless another branch of the path has already added it.
+    ///
+    /// Further findings about stale health become details of the first, because they share its
+    /// remedy.
     ///
     /// # Errors
     /// Fails if this finding or an earlier one is broken.
@@ -187,7 +189,8 @@ impl Trail {
         self.push(finding).err().unwrap_or(Stopped)
     }
 
-    /// Replaces the findings. The new ones also end at the first that is broken.
+    /// Replaces the findings with the result of `revise`, and drops those after the first broken
+    /// one.
     pub fn revise(&mut self, revise: impl FnOnce(Vec<Finding>) -> Vec<Finding>) {
         let findings = revise(std::mem::take(&mut self.findings));
         let _ = self.extend(findings);

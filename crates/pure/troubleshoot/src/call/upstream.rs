@@ -54,7 +54,8 @@ pub struct Found {
     /// The address of the upstream's listener; `None` for a transparent proxy.
     pub listener: Option<String>,
     pub protocol: Protocol,
-    /// `None` for a transparent proxy.
+    /// The address and host at which the application calls the destination. `None` for a
+    /// transparent proxy.
     pub entrance: Option<Entrance>,
     /// The upstream under which the proxy counts these calls. `None` if that count includes calls
     /// to other services.
@@ -85,8 +86,8 @@ impl Found {
         let last = status.last_rejection.iter().map(|rejection| &rejection.message);
         let message = status.problem.iter().chain(last).find(names_listener)?;
         let cause = Cause::of_rejection(message);
-        // Envoy does not start if it cannot open its access log. It has therefore rejected a later
-        // change, and the previous listener may still work.
+        // A rejected access log path is inconclusive. Envoy does not start with such a path, so it
+        // must have rejected a later change, and the previous listener may still work.
         let finding = if cause == Cause::AccessLogPath {
             let summary = format!("the sidecar's listener on {address} is outdated or missing");
             Finding::unknown("upstream.rejected", summary)
@@ -242,8 +243,8 @@ impl<'f> UpstreamFacts<'f> {
             Some(other) if other.is_local() && other.service == destination.service => {
                 peer_omitted(nearby, destination)
             }
-            // No local service has the requested name, so the operator probably means this
-            // upstream.
+            // No local service has the requested name, so the operator probably means the upstream
+            // `other`, which has that name elsewhere.
             Some(other) if destination.is_local() && nearby.lacks(name) => {
                 let summary = format!("{destination} is not registered; the upstream is {other}");
                 let request = CallRequest::new(self.source().service, other.clone());
@@ -355,8 +356,8 @@ pub(super) fn peer_omitted(nearby: &Nearby, imported: &Target) -> Finding {
         "The upstream names the local service {name}. Add destination_peer = {peer:?} to it, and \
          register the source again."
     ));
-    // Suggest a redirect only if no local service has the name, because it would divert that
-    // service's callers too.
+    // Suggest a redirect to the peer only if no local service has the upstream's name, because the
+    // redirect would divert the local service's callers too.
     if !is_imported || !nearby.lacks(name) {
         return finding;
     }

@@ -46,8 +46,8 @@ impl AdmissionErrors {
         let fallback = if is_network_error(error) { PORT_BLOCKED } else { NO_CERTIFICATE };
         let remedy = match self.auto_encrypt.as_deref() {
             Some(error) => match JoinCause::of(error) {
-                // Classify the error as a connection failure, which tells whose certificate is at
-                // fault.
+                // Classify a failed handshake like a connection error, because `ConnectionCause`
+                // tells which side's certificate is at fault.
                 Some(JoinCause::Handshake) | None => {
                     ConnectionCause::of(error).map_or(fallback, ConnectionCause::remedy).to_owned()
                 }
@@ -84,7 +84,8 @@ impl AdmissionErrors {
             };
             lines.push(format!("Its last {step} failed{cause}"));
         }
-        // A known cause replaces the general advice.
+        // If the agent is known to be disconnected from the servers, replace the finding's general
+        // advice with that cause.
         let disconnected = self.disconnected(&report.agent);
         if let Some(cause) = &disconnected {
             finding.summary.clone_from(&cause.summary);

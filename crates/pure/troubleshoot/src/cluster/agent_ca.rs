@@ -8,7 +8,8 @@ use syntax::shell::quoted;
 
 use crate::report::Finding;
 
-/// Time in which running servers complete a rotation, in nanoseconds.
+/// Time after which an unfinished rotation of the agent CA is reported as stuck, in nanoseconds.
+/// Running servers complete a rotation sooner.
 const ROTATION_NANOS: i64 = 5_000_000_000;
 
 /// Returns the findings of a leader with `agent_ca.enabled`.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::one_line;
 use crate::report::Finding;
 
-/// Limits of a client agent's report.
+/// Limits to which a client agent's report is truncated, because that agent is not trusted.
 const MAX_FINDINGS: usize = 24;
 const MAX_DETAILS: usize = 12;
 const MAX_TEXT_BYTES: usize = 12 << 10;
@@ -45,8 +45,10 @@ pub struct AgentReport {
 }
 
 impl AgentReport {
-    /// Limits the report of the client agent `name`, which is not trusted. It cannot offer a
-    /// command, pose as a server, or make a finding that does not name it.
+    /// Truncates and sanitizes the report of the client agent `name`, which is not trusted.
+    ///
+    /// The result has no commands for the operator to paste and no facts that only servers report,
+    /// and each of its findings names the agent.
     #[must_use]
     pub fn bounded(mut self, name: &str) -> Self {
         self.findings.sort_by_key(|finding| std::cmp::Reverse(finding.status.severity()));

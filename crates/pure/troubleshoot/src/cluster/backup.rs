@@ -8,7 +8,7 @@ use crate::report::Finding;
 const FAILING: &str = "backup.failing";
 const OVERDUE: &str = "backup.overdue";
 
-/// The codes for which every agent reports a gauge.
+/// The finding codes for which every agent reports the gauge `doctor.findings`, even if it is 0.
 pub const GAUGE_CODES: [&str; 2] = [FAILING, OVERDUE];
 
 /// Bounds of the delay after which a backup is overdue. The delay is one backup interval, clamped
@@ -29,7 +29,7 @@ pub struct BackupFacts {
     pub interval: Duration,
     /// Age of the newest verified backup.
     pub age: Option<Duration>,
-    /// Time for which the server has been trying to save the next one.
+    /// Time for which the server has been trying to save the next backup.
     pub delay: Duration,
     pub error: Option<BackupError>,
 }

@@ -14,23 +14,25 @@ const NOT_CHECKED: &str = "agent.not-checked";
 /// Maximum number of findings with the same code that are shown in full. The rest are summarized.
 const MAX_DETAILED: usize = 3;
 
-/// The living client agents that run Proconsul and that the caller may read.
+/// The result of asking client agents for their reports. It covers the living agents that run
+/// Proconsul and that the caller may read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClientSurvey {
-    /// Name of the server that asked them. The times in the probes are those of its clock.
+    /// Name of the server that asked the client agents. The times in `probes` are from its clock.
     pub server: String,
     pub probes: Vec<Probe>,
     /// The reason why no agent was asked.
     pub error: Option<String>,
 }
 
-/// Replaces the findings of an agent for a caller that may not read them.
+/// Returns the finding that is shown in place of an agent's own, if the caller lacks `agent:read`.
 pub fn hidden(name: &str) -> Finding {
     Finding::needs(NOT_CHECKED, &format!("the state of {name}"), "agent:read")
 }
 
-/// Replaces the findings of an agent that could not verify that a server asks for them.
+/// Returns the finding that is shown if an agent withheld its own findings, because it could not
+/// verify that the request came from a server.
 pub fn withheld(name: &str, cause: &str) -> Finding {
     let summary = format!("{name} has findings, but could not give them to the server that asked");
     Finding::unknown(NOT_CHECKED, summary)

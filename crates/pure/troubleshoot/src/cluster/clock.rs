@@ -43,8 +43,11 @@ pub(super) fn findings(probes: &[Probe], leader: Option<&str>) -> Vec<Finding> {
     readings.iter().filter_map(|reading| finding(reading, reference)).collect()
 }
 
-/// Compares the clocks of the other client agents with the majority of the servers. One server has
-/// read those clocks, so its own offset is added to each reading.
+/// Compares the clocks of the client agents, except the diagnosing one, with the majority of the
+/// servers.
+///
+/// The readings are relative to the server that collected them, so that server's own offset is
+/// added to each.
 pub(super) fn client_findings(facts: &ClusterFacts, leader: Option<&str>) -> Vec<Finding> {
     let readings: Vec<Reading<'_>> = facts.probes.iter().filter_map(Reading::of).collect();
     let server = readings.iter().find(|it| it.probe.name == facts.clients.server);

@@ -20,8 +20,8 @@ pub fn findings(proxies: &[ProxyReport], now: Timestamp) -> Vec<Finding> {
         let Some(worst) = proxy.findings(now).into_iter().next() else { continue };
         match worst.status {
             Status::Unknown => unknown.push(worst.summary),
-            // Ignore unsupported settings, except on an API gateway, where that warning means that
-            // a route does not work.
+            // Ignore the warning about unsupported settings, except on an API gateway, where it
+            // means that a route does not work.
             Status::Broken | Status::Warning
                 if worst.code != "proxy.unsupported" || proxy.kind == ServiceKind::ApiGateway =>
             {

@@ -1,9 +1,9 @@
-//! Turns an agent's warnings and errors into findings.
+//! Turns an agent's logged warnings and errors into findings.
 //!
-//! [`FailureLog`] receives every such log event, so a new log site is covered without further work:
-//! it is a finding while it keeps repeating. A site that logs a lasting failure only once names its
-//! kind in the field `doctor.code`, and an event with the target `recovered` ends it. The table in
-//! `kinds` has each kind's rule and remedy.
+//! [`FailureLog`] receives every warning and error, so a new log site is covered without further
+//! work: its event is a finding while it keeps repeating. A site that logs a failure only once,
+//! although the failure continues, names its kind in the field `doctor.code`. An event with the
+//! target `recovered` ends that failure. The table in `kinds` has each kind's rule and remedy.
 
 mod kinds;
 #[cfg(test)]
@@ -96,7 +96,8 @@ impl FailureLog {
         let new = || Entry { first: now, last: now, count: 1, ..Entry::default() };
         let entry = entries.entry(subject).or_insert_with(new);
         entry.text = one_line(event.text);
-        // A burst counts once, so that two isolated incidents are not a lasting failure.
+        // Count events less than a second apart as one, so that two isolated bursts do not reach
+        // `MIN_REPEATS` and become a finding.
         let gap = now.saturating_sub(entry.last);
         if gap >= Duration::from_secs(1) {
             entry.interval = gap.max(entry.interval / 2);
@@ -114,7 +115,8 @@ impl FailureLog {
         }
     }
 
-    /// Returns one finding for each kind of lasting failure of the agent `node`.
+    /// Returns one finding for each kind of failure that the agent `node` currently has. A
+    /// repeating failure counts only after `MIN_REPEATS` events that span at least `MIN_SPAN`.
     pub fn findings(&self, node: &str, now: Duration) -> Vec<Finding> {
         kinds::KINDS.iter().filter_map(|kind| self.finding(kind, node, now)).collect()
     }

@@ -63,8 +63,8 @@ pub(super) fn tolerance(probes: &[Probe], working: &[&str], voters: usize) -> us
     fatal.map(|failed| failed.count_ones() as usize).min().unwrap_or(0).saturating_sub(1)
 }
 
-/// Returns the agents whose UDP is blocked. Both ends of a path see it fail, so the agents that
-/// the most failing paths have in common are named.
+/// Returns the agents whose UDP is blocked. Both ends of a blocked path report failures, so this
+/// blames the agents that take part in the most failed probes.
 pub(super) fn udp_blocked(probes: &[Probe]) -> Vec<&str> {
     let mut failures: Vec<[&str; 2]> = Vec::new();
     for probe in probes {
@@ -100,12 +100,13 @@ pub(super) fn members_with_other_key(facts: &ClusterFacts) -> BTreeSet<&String> 
     let is_failed = |name: &String| facts.pool.failed.iter().any(|it| it.name == *name);
     let witnesses = facts.probes.iter().filter(|probe| !is_failed(&probe.name));
     let senders = witnesses.filter_map(Probe::report).flat_map(|report| &report.undecryptable);
-    // An address that several members share identifies none of them.
+    // Skip an IP address that several members share, because it does not identify the sender.
     let names = senders.filter_map(|ip| facts.pool.names_by_ip.get(ip)).filter(|it| it.len() == 1);
     names.flatten().filter(|name| is_failed(name)).collect()
 }
 
-/// Reduces the findings about undecryptable gossip, which all agents on both sides have, to one.
+/// Merges the findings about undecryptable gossip into one, because the agents on both sides of a
+/// key mismatch all report it.
 pub(super) fn merge_key_findings(findings: &mut Vec<Finding>, facts: &ClusterFacts) {
     let all: Vec<Finding> =
         findings.extract_if(.., |it| it.code == "gossip.undecryptable").collect();

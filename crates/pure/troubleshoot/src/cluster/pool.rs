@@ -16,7 +16,7 @@ pub struct PoolFacts {
     pub left: Vec<String>,
     /// Living members that the caller may read and that say that they cannot sync.
     pub stale: Vec<String>,
-    /// The members that the caller may read and that have not left.
+    /// Names of the members that the caller may read and that have not left, by IP address.
     pub names_by_ip: BTreeMap<String, Vec<String>>,
     /// Living HashiCorp Consul servers that the caller may read.
     pub consul_servers: Vec<String>,
@@ -34,7 +34,7 @@ pub struct PoolFacts {
 #[derive(Clone, Debug, Default)]
 pub struct DependentRules {
     pub nodes_by_rule: BTreeMap<String, BTreeSet<String>>,
-    /// The reason that some may be missing.
+    /// The reason why `nodes_by_rule` may be incomplete, such as a failed or filtered query.
     pub error: Option<String>,
 }
 

@@ -283,7 +283,8 @@ fn running_but_unreachable(agent: &str, server: &RaftServer, cause: &str) -> Fin
         .detail(connection_remedy(cause))
 }
 
-/// Like [`no_visible_leader`], for servers that run behind a blocked port.
+/// Like [`no_visible_leader`], for an agent that knows that the `blocked` servers run, but cannot
+/// connect to them.
 fn partitioned(agent: &str, blocked: &[&str]) -> Finding {
     Finding::broken("quorum.no-leader", format!("{agent} reaches no leader"))
         .detail(format!("These servers run, and may have a leader: {}.", list_names(blocked)))

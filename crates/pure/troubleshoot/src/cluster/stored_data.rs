@@ -5,7 +5,7 @@ use crate::report::Finding;
 const OTHER_DATACENTER: &str = "settings.other-datacenter";
 const ACLS_DISABLED: &str = "settings.acls-disabled";
 
-/// The codes for which every agent reports a gauge.
+/// The finding codes for which every agent reports the gauge `doctor.findings`, even if it is 0.
 pub const GAUGE_CODES: [&str; 2] = [OTHER_DATACENTER, ACLS_DISABLED];
 
 pub fn other_datacenter(node: &str, configured: &str, stored: &str) -> Finding {

@@ -61,7 +61,8 @@ pub fn stale_health<T: AsRef<str>>(nodes: &[T]) -> Option<Finding> {
     })
 }
 
-/// Adds the stale health of each agent to the finding with its cause, or else reports it alone.
+/// Reports the `stale` agents, which cannot update their health in the catalog. If a finding
+/// already names an agent's cause, that finding gets a detail instead.
 pub(super) fn add_stale_agents(findings: &mut Vec<Finding>, stale: &[String], agents: &[Probe]) {
     let causes = [
         "agent.disconnected",
@@ -94,7 +95,7 @@ pub(super) fn add_stale_agents(findings: &mut Vec<Finding>, stale: &[String], ag
     }
 }
 
-/// Returns the further needs of an agent token outside the default partition.
+/// Returns advice on creating an agent token in `partition`, or `None` for the default partition.
 pub fn partition_advice(partition: &str) -> Option<String> {
     let flag = partition_flag(partition);
     let name = quoted(partition);

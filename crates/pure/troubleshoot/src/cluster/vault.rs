@@ -9,7 +9,7 @@ use crate::report::Finding;
 pub const CANNOT_SIGN: &str = "ca.cannot-sign";
 /// Code of a CA that signs, but whose token or intermediate certificate will not be renewed.
 pub const AT_RISK: &str = "ca.at-risk";
-/// Remaining life at which a token that cannot be renewed is reported, in seconds.
+/// Remaining lifetime below which a Vault token that cannot be renewed is reported, in seconds.
 const TOKEN_NOTICE_SECONDS: u64 = 7 * 86_400;
 
 pub fn finding(vault: &VaultStatus, now: Timestamp) -> Option<Finding> {
@@ -54,9 +54,11 @@ pub fn finding(vault: &VaultStatus, now: Timestamp) -> Option<Finding> {
     Some(finding.detail(expiry("The intermediate certificate", intermediate)))
 }
 
-/// Estimates how long the existing leaf certificates stay valid. Each is renewed by 90% of its
-/// lifetime, so it had at least 10% left when signing began to fail. The estimate may be too long,
-/// because a leader knows only of the failures in its own term.
+/// Estimates how long the existing leaf certificates stay valid.
+///
+/// A certificate is renewed before 90% of its lifetime has passed, so each had at least 10% left
+/// when signing began to fail. The estimate may be too long, because a leader knows only of the
+/// failures in its own term.
 fn leaf_outlook(vault: &VaultStatus, now: Timestamp) -> String {
     let elapsed = vault.failing_since.map_or(0, |since| seconds_between(since, now));
     let first = (vault.leaf_ttl_secs / 10).saturating_sub(elapsed);

@@ -1,4 +1,4 @@
-//! Finds the setting behind the reason for which a destination's proxy failed calls.
+//! Finds the setting that makes a destination's proxy fail calls, such as a timeout or a port.
 
 use model::{
     Tenancy,
@@ -139,7 +139,8 @@ struct Config<'a, 's> {
 }
 
 impl Config<'_, '_> {
-    /// Returns the effective value, given the one in `service-defaults`.
+    /// Returns the effective value of `setting` and its origin. `in_defaults` is the value in
+    /// `service-defaults`, if there is one.
     fn lookup(&self, setting: Setting, in_defaults: Option<Value>) -> (Origin, Value) {
         let (key, _) = setting.names();
         let global = self.reader.proxy_defaults(&self.service.tenancy.partition);

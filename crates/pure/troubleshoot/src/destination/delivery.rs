@@ -1,4 +1,5 @@
-//! Applies the trace's checks of a destination for the reports that cover many calls at once.
+//! Runs the trace's checks of a destination on behalf of the peering doctor and the topology, which
+//! cover many calls at once.
 
 use mesh::DefaultPolicy;
 use model::{
@@ -86,7 +87,7 @@ pub(crate) fn delivery_findings(
     let DestinationQuery { source, destination, .. } = query;
     let subject = Subject { source, destination, peer: PeerName::local() };
     let mut findings = facts.findings(&subject);
-    // The intentions were not read, so their hop is always unknown.
+    // Drop `intention.unreadable`, which always appears because `read_paths` reads no intentions.
     findings.retain(|it| it.status != Status::Ok && it.code != "intention.unreadable");
     findings
 }

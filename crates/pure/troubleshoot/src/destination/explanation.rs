@@ -55,8 +55,8 @@ impl Facts {
         };
         let (code, mut summary) = failure.describe();
         let setting = describe_setting(&clue, &service);
-        // For these reasons the setting is only one of several likely causes, so it goes in the
-        // details and not in the summary.
+        // A reset, an invalid request or an unclassified failure has several likely causes besides
+        // the setting, so the setting then goes in the details and not in the summary.
         let is_cause = !matches!(reason, Reason::Reset | Reason::Other | Reason::InvalidRequest);
         let mut details = Vec::new();
         match setting {

@@ -120,7 +120,8 @@ pub(super) enum Fault {
     Refused,
     /// Like `Refused`, and the instance is registered with another port.
     WrongPort,
-    /// Like `Refused`, and the application listens at that port on its node's address.
+    /// Like `Refused`, but the application accepts connections at the same port of its node's
+    /// address, so it does not listen on loopback.
     NodeAddressOnly,
     /// The proxy passes its checks, but is disconnected from its agent.
     Disconnected,

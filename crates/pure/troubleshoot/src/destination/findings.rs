@@ -317,8 +317,8 @@ fn evaluate(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
     };
     let mut findings = vec![Finding::ok(kind.hop(), healthy)];
     let status = Availability { in_service: paths.in_service, total: paths.total }.status();
-    // Report a listed fault as at least a warning, because the counts may come from a peer and may
-    // contradict the fault.
+    // Report a proxy that is out of service as at least a warning. The counts alone may give OK,
+    // because they may come from a peer and contradict the listed fault.
     let status = status.worse(Status::Warning);
     findings.extend(idle.map(|finding| Finding { status, ..finding }));
     if paths.stale > 0 {

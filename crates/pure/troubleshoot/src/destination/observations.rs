@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{clues::Clue, names::plain_name, proxies::PathKind};
 
-/// Maximum number of observations of one kind of proxy, with and without a source.
+/// Maximum number of observations in a group. Each kind of proxy has two groups: one for the calls
+/// with a known source, and one for those without.
 const MAX_PER_GROUP: usize = 4;
 /// Maximum number of observations: two groups for each of mesh gateways, sidecars and terminating
 /// gateways.
@@ -46,8 +47,8 @@ pub(super) struct Observation {
 }
 
 impl Observations {
-    /// Lists the proxies with most failures, and sums the others, so that the share of failed calls
-    /// is that of all proxies.
+    /// Lists the proxies with the most failures individually, and sums the others into the last
+    /// entry of their group, so that the share of failed calls still covers all proxies.
     pub(super) fn new(mut all: Vec<Observation>, is_complete: bool) -> Self {
         all.sort_by_key(|it| std::cmp::Reverse((it.flow.state(), it.flow.latest.failed())));
         let mut listed: Vec<Observation> = Vec::new();
@@ -87,8 +88,8 @@ impl Observation {
     fn restricted(&self) -> Self {
         let flow = &self.flow;
         let is_own = flow.key.source.is_some();
-        // Connections that were closed before the handshake may be other callers'. The peer learns
-        // the main reason, which would affect its own calls too, but not their number.
+        // A flow without a source may hold other callers' connections. Disclose its main failure
+        // reason, which would affect the peer's calls too, but not its number of calls.
         let counts = |counts: &Counts| {
             let failures = flow.latest.main_reason().map(|reason| (reason, 1)).into_iter();
             if is_own {

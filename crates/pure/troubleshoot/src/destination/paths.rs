@@ -33,7 +33,7 @@ pub(super) struct Rows<'r> {
     pub(super) only_passing: bool,
     /// `true` for HTTP, with which a sidecar accepts connections without dialing its application.
     pub(super) is_http: bool,
-    /// The central extensions of the service behind the proxy.
+    /// The Envoy extensions that config entries give to the service behind the proxy.
     pub(super) extensions: &'r Filters,
 }
 
@@ -81,7 +81,7 @@ impl<'r> Rows<'r> {
         } else {
             Some(self.exclusion())
         };
-        // These faults are inconclusive, so they come last and cannot hide a certain one.
+        // Check the inconclusive faults last, so that they cannot hide a certain one.
         let found = found.or_else(|| self.bound_to_loopback());
         let found = found.or_else(|| self.config_warning()).or_else(|| self.extension());
         let found = found.or_else(|| self.unverified_application());
@@ -233,8 +233,8 @@ impl<'r> Rows<'r> {
                 found(Fault::ConfigWarning, None)
             }
             _ if has_expired => found(Fault::LeafExpired, None),
-            // If the proxy has an agent, a health check already shows the remaining faults. A
-            // server adds no such check.
+            // Skip the remaining faults if the proxy has an agent, which already shows them in a
+            // health check. A server adds no such check for the proxies that it configures.
             _ if !has_no_agent => None,
             ConfigState::Denied => found(Fault::ProxyConfig, problem),
             _ if status.problem_is_critical => found(Fault::ProxyConfig, problem),

@@ -1,4 +1,5 @@
-//! A peer's facts for queries, which cannot wait for an inquiry.
+//! Reads the facts in a peer's cached reply. Queries use them, because a query cannot wait for the
+//! peer to respond to an inquiry.
 
 use model::{
     Str, Tenancy,
@@ -13,7 +14,8 @@ use super::{disclosure::Inquiry, facts::Facts, wording::Subject};
 use crate::observed::catalog_permissions;
 
 impl Inquiry {
-    /// A reply names instances and nodes of the peer, so the token must be able to read imports.
+    /// Returns the permissions for seeing a peer's reply: `peering:read`, and read access to all
+    /// services and nodes, because a reply names instances and nodes of the peer.
     pub fn required_permissions(partition: &Str) -> Required {
         let peering =
             Permission::unnamed(Resource::Peering, Read, &Tenancy::of_partition(partition));
@@ -21,7 +23,9 @@ impl Inquiry {
     }
 }
 
-/// Returns the peer's recent reply about a call, which the server repeats while it is wanted.
+/// Returns the facts in the peer's latest reply about a call. The server repeats the inquiry for as
+/// long as queries ask for the reply.
+///
 /// Returns `None` before the first reply, and if the peer cannot be asked or ACLs forbid it.
 pub fn cached_peer_facts(
     reader: &Reader<'_>,

@@ -1,4 +1,5 @@
-//! Every proxy of a destination. The facts list only a sample, but calls can fail at any of them.
+//! The complete list of a destination's proxies. `Facts` lists only a sample of them, but calls can
+//! fail at any proxy.
 
 use model::CheckServiceNode;
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,6 @@ pub(super) struct Proxy {
     /// `true` if a peer that imports the proxy's service also imports the name of its node.
     pub(super) is_replicated: bool,
     pub(super) is_checked_only_at_node_address: bool,
-    /// The instance's port, if the sidecar forwards to another.
+    /// The port with which the instance is registered, if its sidecar forwards to a different port.
     pub(super) other_registered_port: Option<u16>,
 }

@@ -32,7 +32,8 @@ pub enum DialResult {
     Refused,
     Unreachable,
     Timeout,
-    /// The kernel accepted the connection, but no program noticed that it was closed.
+    /// The kernel accepted the connection, but the proxy did not close its side after the dialer
+    /// had, so the proxy is probably frozen.
     Unresponsive,
     /// The attempt says nothing about the network.
     #[serde(other)]
@@ -153,13 +154,14 @@ impl Reachability {
         self.pairs > 0 && self.tested == self.pairs && self.failed == 0
     }
 
-    /// Returns `true` if one of the listed failures is among `dials`.
+    /// Returns `true` if a gateway is frozen, or if a listed failure is at an address in `dials`.
     pub(super) fn affects(&self, dials: &GatewayDials) -> bool {
         let mut addresses = self.listed.iter().filter_map(|it| it.address);
         self.frozen_gateway.is_some() || addresses.any(|it| dials.endpoints.contains_key(&it))
     }
 
-    /// Says how much was tested, if a test was requested.
+    /// Describes how many connections from gateways to proxies were tested, and how many failed.
+    /// Returns `None` if there were none to test.
     pub(super) fn coverage(&self) -> Option<String> {
         let Self { pairs, tested, failed, .. } = self;
         (*pairs > 0).then(|| {

@@ -123,7 +123,8 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (String, String, String
     let hop = path.kind.hop();
     let kind = path.kind.label();
     let (node, on_node) = match &*path.node {
-        // A peer's reply does not say whether the service's node or the gateway's has the fault.
+        // Name both candidates, because a peer's reply does not say whether the service's node or
+        // the terminating gateway's has the fault.
         "" if path.kind == PathKind::TerminatingGateway => {
             ("the service's node or the gateway's".to_owned(), String::new())
         }

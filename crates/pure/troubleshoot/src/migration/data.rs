@@ -57,7 +57,8 @@ pub(super) fn findings(facts: &Facts, pause_secs: u64) -> Vec<Finding> {
     found.into_iter().flatten().collect()
 }
 
-/// Exports the imported state for the oldest server, as a rollback would.
+/// Reports the data that a rollback would omit or reject, by exporting the imported state for the
+/// release of the oldest server.
 fn rollback(facts: &Facts) -> Option<Finding> {
     let options = ExportOptions {
         version: facts.oldest_server_version().unwrap_or_default(),

@@ -25,7 +25,8 @@ pub struct Facts {
     pub settings: Vec<Result<RuntimeSettings, String>>,
     /// One server's configuration files as this release reads them, if any were given.
     pub files: Option<Result<(AgentConfig, Vec<Warning>), String>>,
-    /// `true` if that server's `raft` directory was seen on another mount than its parent.
+    /// `true` if the `raft` directory of the server that `files` describes was seen on another
+    /// mount than its parent directory.
     pub is_raft_mounted: bool,
     pub restored: Restored,
     pub state_bytes: u64,

@@ -84,8 +84,8 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
 fn peer_calls(facts: &Facts, intentions: &Intentions<'_>) -> [Option<Finding>; 2] {
     let mut agents = facts.settings.iter().flatten().peekable();
     let status = if agents.peek().is_some() { Status::Broken } else { Status::Unknown };
-    // Only an implicit default of allow changes for peers. An explicit `default_intention_policy`
-    // applies to them in both Consul and Proconsul.
+    // Report nothing unless an agent allows by default without a `default_intention_policy`. Only
+    // that implicit default stops applying to a peer's calls after the migration.
     if status == Status::Broken
         && !agents.any(|it| it.allows_by_default() && it.default_intention_policy.is_empty())
     {
@@ -170,8 +170,10 @@ fn overridden_calls(intentions: &Intentions<'_>) -> Vec<String> {
     calls
 }
 
-/// Reports unsupported proxy settings. They keep working on Consul's client agents, which configure
-/// their own proxies, so they block only if the servers configure a proxy.
+/// Reports the proxy settings that Proconsul does not support.
+///
+/// They block the migration only for proxies that the servers configure, because Consul's client
+/// agents keep configuring their own proxies.
 fn proxy_features(facts: &Facts) -> [Option<Finding>; 2] {
     let tables = facts.tables();
     let agents = facts.agent_nodes();

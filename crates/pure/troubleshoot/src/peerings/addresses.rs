@@ -1,7 +1,8 @@
 //! Findings about the addresses at which calls across a peering arrive.
 //!
-//! A loopback address works if both clusters share a machine, and a firewall may admit the callers
-//! but not the leader. A finding is therefore a problem only if the catalog rules that out.
+//! A suspect address may still work: loopback does if both clusters share a machine, and a firewall
+//! may admit the callers but not the leader's test connection. A finding is therefore a problem
+//! only if the catalog rules out these explanations.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -32,7 +33,8 @@ pub struct ImportedEndpoint {
     pub service: Str,
     /// The SNI of the service, by which a mesh gateway routes.
     pub server_name: Str,
-    /// `true` if a proxy on the leader's machine calls it, so that the leader must reach it too.
+    /// `true` if a proxy on the leader's machine calls this endpoint, so that the leader's test
+    /// connection must succeed too.
     pub has_caller_on_leader: bool,
 }
 
@@ -65,8 +67,8 @@ impl ImportedEndpoint {
     }
 }
 
-/// Returns the endpoints that are worth dialing from the leader at `leader_address`, starting with
-/// those that it must reach. There are none in a partition without proxies.
+/// Returns the imported endpoints that the leader at `leader_address` should dial, starting with
+/// those that have a caller on its machine. Returns none if the partition has no proxies.
 pub fn imported_endpoints(
     store: &Store,
     row: &StoredPeering,

@@ -22,12 +22,13 @@ use crate::{
     traffic::{Assessment, Hop, assess},
 };
 
-/// Maximum number of calls about which the peer is asked. It limits the rate of inquiries.
+/// Maximum number of pairs of services about which one diagnosis asks the peer. It limits the rate
+/// of inquiries.
 const MAX_INQUIRIES: usize = 12;
 /// Maximum number of failing pairs that are listed.
 const MAX_FINDINGS: usize = 10;
 
-/// The use that the mesh has recently made of a peering.
+/// A summary of the recent mesh calls across a peering.
 pub(super) struct Activity {
     pub(super) line: String,
     /// The reason why the absence of failures is weak evidence, such as `no recent calls`.
@@ -91,7 +92,8 @@ fn crossings(reader: &Reader<'_>, flows: &PairFlows, peering: &Peering) -> Vec<C
     all
 }
 
-/// Adds the findings, and returns `None` for a peering that only discovery uses.
+/// Adds the findings about recent calls across the peering to `found`, and summarizes the calls.
+/// Returns `None` for a peering that is used only for service discovery.
 pub(super) fn add_findings(
     reader: &Reader<'_>,
     input: &DiagnosisInput<'_>,
@@ -201,7 +203,8 @@ impl Crossing {
     }
 }
 
-/// Reports the calls to an export that failed before a proxy knew whether they are the peer's.
+/// Reports failing calls to `export` whose source is unknown, because they failed before a proxy
+/// identified the caller. They may or may not come from the peer, so the finding is inconclusive.
 fn unattributed_failure(flows: &PairFlows, export: &FlowEnd) -> Option<Finding> {
     let found = flows.assess_unknown_source(&(None, Some(export.clone())));
     (found.state == FlowState::Failing).then(|| Finding::CallsUnchecked {
@@ -210,7 +213,8 @@ fn unattributed_failure(flows: &PairFlows, export: &FlowEnd) -> Option<Finding> 
     })
 }
 
-/// Reports a rule of the peer whose effect only a call would show.
+/// Reports a JWT rule, an Envoy extension or a closed listener at the peer. Each may reject calls,
+/// but only a real call would show whether it does.
 fn restriction(facts: &Facts, subject: &Subject) -> Option<Finding> {
     let mut hops = facts.findings(subject).into_iter();
     let hop = hops.find(|it| {

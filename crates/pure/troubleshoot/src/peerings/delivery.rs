@@ -33,7 +33,8 @@ impl Group {
     }
 }
 
-/// Adds the faults that `found` does not explain yet. None of them changes the verdict.
+/// Adds the faults on the paths to the exports, except for exports that a finding in `found`
+/// already reports as failing. The added findings do not change the verdict.
 pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, found: &mut Findings) {
     let peering = &input.row.peering;
     let datacenter = Str::from(input.local_name);

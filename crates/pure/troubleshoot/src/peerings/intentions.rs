@@ -22,7 +22,8 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
         if !has_gateways {
             return !export.route(false).direct_endpoints.is_empty() && denies(service);
         }
-        // Intentions apply to the services that a call ends at.
+        // Check the targets of the export's discovery chain, because intentions apply to the
+        // services at which a call ends.
         let targets = || export.target_names().filter(|targets| !targets.is_empty());
         is_mesh_service(reader, partition, service)
             && targets().is_some_and(|targets| targets.iter().all(denies))

@@ -52,8 +52,8 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
     add_imports(reader, input, found);
 }
 
-/// Returns the reason why no call to an export can succeed. An export whose own instances are all
-/// critical has another finding.
+/// Returns the reason why no mesh call to an export can succeed. An export whose own instances are
+/// all critical is left to the finding about those instances.
 fn call_problem(export: Export<'_>, gateways: &[CheckServiceNode]) -> Option<&'static str> {
     let Export { reader, partition, service, .. } = export;
     let route = export.route(!gateways.is_empty());
@@ -73,13 +73,14 @@ fn call_problem(export: Export<'_>, gateways: &[CheckServiceNode]) -> Option<&'s
     }
 }
 
-/// Returns `false` for a service outside the mesh that merely has a resolver for itself.
+/// Returns `true` if the export has mesh endpoints, or config entries reroute its calls. A resolver
+/// that only leads to the service itself does not put it in the mesh.
 fn is_in_mesh(export: Export<'_>) -> bool {
     export.is_rerouted() || !export.route(false).direct_endpoints.is_empty()
 }
 
-/// Adds the imported services with mesh endpoints that get no calls. One whose instances are all
-/// critical has another finding.
+/// Reports the imported services of which some or all mesh endpoints get no calls. A service whose
+/// instances are all critical is skipped, because it has another finding.
 fn add_imports(reader: &Reader<'_>, input: &DiagnosisInput<'_>, found: &mut Findings) {
     let peering = &input.row.peering;
     let query = query::ImportedInstances {

@@ -95,7 +95,8 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
 }
 
 impl Unhealthy {
-    /// Adds those of one service's `proxies` that are at fault themselves.
+    /// Adds those of one service's `proxies` that have a fault of their own, as opposed to a fault
+    /// of their application or node.
     fn add(&mut self, proxies: &[CheckServiceNode], leader: &dyn LeaderView) {
         let mut has_working = false;
         let mut has_silent_fault = false;

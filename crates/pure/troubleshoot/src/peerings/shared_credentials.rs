@@ -15,7 +15,8 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
         found.inconclusive.push(Finding::PreviousSecretInUse);
     }
     for ca in SharedCa::read_all(reader) {
-        // The caller may not be allowed to know the peers of other partitions.
+        // Name only the peers of this partition, because the caller may not be allowed to know
+        // those of other partitions.
         let visible = ca.peers.iter().filter(|(bundle, _)| bundle.partition == peering.partition);
         let (this, others): (Vec<_>, Vec<_>) =
             visible.partition(|(bundle, _)| bundle.peer_name.matches(&peering.name));

@@ -19,7 +19,8 @@ pub fn status(diagnosis: &Diagnosis) -> Status {
             };
             let findings = diagnosis.findings.iter().filter(needs_attention);
             match findings.map(effect_on_calls).fold(Status::Ok, Status::worse) {
-                // The peering itself works, although some calls across it fail.
+                // Lower the status to a warning, because the peering itself works although some
+                // calls across it fail.
                 Status::Broken => Status::Warning,
                 status => status,
             }

@@ -101,7 +101,8 @@ fn has_redirect(reader: &Reader<'_>, partition: &Str, peer: &str) -> bool {
     redirects.any(|redirect| redirect.peer.matches(peer))
 }
 
-/// Returns the services at the peer that get calls to a local service, and have no failover.
+/// Returns the services at the peer to which the discovery chain of the local `service` sends
+/// calls, except those that have a failover.
 fn redirect_targets(
     reader: &Reader<'_>,
     input: &DiagnosisInput<'_>,

@@ -40,8 +40,11 @@ pub enum Cause {
     Other,
 }
 
-/// Lowercase phrases that must all occur in a rejection. The first matching row applies. Each row
-/// has a phrase with a space, so that the name of a service cannot match it.
+/// Causes of a rejected configuration, each with the lowercase phrases that must all occur in the
+/// message.
+///
+/// The first matching row applies. The phrases include spaces or punctuation, so that the name of a
+/// service cannot match a row.
 const REJECTIONS: &[(&[&str], Cause)] = &[
     (&["script load error"], Cause::Lua),
     (&["already in use"], Cause::PortInUse),

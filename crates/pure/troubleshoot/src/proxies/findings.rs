@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::cause::{Cause, lacks_listener_permission};
 use crate::report::{Finding, Status};
 
-/// A leaf certificate is renewed by 90% of its lifetime. Renewal is overdue once the remaining time
-/// is below the lifetime divided by this number.
+/// Divisor of a leaf certificate's lifetime that gives the remaining time below which its renewal
+/// is overdue. Renewal normally happens while at least a tenth of the lifetime is left.
 const OVERDUE_DIVISOR: i64 = 20;
 
 /// Reason that a proxy's present status is unknown.

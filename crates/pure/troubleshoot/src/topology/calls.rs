@@ -49,16 +49,18 @@ pub struct Call {
     /// The effect of the import quota of the source's cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota_fault: Option<DeliveryFault>,
-    /// `true` if a quota is the stream's only problem, so that `quota_fault` is its whole effect.
+    /// `true` if an import quota is the only problem of the peering's stream, so that `quota_fault`
+    /// describes everything that the stream does to this call.
     #[serde(default)]
     pub has_only_quota_trouble: bool,
     /// `true` if the deciding intention or the source's route requires a JWT for some requests.
     #[serde(default)]
     pub needs_jwt: bool,
-    /// `None` if no proxy reports the calls.
+    /// The verdict on the recent calls, and their figures. `None` if no proxy reports the calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recent: Option<RecentCalls>,
-    /// `None` unless the destination is in a peer that has replied.
+    /// The peer's own findings about the call. `None` unless the destination is in a peer that has
+    /// replied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_decision: Option<PeerDecision>,
 }
@@ -325,7 +327,8 @@ impl<'l> Calls<'l> {
         }
     }
 
-    /// Applies the rules of the trace to a call that this cluster's proxies receive.
+    /// Returns the faults that a trace would find, without dialing, between the mesh and the link's
+    /// destination. Returns none unless this cluster's proxies receive the call.
     fn delivery_faults(
         &mut self,
         reader: &Reader<'_>,
@@ -342,7 +345,8 @@ impl<'l> Calls<'l> {
         if !arrives || !to.is_in_catalog() || !link.subsets.is_empty() {
             return Vec::new();
         }
-        // As in a trace, the hops that only a peer's calls take need `mesh:read`.
+        // Without `mesh:read`, evaluate the call as if its source were local. As in a trace, the
+        // hops that only a peer's calls take are hidden from such a token.
         let partition = Tenancy::of_partition(&to.partition);
         let read_mesh = Permission::unnamed(Resource::Mesh, Access::Read, &partition);
         let peer = if reader.missing_permission(&read_mesh).is_none() {
@@ -360,9 +364,11 @@ impl<'l> Calls<'l> {
         self.faults.entry((to.key(), peer.is_local())).or_insert_with(find).clone()
     }
 
-    /// Decides as the destination's proxies do, with all intentions. `service:read` on the
-    /// destination entitles a token to the decision, as in `consul intention check`. The flag is
-    /// set if the deciding intention requires a JWT.
+    /// Returns the verdict of the destination's proxies on the link, and `true` if the deciding
+    /// intention requires a JWT.
+    ///
+    /// All intentions are evaluated, even those that the token may not read. `service:read` on the
+    /// destination entitles a token to the decision, as in `consul intention check`.
     fn decide(&mut self, reader: &Reader<'_>, link: &Link) -> (Verdict, bool) {
         let from = &link.source;
         let to = &link.destination;

@@ -118,7 +118,8 @@ pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
     reasons
 }
 
-/// Adds the hops at a peer, unless the imported data already shows a fault that is as severe.
+/// Adds a reason for each fault that the destination's peer reports, unless `reasons` already has
+/// one that is at least as severe.
 fn add_peer_reasons(call: &Call, reasons: &mut Vec<Reason>) {
     for finding in call.peer_decision.iter().flat_map(|it| it.faults.iter().rev()) {
         let state = state_of(call, finding.status);
@@ -145,9 +146,9 @@ fn apply_recent_calls(call: &Call, reasons: &mut Vec<Reason>) {
         reasons.retain(|it| it.label != PEER_DECIDES);
     }
     if recent.is_succeeding {
-        // Downgrade a predicted fault to unknown, not to OK, because the calls may precede it or
-        // use open connections. Keep a proxy's fault, because a call that does not reach the
-        // source's proxy is not counted.
+        // Calls succeed, so downgrade each predicted fault. It becomes unknown, not OK, because the
+        // calls may precede the fault or use open connections. Keep a proxy's fault, because a call
+        // that does not reach the source's proxy is not counted.
         for predicted in
             reasons.iter_mut().filter(|it| it.state == Broken && it.label != PROXY_FAULT)
         {
@@ -166,8 +167,8 @@ fn apply_recent_calls(call: &Call, reasons: &mut Vec<Reason>) {
         FlowState::Degraded => "Some fail",
         _ => "Calls fail",
     };
-    // Insert an observed failure last, so that a rule that predicts it, and so names its cause,
-    // stays first.
+    // Insert an observed failure last, so that a predicted fault, which names the cause, stays the
+    // first reason.
     let position = if state == Unknown { 0 } else { reasons.len() };
     reasons.insert(position, reason(state, label, sentence(&recent.summary)));
 }
@@ -246,7 +247,8 @@ fn authorization(call: &Call, allows_by_default: bool) -> Option<Reason> {
             if is_attempted(call) {
                 reason(fault(call), "No sidecar", text)
             } else {
-                // Peers can resolve such a service and connect directly, which nothing blocks.
+                // Do not show the call as blocked: peers can resolve a service without a sidecar
+                // and connect to it directly.
                 let text = text + " Intentions do not apply to direct connections.";
                 reason(Unknown, "No sidecar", text)
             }
@@ -320,9 +322,10 @@ fn gateway_reasons(call: &Call, gateway: &Gateway) -> Vec<Reason> {
     health.into_iter().chain(status).collect()
 }
 
-/// Describes a fault in the status of the proxies that receive the call. It is at worst degraded,
-/// because a proxy that has stopped also fails its checks, which is a separate reason. It is
-/// unknown if the trace's rules are inconclusive.
+/// Describes a fault in the status of the proxies that receive the call.
+///
+/// The call is at worst degraded, because a proxy that has stopped also fails its checks, which is
+/// a separate reason. The call's state is unknown if one of its `delivery_faults` is inconclusive.
 fn receiver_reason(call: &Call, fault: &ProxyFault) -> Reason {
     let mut found = proxy_reason(fault, Degraded);
     if call.delivery_faults.iter().any(|it| it.status == Status::Unknown) {
@@ -337,7 +340,8 @@ fn sentence(summary: &str) -> String {
     first.into_iter().chain(chars).chain(['.']).collect()
 }
 
-/// Describes a fault of proxies. `total` is the call's state if all of them are broken.
+/// Converts a fault of a service's proxies to a reason. `total` is the call's state if the fault
+/// affects all of the proxies.
 fn proxy_reason(fault: &ProxyFault, total: CallState) -> Reason {
     let text = sentence(&fault.summary);
     match fault.status {

@@ -88,8 +88,9 @@ pub struct Links {
 }
 
 impl Links {
-    /// Reads the links from and to `focus`, or without it all of the partition. An intention
-    /// for a wildcard destination that covers `focus` links to that service itself.
+    /// Reads the links from and to `focus`, or all links of the partition if it is `None`.
+    ///
+    /// An intention whose wildcard destination covers `focus` becomes a link to `focus` itself.
     pub fn read(
         reader: &Reader<'_>,
         tenancy: &Tenancy,

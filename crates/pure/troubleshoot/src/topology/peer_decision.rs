@@ -13,7 +13,8 @@ use crate::{
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerDecision {
-    /// `None` if an earlier hop is broken, so that the intentions were not reached.
+    /// The effect of the peer's intentions on the call. `None` if an earlier hop is broken, so that
+    /// the intentions were not reached.
     pub effect: Option<Effect>,
     /// The hops that are not OK, without their remedies.
     pub faults: Vec<Finding>,

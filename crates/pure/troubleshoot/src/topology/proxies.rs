@@ -84,8 +84,9 @@ pub struct ProxyFault {
 
 impl ProxyFault {
     pub(super) fn of(proxies: impl IntoIterator<Item = ProxyRow>) -> Option<Self> {
-        // An unsupported setting does not affect calls: if it protects traffic, the listener is
-        // closed, which is another finding. On an API gateway it does, because a route is broken.
+        // Ignore the finding about an unsupported setting: if the setting protects traffic, the
+        // listener is closed, which is another finding. The exception is an API gateway, on which
+        // the finding means that a route is broken.
         let affects_calls = |finding: &Finding, kind: &ServiceKind| {
             finding.status != Status::Ok
                 && (finding.code != "proxy.unsupported" || *kind == ServiceKind::ApiGateway)

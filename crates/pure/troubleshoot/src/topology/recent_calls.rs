@@ -1,7 +1,8 @@
 //! Assigns the flows that proxies report to the links of a topology.
 //!
 //! A source counts calls by upstream, whereas a link leads to one target of the upstream's
-//! discovery chain. If the chain has several, only the targets' own proxies can tell them apart.
+//! discovery chain. If the chain has several targets, only their own proxies can tell which target
+//! got a call.
 
 use std::{collections::BTreeMap, rc::Rc};
 
@@ -183,7 +184,8 @@ impl<'l> FlowIndex<'l> {
         pairs.filter(|(from, to)| from.key() == key || to.key() == key).collect()
     }
 
-    /// Returns the flows after the source's proxy, and `true` if the destination reports.
+    /// Returns the flows from `from` to `to` at the mesh gateways and the destination's proxies,
+    /// and `true` if the destination's proxies report all of their calls.
     fn arrivals(
         &mut self,
         reader: &Reader<'_>,
@@ -203,7 +205,8 @@ impl<'l> FlowIndex<'l> {
         (flows, reports.is_complete())
     }
 
-    /// Returns `None` if no proxy reports the link's calls, which is different from having none.
+    /// Assesses the link's recent calls. Returns `None` if no proxy reports them, which is
+    /// different from a link without calls.
     pub(super) fn recent_calls(&mut self, reader: &Reader<'_>, link: &Link) -> Option<RecentCalls> {
         let from = &link.source;
         if !link.destination.is_in_catalog() || !from.is_readable(reader) || from.is_hidden() {

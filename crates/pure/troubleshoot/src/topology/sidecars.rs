@@ -36,7 +36,8 @@ impl<'a> Sidecars<'a> {
     pub fn is_healthy(&self, instance: &CheckServiceNode) -> bool {
         let own = self.for_instance(instance);
         let is_reachable = if own.is_empty() {
-            // Sidecars need not be on their instance's node.
+            // The instance's node has no sidecar for it. Sidecars may run on other nodes, so check
+            // whether any sidecar of the service gets calls.
             let (namespace, service, _) = index_key(instance, &instance.service.service);
             instance.service.connect.native
                 || self.is_reachable.get(&(namespace, service)) != Some(&false)

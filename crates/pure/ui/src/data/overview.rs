@@ -21,7 +21,7 @@ pub struct Overview {
     pub imported_services: usize,
     #[serde(default)]
     pub imported_nodes: usize,
-    /// Number of nodes whose health is stale. `nodes` omits them.
+    /// Number of nodes whose agents cannot update their checks. `nodes` does not count them.
     #[serde(default)]
     pub stale_nodes: usize,
 }

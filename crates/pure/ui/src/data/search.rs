@@ -15,7 +15,7 @@ pub(crate) const MAX_HITS_PER_KIND: usize = 1_000;
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct SearchResults {
     pub hits: Vec<Hit>,
-    /// `true` if a kind has more than `MAX_HITS_PER_KIND` matches.
+    /// `true` if hits were omitted, because one kind of object has more than `MAX_HITS_PER_KIND`.
     pub is_truncated: bool,
 }
 
@@ -29,7 +29,7 @@ pub struct Hit {
     pub matched: Str,
     /// Health of a service or node.
     pub status: Option<Health>,
-    /// Always `false` for a node.
+    /// `true` if the hit is a service with a healthy instance. Always `false` for a node.
     #[serde(default)]
     pub has_healthy_instance: bool,
 }

@@ -1,7 +1,8 @@
 //! Conditions of RBAC policies, in the Common Expression Language (CEL).
 //!
-//! Envoy has no metadata matcher that is both old enough and not deprecated. In CEL, a missing key
-//! is an error, which matches no policy unless another operand of `||` is true.
+//! CEL is used because each of Envoy's metadata matchers is either missing from older versions or
+//! deprecated in newer ones. In CEL, a missing key is an error, which matches no policy unless
+//! another operand of `||` is true.
 
 use crate::proto::{Call, Constant, Expression, Selection, Variable, expression::Kind};
 
@@ -37,7 +38,8 @@ fn attribute(variable: &str, field: &str) -> Expression {
     wrap(Kind::SelectExpr(Box::new(Selection { operand, field: field.into() })))
 }
 
-/// Joins operands as a balanced tree, because protobuf limits the depth. Returns `None` for none.
+/// Joins `operands` with `operator` as a balanced tree, because protobuf limits the nesting depth.
+/// Returns `None` if there are no operands.
 pub(super) fn join(operator: &str, mut operands: Vec<Expression>) -> Option<Expression> {
     if operands.len() <= 1 {
         return operands.pop();

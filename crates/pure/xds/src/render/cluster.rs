@@ -132,7 +132,8 @@ fn set_endpoints(
     let eds_config = Some(ConfigSource::aggregated());
     message.eds_cluster_config = Some(proto::EdsClusterConfig { eds_config });
 
-    // Protobuf merges concatenated messages, so the runs form one locality without being decoded.
+    // Concatenate the cached encodings of the runs without decoding them. Protobuf merges
+    // concatenated messages, so the runs of one priority form one locality.
     let head = ClusterLoadAssignment { cluster_name: message.name.clone(), ..Default::default() };
     let mut encoded = head.encode_to_vec();
     let tail = ClusterLoadAssignment { policy, ..Default::default() }.encode_to_vec();
@@ -274,13 +275,14 @@ fn circuit_breakers(limits: &UpstreamLimits) -> proto::CircuitBreakers {
 
 fn outlier_detection(cluster: &Cluster, has_fallback: bool) -> proto::OutlierDetection {
     // No health check covers the network path to a peer, so Envoy must eject the gateways that
-    // fail. It may eject all of them only if that starts a failover. Without a fallback, all calls
-    // would fail for 30 seconds.
+    // fail. It may eject all of them only if the cluster has a fallback to fail over to. Otherwise
+    // all calls would fail for the 30 seconds of the ejection.
     let max_percent = if has_fallback { 100 } else { 50 };
     let is_peer =
         matches!(&cluster.tls, Some(UpstreamTls::Mutual { peer, .. }) if !peer.is_local());
-    // The only endpoint in a zone gets all of its calls, and Envoy's default of 10 % would not
-    // eject it from a small cluster.
+    // Also raise the ejection limit if calls prefer a locality. A zone's only endpoint gets all
+    // calls from that zone, and Envoy's default limit of 10 % would not eject it from a small
+    // cluster.
     let may_eject_more = is_peer || cluster.preferred_locality.is_some();
     let check = cluster.passive_health_check.clone().unwrap_or_default();
     let positive =

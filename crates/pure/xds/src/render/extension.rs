@@ -76,7 +76,8 @@ fn extend_with_fallbacks(
 /// Returns a version of the resource through which no call passes.
 fn closed(kind: ResourceType, base: &Resource) -> Resource {
     if kind != ResourceType::Listener {
-        // A string encodes as field 1, which is the name of a cluster, of endpoints and of routes.
+        // Render an empty resource that has only its name. A bare string encodes as field 1, which
+        // is the name field of a cluster, of endpoints and of routes.
         return Resource::new(base.name.clone(), &base.name.to_string(), Vec::new());
     }
     let listener = Listener {
@@ -104,7 +105,8 @@ fn extend(
         encoded = listener.encode_to_vec().into();
     }
 
-    // Patches come last, because decoding would drop the fields that they add.
+    // Apply patches last, because they may add fields that our protobuf definitions lack, which
+    // decoding the resource again would drop.
     for extension in extensions {
         let Change::Patch { edits, .. } = &extension.change else { continue };
         for edit in edits {
@@ -156,7 +158,8 @@ fn insert_filters(
     for extension in extensions {
         let Change::Filter(filter) = &extension.change else { continue };
         let config = if is_http { &filter.http } else { &filter.network };
-        // The planner has closed the chains that need a filter for another protocol.
+        // Skip a filter that does not support the chain's protocol. If the chain depended on it for
+        // protection, the planner has already closed the chain.
         let Some(config) = config else { continue };
         let index = locate(filters, &filter.position).unwrap_or_else(|| {
             output.warn(format!(

@@ -1,7 +1,8 @@
 //! The certificates of an API gateway's listeners, as secrets.
 //!
-//! One TLS context lists them all, and Envoy chooses among them by SNI. Filter chains could not,
-//! because only Envoy can read the names in a file. It also watches the files of a secret.
+//! One TLS context lists all certificates of a port, and Envoy chooses among them by SNI. A filter
+//! chain for each certificate is not possible, because only Envoy can read the host names in a
+//! certificate file. Envoy also watches the files that a secret names.
 
 use mesh::plan::{Certificate, CertificateSource};
 use x509_parser::public_key::PublicKey;
@@ -12,7 +13,8 @@ use crate::{
     resource::ResourceType,
 };
 
-/// Adds the certificates that Envoy can serve, and refers to them. Fails if there is none.
+/// Adds a secret for each certificate that Envoy can serve, and returns references to the secrets.
+/// Fails if Envoy can serve none.
 pub(super) fn add_all(
     certificates: &[Certificate],
     output: &mut Output,
@@ -49,12 +51,14 @@ fn message(source: &CertificateSource) -> Result<TlsCertificate, &'static str> {
             (DataSource::file(chain), DataSource::file(key))
         }
     };
-    // `session::certificate` replaces the password, so that Envoy loads every retry.
+    // Set a placeholder password. `session::certificate` replaces it in each response, because
+    // Envoy does not load a secret again that equals the previous one.
     let password = Some(DataSource::inline("unused"));
     Ok(TlsCertificate { certificate_chain: Some(chain), private_key: Some(key), password })
 }
 
-/// Checks what Envoy requires beyond a matching key, which the leader has verified.
+/// Checks that the leaf certificate has a key type and a host name that Envoy accepts. The leader
+/// has already verified that the private key matches.
 fn check_leaf(chain: &str) -> Result<(), &'static str> {
     const INVALID: &str = "it is not a valid certificate; replace it";
     let blocks = pem::parse_many(chain).map_err(|_| INVALID)?;

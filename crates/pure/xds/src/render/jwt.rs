@@ -131,8 +131,11 @@ fn header_key(provider: &str, version_marker: &str) -> String {
     format!("jwt_header_{provider}{version_marker}")
 }
 
-/// Returns a suffix for keys that only this version of the filter sets, if Envoy may reject it for
-/// a missing file. Envoy then keeps the previous version, whose tokens must no longer be admitted.
+/// Returns a suffix for metadata keys that is unique to this version of the filter, or nothing if
+/// no provider reads its keys from a file.
+///
+/// If such a file is missing, Envoy rejects the filter and keeps its previous version. With the
+/// suffix, the tokens that the previous version verifies no longer satisfy the intentions.
 fn version_marker(providers: &[Provider]) -> String {
     if providers.iter().any(|provider| matches!(provider.keys, Keys::File(_))) {
         format!("~{}", Version::of(&serde_json::to_vec(providers).unwrap_or_default()))
@@ -186,8 +189,10 @@ fn inline_keys(jwks: &str) -> DataSource {
     DataSource::inline(json!({"keys": keys}).to_string())
 }
 
-/// Returns a copy of the key for each of its algorithms. Unless a key names one or is for RSA,
-/// Envoy accepts its signatures whichever algorithm the token names.
+/// Returns a copy of the key for each algorithm that it supports, with `alg` set.
+///
+/// Envoy would otherwise accept a signature whichever algorithm the token names. An RSA key, or one
+/// that already has `alg`, is returned unchanged.
 fn with_algorithms(key: &Value) -> Vec<Value> {
     let algorithms: &[&str] = match (key["kty"].as_str(), key["crv"].as_str()) {
         _ if key["alg"].as_str().is_some_and(|name| !name.is_empty()) => return vec![key.clone()],

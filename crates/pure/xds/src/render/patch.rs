@@ -20,7 +20,8 @@ pub(super) fn set_field(message: &[u8], path: &[u32], value: &FieldValue) -> Opt
         if found != number {
             edited.extend_from_slice(start.get(..start.len() - rest.len())?);
         } else if wire_type == WireType::LengthDelimited {
-            // Several occurrences of a message mean the same as their concatenation.
+            // Concatenate all occurrences of the field, because protobuf merges the occurrences of
+            // a message field into one message.
             let length = usize::try_from(decode_varint(&mut content).ok()?).ok()?;
             nested.get_or_insert_default().extend_from_slice(content.get(..length)?);
         }

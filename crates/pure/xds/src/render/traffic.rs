@@ -26,11 +26,14 @@ use crate::{
 };
 
 pub(super) const SAMPLING_FILTER: &str = "consul_report_sampling";
-/// Envoy requires a key under which its runtime could override a number. Nothing sets this one.
+/// A runtime key that is never set. Envoy requires one for each number that its runtime could
+/// override.
 const RUNTIME_KEY: &str = "unset";
 
-/// Returns the log of the connections that no filter logs. It must not depend on the filter chains,
-/// because a change would drain all of them.
+/// Returns the listener's access log, which reports the connections that no filter logs.
+///
+/// The log must not depend on the filter chains, because a change to it would drain all of the
+/// listener's connections.
 pub(super) fn listener_log(
     plan: &Plan,
     listener: &Listener,
@@ -123,8 +126,9 @@ fn extend_routes(name: &Str, is_routed: bool, reporting: &Reporting, output: &mu
     output.add(ResourceType::Route, name, &routes);
 }
 
-/// Returns a configuration of the sampling filter. It is `header_to_metadata`, because a route
-/// cannot override `set_metadata` in older versions.
+/// Returns a configuration of the filter that stores a request's sampling in its metadata. The
+/// filter is `header_to_metadata`, because in older versions of Envoy a route cannot override
+/// `set_metadata`.
 fn sampling(sampling: Sampling) -> Any {
     if sampling == Sampling::IMPLIED {
         let disabled = proto::RouteFilterConfig { disabled: true };
@@ -176,7 +180,8 @@ fn header(name: &str, pattern: Option<MatchPattern>, invert_match: bool) -> Acce
 }
 
 fn connection_logs(format: Format) -> [AccessLog; 2] {
-    // Of a connection's periodic entries, log only the first, which is the only one this young.
+    // Envoy logs an open connection periodically. Keep only the first of these entries, by
+    // requiring a duration of at most one and a half periods.
     let duration_filter = compare(Op::Le, OPEN_CONNECTION_MILLIS * 3 / 2);
     let is_due =
         any(vec![not_periodic(), AccessLogFilter { duration_filter, ..Default::default() }]);
@@ -192,10 +197,12 @@ fn connection_logs(format: Format) -> [AccessLog; 2] {
     ]
 }
 
-/// Returns a log. Envoy shares one buffer among the logs of the same kind and format.
+/// Returns an access log that sends its entries to the agent. Envoy shares one buffer among the
+/// logs of the same kind and format.
 fn log(kind: Kind, format: Format, filter: AccessLogFilter) -> AccessLog {
     let envoy_grpc = Some(proto::EnvoyGrpc { cluster_name: kind.log().cluster().into() });
-    // Without a timeout, unanswered reports would fill the circuit breaker that xDS also uses.
+    // Set a timeout on each report. Otherwise unanswered reports would use up the request limit of
+    // the agent's cluster, which the xDS stream also needs.
     let timeout =
         proto::GrpcHeader { key: "x-envoy-upstream-rq-timeout-ms".into(), value: "2000".into() };
     let grpc_service =
@@ -260,7 +267,8 @@ fn flags(names: &[&str]) -> AccessLogFilter {
 }
 
 fn cel(expression: &str) -> AccessLogFilter {
-    // A string encodes as field 1, which is the expression.
+    // Pack the bare string as the filter's configuration. It encodes as field 1, which is the
+    // `expression` field of `ExpressionFilter`.
     let type_name = "envoy.extensions.access_loggers.filters.cel.v3.ExpressionFilter";
     let typed_config = Some(Any::pack(type_name, &expression.to_owned()));
     let extension_filter = Some(proto::ExtensionFilter { name: "cel".into(), typed_config });

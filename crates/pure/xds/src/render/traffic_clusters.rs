@@ -1,4 +1,5 @@
-//! The clusters that carry Envoy's reports to the agent, and add the key to them.
+//! The clusters that carry Envoy's reports of its calls to the agent. They add the header with the
+//! key that authorizes the reports.
 
 use std::{net::SocketAddr, time::Duration};
 

@@ -1,8 +1,9 @@
 //! Makes Envoy load an operator's certificate each time that it is sent.
 //!
 //! Envoy acknowledges a secret that equals the previous one without loading it, even if it rejected
-//! that one. A retry would then report success for a missing file, and never find it later. So each
-//! response has another password, which Envoy ignores for a key that is not encrypted.
+//! that one. A retry would then be reported as a success although the certificate file is missing,
+//! and Envoy would not load the file once it appears. So each response sets a different password,
+//! which Envoy ignores for a key that is not encrypted.
 
 use std::time::Duration;
 
@@ -11,8 +12,8 @@ use crate::{
     resource::{Resource, ResourceType},
 };
 
-/// Like [`Resource::to_proto`], but replaces the password of a certificate that has one. `now`
-/// tells the response from one with the same nonce on an earlier stream.
+/// Like [`Resource::to_proto`], but gives a certificate that has a password a unique one. The
+/// password includes `now`, because a response on an earlier stream may have had the same nonce.
 pub(super) fn to_unique_proto(
     resource: &Resource,
     kind: ResourceType,

@@ -10,8 +10,10 @@ use prost::encoding::bytes;
 
 use crate::proto::{self, Any, Message, TypedExtensionConfig};
 
-/// The end of each filter's type URL, and the field numbers that lead to a message with a name.
-/// For RBAC that is an audit logger, which Envoy does not implement. For JWTs it is
+/// The field of each filter's configuration that `make_unique` can set without affecting the
+/// filter, as a suffix of the type URL and a path of field numbers.
+///
+/// For RBAC the field is an audit logger, which Envoy does not implement. For JWTs it is
 /// `filter_state_rules`, which selects nothing without requirements.
 const UNUSED_FIELDS: [(&str, &[u32]); 3] = [
     (".network.rbac.v3.RBAC", &[1, 3, 2, 1]),
@@ -28,7 +30,8 @@ pub(super) fn make_unique(resource: &mut proto::Resource, nonce: u64, now: Durat
     let found = UNUSED_FIELDS.into_iter().find(|(suffix, _)| config.type_url.ends_with(suffix));
     let Some((suffix, path)) = found else { return };
 
-    // Both messages have their name in field 1, and a logger must also have a configuration.
+    // Encode the unused field as a `TypedExtensionConfig`. An audit logger and `filter_state_rules`
+    // both have their name in field 1, and the logger must also have a configuration.
     let name = format!("{nonce}-{}", now.as_nanos());
     let typed_config = suffix.ends_with("RBAC").then(Any::default);
     let mut field = TypedExtensionConfig { name, typed_config }.encode_to_vec();
@@ -36,7 +39,8 @@ pub(super) fn make_unique(resource: &mut proto::Resource, nonce: u64, now: Durat
         let nested = std::mem::take(&mut field);
         bytes::encode(*number, &nested, &mut field);
     }
-    // Protobuf merges concatenated messages.
+    // Append the field to the encoded configuration, which works because protobuf merges
+    // concatenated messages.
     config.value = [&config.value[..], &field[..]].concat().into();
     any.value = extension.encode_to_vec().into();
 }

@@ -55,7 +55,8 @@ pub(super) struct Subscription {
     answered_nonce: u64,
     /// Names whose last answered response was rejected.
     rejected: BTreeSet<Str>,
-    /// Names that were rejected alone. Only those that are still in `rejected` count.
+    /// Names of the resources that Envoy rejected in a response with no other resource. An entry is
+    /// outdated unless its name is also in `rejected`.
     at_fault: BTreeSet<Str>,
     rejection: Option<Rejection>,
     /// Groups of rejected names, each to be sent as one response.
@@ -63,7 +64,8 @@ pub(super) struct Subscription {
     retry_at: Option<Duration>,
     /// Rejected names for which a fallback must be sent, with its index.
     due_fallbacks: BTreeMap<Str, usize>,
-    /// The fallbacks that Envoy runs. Only those whose name is still in `rejected` count.
+    /// The fallback that Envoy has accepted for each resource. An entry is outdated unless its name
+    /// is also in `rejected`.
     accepted_fallbacks: BTreeMap<Str, Fallback>,
 }
 
@@ -73,7 +75,7 @@ struct InFlight {
     last_nonce: u64,
     sent_at: Duration,
     names: Vec<Str>,
-    /// Set if the response has only a fallback.
+    /// The kind of fallback, if the response carries a fallback instead of the resource itself.
     fallback: Option<Fallback>,
     /// Index of the fallback to send if the response has one resource and is rejected.
     next_fallback: Option<usize>,
@@ -337,7 +339,8 @@ impl Subscription {
     fn track(&mut self, response: InFlight) {
         if self.in_flight.len() == MAX_IN_FLIGHT
             && let Some(oldest) = self.in_flight.pop_front()
-            // The name of a fallback stays rejected, whatever Envoy answers.
+            // Drop a fallback's response instead of merging it, because its resource stays rejected
+            // whatever Envoy answers.
             && oldest.fallback.is_none()
             && let Some(next) = self.in_flight.front_mut()
         {

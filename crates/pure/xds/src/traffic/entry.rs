@@ -14,15 +14,19 @@ use super::sampling::Log;
 pub(crate) const SAMPLING_METADATA: (&str, &str) = ("consul_report", "s");
 /// Age at which a TCP connection that is still open is logged, in milliseconds.
 pub(crate) const OPEN_CONNECTION_MILLIS: u32 = 1_000;
-/// Prefixes of the names of the filter chains that may close a connection without logging it.
+/// Prefixes of the names of closed filter chains, and of those with a connection limit. Such a
+/// chain can close a connection before the filter that would log it.
 pub(crate) const CLOSED_CHAIN: &str = "closed:";
 pub(crate) const LIMITED_CHAIN: &str = "limited:";
 /// Maximum duration of a connection that counts as canceled if it ends without a response after
 /// more than a second. Protocols without responses usually close at once, or stay open for longer.
 const MAX_CALLER_TIMEOUT: Duration = Duration::from_secs(35);
 const FIELDS: usize = 18;
-/// The caller that a mesh gateway names. The ID follows the certificate's quoted subject, within
-/// which quotes are escaped.
+/// Log format for the SPIFFE ID of the caller that a mesh gateway names in
+/// `x-forwarded-client-cert`.
+///
+/// The pattern takes the ID that follows the closing quote of the certificate's subject. Quotes
+/// within the subject are escaped, so a subject cannot supply a false ID.
 const FORWARDED_ID: &str = concat!(
     "%CEL(connection.uri_san_peer_certificate.contains('/gateway/mesh/')?",
     r#"re.extract(request.headers['x-forwarded-client-cert'],r'[^\\]";URI=([^;,]+)',r'\1'):'')%"#
@@ -70,7 +74,7 @@ impl Format {
         let is_request = matches!(kind, Kind::Request(_));
         let is_open = kind == Kind::Connection(Log::Calls);
         let explains = kind != Kind::Request(Log::Calls);
-        // Each version is the oldest with which its fields were tested.
+        // Use a field only from the oldest minor version of Envoy with which it was tested.
         let since = |minor| self.envoy_minor >= minor;
         let (details, latency) = match kind {
             Kind::Request(_) if since(36) => {
@@ -172,11 +176,13 @@ impl<'a> Entry<'a> {
             has_request: next()? != "0",
             has_response: next()? != "0",
         };
-        // A certificate with a line break in its URI must not shift the fields.
+        // Reject an entry with extra lines. A line break in a certificate's URI would otherwise
+        // shift the fields, and let the caller choose their values.
         next().is_none().then_some(entry)
     }
 
-    /// Returns `None` if the entry is not a call, or if another entry stands for the call.
+    /// Returns the outcome of the entry's call. Returns `None` if the entry is not a call, or if
+    /// another entry reports the same call.
     pub(super) fn outcome(
         &self,
         reaches_application: bool,
@@ -296,7 +302,8 @@ impl<'a> Entry<'a> {
                 "UF" if self.details.ends_with("{remote_connection_failure}") => Reason::Reset,
                 "UF" => Reason::ConnectFailed,
                 "UC" | "UR" | "LR" => Reason::Reset,
-                // A response that breaks off after its headers was in the right protocol.
+                // A response that breaks off after its headers is a reset. It is not a protocol
+                // error, because its valid headers show that the protocol was right.
                 "UPE" if self.details.starts_with("upstream_reset_after_response") => Reason::Reset,
                 "UPE" => Reason::Protocol,
                 "DPE" | "IH" => Reason::InvalidRequest,

@@ -17,7 +17,8 @@ pub const KEY_HEADER: &str = "x-consul-report-key";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reporting {
-    /// The minor number of Envoy's version. Envoy rejects a log format that it does not know.
+    /// The minor number of Envoy's version. It selects the fields of the log format, because Envoy
+    /// rejects fields that it does not know.
     pub envoy_minor: u32,
     pub target: Target,
     /// A random value that authorizes the reports of one xDS stream, and nothing else.

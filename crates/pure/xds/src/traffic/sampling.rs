@@ -1,13 +1,15 @@
 //! Chooses the share of HTTP requests that Envoy logs.
 //!
 //! Each log has two stages, each of which passes one request in 16. A request's dynamic metadata
-//! names the stages that it skips. The entry repeats it, so weights stay right during a change.
+//! names the stages that the request skips. Its log entry includes that metadata, so the entry is
+//! weighted correctly even while the sampling changes.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use model::Str;
 
-/// Requests per second, of one host and log, above which each stage is added.
+/// Rates at which the first and the second stage of sampling are added, in requests per second for
+/// one host and log.
 const STAGE_RATES: [u64; 2] = [200, 1_600];
 /// Entries per second below which a stage is removed.
 const MIN_ENTRY_RATE: u64 = 2;
@@ -45,10 +47,12 @@ pub struct Sampling([usize; 2]);
 
 impl Sampling {
     pub(crate) const STAGE_WEIGHT: u32 = 16;
-    /// The sampling of a request without metadata. The busiest hosts thus need no filter to set it.
+    /// The sampling of a request without metadata. It is the sampling of the busiest hosts, so that
+    /// those need not run the filter that sets the metadata.
     pub const IMPLIED: Self = Self([2, 0]);
 
-    /// Returns the names of the skipped stages, after a `+` because Envoy rejects an empty value.
+    /// Returns the value of the dynamic metadata: the names of the skipped stages. It starts with
+    /// `+`, because Envoy rejects an empty value.
     pub(crate) fn metadata(self) -> String {
         let skipped = Log::ALL.map(|log| log.stages().into_iter().skip(self.0[log as usize]));
         std::iter::once('+').chain(skipped.into_iter().flatten()).collect()

@@ -14,10 +14,10 @@ use tonic::Status;
 
 /// Interval between calls of [`Balancer::drain`].
 pub(super) const DRAIN_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of streams that a server keeps whatever its share is.
+/// Lower bound of the stream limit. A server with at most this many streams drains none.
 const MIN_LIMIT: usize = 50;
-/// Time for which the limit must be exceeded before draining starts, so that streams do not move to
-/// a server that keeps failing and returning.
+/// Time for which the stream limit must be exceeded before draining starts, so that streams do not
+/// move to a server that keeps failing and returning.
 const OVERLOAD_DELAY: Duration = Duration::from_secs(30);
 /// Minimum age of a stream that is moved. `consul-dataplane` resets its backoff only after this
 /// time, so earlier moves would lengthen the backoff.
@@ -28,7 +28,8 @@ const MAX_DRAINS: usize = 10;
 /// Time for which a drained proxy is rejected. Envoy reopens its stream before `consul-dataplane`
 /// has changed servers, and that stream would stay here.
 const RETURN_DELAY: Duration = Duration::from_secs(5);
-/// Time for which a limit is reused, because counting the proxies scans the catalog.
+/// Time for which the computed stream limit is reused, because counting the proxies scans the
+/// catalog.
 const LIMIT_TTL: Duration = Duration::from_secs(10);
 
 /// Returns the number of streams above which one of `servers` healthy servers drains: an equal
@@ -39,7 +40,7 @@ pub(crate) fn stream_limit(usage: &Usage, servers: usize) -> usize {
     (11 * proxies).div_ceil(10 * servers.max(1)).max(MIN_LIMIT)
 }
 
-/// The streams that can move. Clones share them.
+/// A shared handle to this server's xDS streams that another server could take over.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Balancer(Arc<Mutex<State>>);
 

@@ -7,8 +7,8 @@ use xds::proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 /// Initial size of each direction's buffer. It grows to the largest message. The default of 8 KiB
 /// would be a tenth of a stream's memory.
 const BUFFER_BYTES: usize = 512;
-/// Size from which a response is sent without waiting for the next, so that the buffer never has to
-/// hold several.
+/// Buffer size from which a response is sent without waiting for the next one. One byte sends each
+/// response at once, so that the buffer never has to hold several.
 const YIELD_BYTES: usize = 1;
 
 type Inner = ProstCodec<DeltaDiscoveryResponse, DeltaDiscoveryRequest>;

@@ -36,8 +36,8 @@ impl tower::Service<http::Request<Body>> for ReportService {
             let is_check = request.uri().path() == CHECK_PATH;
             Ok(receive(&keys, request).await.unwrap_or_else(|status| {
                 let mut response: Self::Response = status.into_http();
-                // Envoy's health check ignores the gRPC status, so fail it with the HTTP status.
-                // Envoy then repeats the check soon.
+                // Envoy's health check ignores the gRPC status, so report the failure in the HTTP
+                // status too. Envoy repeats a failed health check soon.
                 if is_check {
                     *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
                 }
@@ -66,9 +66,11 @@ async fn receive(
     Ok(framing::respond(stream::iter([Ok(Vec::new())]).boxed(), call.permit))
 }
 
-/// Returns the addresses at which an Envoy should try to report, in reverse order. The first choice
-/// is `local`, where its xDS stream arrived. The advertised address follows, because only it works
-/// behind NAT. If neither works, Envoy is given `local` again.
+/// Returns this agent's addresses to which an Envoy should try to send its reports, in reverse
+/// order.
+///
+/// The first choice is `local`, where Envoy's xDS stream arrived. The advertised address follows,
+/// because `local` is unreachable behind NAT. If neither works, Envoy is given `local` again.
 pub(super) fn addresses(local: SocketAddr, advertised: &str) -> Vec<SocketAddr> {
     match advertised.parse::<IpAddr>() {
         Ok(ip) if local.ip().to_canonical() != ip => {

@@ -104,7 +104,8 @@ impl ClusterNode {
                 return Err(error.into());
             }
         };
-        // The certificate may have expired while this server was off.
+        // Renew the certificate now if it is due, because it may have expired while this server was
+        // off.
         if let Some(files) = managed {
             Box::pin(files.refresh(&server)).await;
         }

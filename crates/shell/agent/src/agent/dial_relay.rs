@@ -1,4 +1,4 @@
-//! Passes a server's requests for connections to the agents that open them.
+//! Passes a server's requests to test connections on to the agents that must dial the addresses.
 
 use futures_util::{StreamExt, stream};
 use serde_json::json;
@@ -6,8 +6,8 @@ use server::DialRequest;
 
 use super::{Agent, gateway_dials, member_calls};
 
-/// Maximum number of concurrent requests. It limits the connections that peers' inquiries can
-/// cause.
+/// Maximum number of dial requests that are relayed at once. It limits the test connections that
+/// peers can cause with their inquiries.
 const MAX_CONCURRENT: usize = 8;
 
 /// Relays the server's dial requests and never returns. Returns at once on a client agent.

@@ -39,7 +39,7 @@ pub(super) use remote::ReportService;
 const MAX_ELECTION_WAIT: Duration = Duration::from_secs(30);
 /// Time in which a new agent is expected to find a leader.
 const STARTUP_WAIT: Duration = Duration::from_secs(5);
-/// Wait for the caller's token on an agent that is known to reach no server.
+/// Timeout for resolving the caller's token on an agent that is known to reach no server.
 const DISCONNECTED_WAIT: Duration = Duration::from_millis(1_500);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -108,7 +108,8 @@ async fn diagnose(
     loop {
         let (mut report, is_electing) = attempt(agent, caller, allow_cached).await?;
         if report.leader.is_none() && admission_errors(agent).is_empty() {
-            // The connection may have failed since the monitor's last test.
+            // Test the connection to the servers now, so that the report can explain the missing
+            // leader. The connection may have failed since `sync_monitor` last tested it.
             Box::pin(sync_monitor::test_connection(agent)).await;
         }
         let now = Instant::now();
@@ -178,7 +179,8 @@ async fn attempt(
     ))
 }
 
-/// Describes this agent, with the lasting failures in its log and the state of its connections.
+/// Describes this agent, including the unresolved failures that it has logged and the state of its
+/// connections.
 fn own_report<'a>(
     agent: &'a Agent,
     caller: &'a Caller,

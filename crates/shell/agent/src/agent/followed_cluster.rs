@@ -36,7 +36,7 @@ pub(super) fn load(config: &AgentConfig) -> Result<Option<ClusterInfo>, StartErr
     })
 }
 
-/// Keeps the choice up to date. Never returns.
+/// Chooses the cluster to follow whenever a handshake shows an unexpected one. Never returns.
 pub(super) async fn run(agent: &Agent) {
     let trust = agent.shared.node.links.rpc.trust();
     let log = KeyedLogThrottle::default();
@@ -79,14 +79,18 @@ pub(super) async fn run(agent: &Agent) {
 }
 
 /// Asks the living servers for their cluster, until one shows that the followed cluster has a
-/// leader. `confirmed_at` is when a server last showed that; earlier joins are ignored.
+/// leader.
+///
+/// `confirmed_at` is when a server last showed that. A server that was joined before then does not
+/// count as joined.
 async fn observe(
     agent: &Agent,
     followed: Option<&ClusterInfo>,
     confirmed_at: Option<Instant>,
 ) -> Vec<Observed> {
     let node = &agent.shared.node;
-    // The servers of another cluster would reject a certificate from `auto_encrypt`.
+    // Connect without the certificate from `auto_encrypt`, because the servers of another cluster
+    // would reject it before stating their cluster.
     let anonymous =
         agent.startup_config().tls.auto_encrypt.tls.then(|| node.rpc_tls.without_identity());
     let rpc = match anonymous {

@@ -37,11 +37,12 @@ pub(super) async fn serve(agent: &Agent, request: Value) -> Result<Value, String
 async fn dial(address: SocketAddr) -> DialResult {
     let start = Instant::now();
     match timeout(CONNECT_TIMEOUT, connector::connect_routable(address)).await {
-        // Skip the liveness test after a slow connect, because the request has too little time
-        // left.
+        // After a slow connect, skip the test below of whether the proxy runs, because the server's
+        // request has too little time left for it.
         Ok(Ok(_)) if Instant::now() > start + CONNECT_TIMEOUT / 5 => DialResult::Connected,
         Ok(Ok(mut stream)) => {
-            // Test that the proxy runs: it closes a connection that ends before the TLS handshake.
+            // Test that the proxy runs by closing this end: a running proxy then closes its end
+            // too, and a frozen one does not.
             drop(stream.shutdown().await);
             let closed = timeout(CLOSE_TIMEOUT, stream.read_u8()).await;
             if closed.is_ok() { DialResult::Connected } else { DialResult::Unresponsive }

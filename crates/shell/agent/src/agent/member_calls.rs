@@ -17,7 +17,8 @@ use serde_json::Value;
 use super::Agent;
 
 pub(super) const REDEEM_METHOD: &str = "agent.redeem";
-/// The method that starts before its ticket is redeemed, so that it works without RPC.
+/// The method that asks an agent for its `consul doctor` report. Unlike the others, it starts
+/// before its ticket is redeemed, so that an agent without an RPC connection can respond.
 pub(super) const REPORT: &str = "report";
 const REDEEM_TIMEOUT: Duration = Duration::from_millis(1_500);
 const MAX_MESSAGE_BYTES: usize = 64 << 10;

@@ -60,8 +60,11 @@ pub(super) fn server_options(
     }
 }
 
-/// Returns `true` once the agent CA's key has moved from its file into the Raft log. The server of
-/// `cluster init` must then not elect itself: if it lost its log, it would create a second cluster.
+/// Returns `true` once the agent CA's key has moved from its file into the Raft log, which shows
+/// that the cluster exists.
+///
+/// The server that ran `cluster init` must then no longer elect itself: if it lost its log, it
+/// would create a second cluster.
 fn has_created_cluster(config: &AgentConfig) -> bool {
     let key = config.agent_ca.as_ref().map(|ca| ca.directory.join(model::agent_ca::CA_KEY_FILE));
     !config.can_self_elect() && key.is_some_and(|key| !key.exists())

@@ -129,7 +129,8 @@ impl Agent {
                 agent.shutdown().await;
                 return Err(error);
             }
-            // A running Envoy reconnects at once, and must find the proxies that files define.
+            // Serve gRPC only after the local state is loaded, because a running Envoy reconnects
+            // at once and must find its proxy, which a configuration file may define.
             serve_grpc(&agent, grpc, grpc_tls);
             background::deregister_from_former_partitions(&agent, former);
             background::spawn_auto_reload(&agent, watcher);

@@ -67,7 +67,7 @@ impl Series {
         let time = Timestamp(now.0 - now.0 % 1_000_000_000).to_string().replace(['-', ':'], "");
         let path = self.directory.join(format!("{}{number:06}-{time}.snap", self.prefix));
         let partial = self.directory.join(format!(".{}partial", self.prefix));
-        // A killed server may have left this file.
+        // Remove the partial file that a server may have left if it was killed during a backup.
         remove(&partial)?;
         write(&partial, chunks, data_dir)
             .and_then(|()| verify(&partial))

@@ -192,7 +192,8 @@ async fn dial(
     Ok(verdicts)
 }
 
-/// Finds the hop at which a handshake through the local `gateway` ends, by testing each alone.
+/// Finds the hop at which a TLS handshake through the local `gateway` stalls, by testing that
+/// gateway and its next hop separately.
 async fn locate_stall(
     tracer: &mut Tracer<'_>,
     target: &Target,

@@ -79,8 +79,8 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     tracer.trail.extend(untested)
 }
 
-/// Checks the lookup of the destination's virtual IP. A transparent proxy may also be called by
-/// another address, so a fault is only a warning.
+/// Checks the DNS lookup of the destination's virtual IP. A failed lookup is only a warning,
+/// because the application may call the destination by another address.
 pub(super) async fn check_virtual(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     let token = check_token(tracer, None).await;
     let is_allowed = Status::of(&token) == Status::Ok;

@@ -50,7 +50,8 @@ fn inspect(entrance: &Entrance, public_port: u16) -> (Option<SocketAddr>, Option
             && matches!(Path::new(&**path).try_exists(), Ok(false));
         return (None, is_missing.then(|| listener::missing_socket(path)));
     }
-    // A registration can name any address, so only a socket of this machine is dialed.
+    // Dial the listener only if it is a socket of this machine, because a registration can name any
+    // address.
     let Some(bound) = entrance.socket_address().filter(|it| sockets.contains(it)) else {
         return (None, None);
     };
@@ -63,7 +64,8 @@ fn inspect(entrance: &Entrance, public_port: u16) -> (Option<SocketAddr>, Option
 
 fn listening_sockets() -> Vec<SocketAddr> {
     let files = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(File::open);
-    // The kernel lists the listening sockets first, so the connections need not be read.
+    // Stop at the first socket that does not listen. The kernel lists the listening sockets first,
+    // so the established connections need not be read.
     let read = |file| {
         BufReader::new(file).lines().skip(1).map_while(|it| listener::parse_listening(&it.ok()?))
     };

@@ -137,8 +137,8 @@ pub(super) async fn liveness(address: Option<HostPort>, is_gateway: bool) -> Liv
     if !is_gateway {
         return say_hello(&address, connecting).await;
     }
-    // Send a gateway no handshake, which it would count as a failed call. Close this end instead: a
-    // running gateway reacts to that too.
+    // Do not send a gateway a TLS handshake, because it would count that as a failed call. Close
+    // this end instead: a running gateway then closes its end too.
     let Ok(Ok(mut socket)) = timeout(TIMEOUT, connecting).await else {
         return Liveness::Unproven(format!("cannot connect to {address}"));
     };
@@ -161,8 +161,9 @@ async fn say_hello<S: AsyncRead + AsyncWrite + Unpin>(
         Reaction::ConnectTimedOut => {
             Liveness::Unproven(format!("no connection to {address} within {TIMEOUT:?}"))
         }
-        // A frozen process closes nothing. Envoy closes at once if its application refuses
-        // connections, which is normal for a service that only makes calls.
+        // Count a closed connection as a response, because a frozen process would leave it open.
+        // Envoy closes at once if its application refuses connections, which is normal for a
+        // service that only makes calls.
         Reaction::Tls | Reaction::NotTls | Reaction::Closed => Liveness::Responds,
         Reaction::Silent => Liveness::Silent,
     }

@@ -1,4 +1,5 @@
-//! Sends the operator's GET request, and reads the status alone.
+//! Sends the GET request that the operator has asked a trace to make, and reads only the status of
+//! the response.
 
 use std::sync::Arc;
 
@@ -58,7 +59,8 @@ pub(super) async fn send(
     }
 }
 
-/// Accepts any certificate: the listener is on this machine, and its clients' roots are not known.
+/// Returns a TLS connector that accepts any certificate. The listener is on this machine, and the
+/// trace does not know which CAs the listener's real clients trust.
 fn connector() -> Result<TlsConnector, rustls::Error> {
     let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()?;

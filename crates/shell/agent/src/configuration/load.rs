@@ -80,7 +80,7 @@ pub fn load(args: &AgentArgs) -> Result<(AgentConfig, Vec<Warning>), LoadError> 
         && let Some(response) =
             ResponseFile::read(&path).map_err(|it| LoadError::AutoConfig(it.to_string()))?
     {
-        // The servers' settings come first, so that the operator's files override them.
+        // Put the settings from `auto_config` first, so that the operator's files override them.
         let path = path.display().to_string();
         files.insert(0, FileText { path, text: response.settings(), format: Format::Json });
         (config, new_warnings) = build(args, &files)?;

@@ -40,7 +40,8 @@ pub(super) struct Connection {
     pub(super) id: u64,
     io: Box<dyn rpc::Io>,
     received: Vec<u8>,
-    /// Set from a request until its response has been read.
+    /// `true` from the sending of a request until its response has been read. The next call must
+    /// first skip a pending response.
     is_pending: bool,
 }
 
@@ -106,7 +107,7 @@ impl Connection {
         timeout(CALL_TIMEOUT, write).await?
     }
 
-    /// Passes the next `count` values to `read`.
+    /// Receives the next `count` values within the time `limit`, and passes them to `read`.
     async fn receive<T>(
         &mut self,
         count: usize,
@@ -115,7 +116,8 @@ impl Connection {
     ) -> Result<T, CallError> {
         let deadline = tokio::time::Instant::now() + limit;
         loop {
-            // Values carry no length, so an incomplete one shows only as a failure to decode.
+            // Try to decode after each read. The values have no length prefix, so only a failure to
+            // decode shows that more bytes are needed.
             let mut rest = &self.received[..];
             let values: Result<Vec<_>, _> =
                 (0..count).map(|_| Value::read_bounded(&mut rest, MAX_RESPONSE_ITEMS)).collect();
@@ -133,7 +135,7 @@ impl Connection {
         }
     }
 
-    /// Returns `false` at the end of the connection.
+    /// Reads more bytes into the buffer. Returns `false` at the end of the connection.
     async fn fill(&mut self, limit: usize) -> io::Result<bool> {
         if self.received.len() > limit {
             return Err(io::Error::other(format!("the response exceeds {} MiB", limit >> 20)));

@@ -17,7 +17,8 @@ use super::connection::{CALLS, CallError, Connection, SNAPSHOT};
 /// The resources on which a migration requires write access.
 const RESOURCES: [&str; 2] = ["acl", "operator"];
 
-/// Connections that stay open between probes, so that a server's restart shows as a broken one.
+/// The connections to Consul's servers. They stay open between probes, so that a broken connection
+/// reveals that its server has restarted.
 pub(super) type Connections = BTreeMap<SocketAddr, Connection>;
 
 /// A client of the Consul servers in the gossip pool.
@@ -74,8 +75,9 @@ impl ConsulServers {
         }
     }
 
-    /// Makes a read that succeeds only once a leader has applied all earlier terms and has heard
-    /// from a quorum. It needs no token.
+    /// Confirms that Consul has a working leader, with a consistent read that needs no token. The
+    /// read succeeds only once the leader has applied all earlier terms and has heard from a
+    /// quorum.
     pub(super) async fn read_consistently(&self, address: SocketAddr) -> Result<(), String> {
         let hello = self.rpc.hello();
         let request = go! {
@@ -131,8 +133,8 @@ impl ConsulServers {
         }
     }
 
-    /// Returns the node ID of each server. Fails unless all are voters, because the majority is
-    /// counted among `Status.Peers`, which includes non-voters.
+    /// Returns the node ID of each Consul server. Fails if one is not a voter, because the cutover
+    /// counts its majority among `Status.Peers`, which also lists non-voters.
     pub(super) async fn voters(
         &self,
         address: SocketAddr,

@@ -29,8 +29,8 @@ struct Shared {
     session: Mutex<Session>,
     /// Held during a rehearsal, so that only one imported state is in memory at a time.
     rehearsal: AsyncMutex<()>,
-    /// Held during a status request. These need no token, and could otherwise exceed Consul's limit
-    /// on connections.
+    /// Held during a status request, so that one runs at a time. Status requests need no token, and
+    /// concurrent ones could exceed Consul's limit on connections.
     probe: AsyncMutex<()>,
 }
 

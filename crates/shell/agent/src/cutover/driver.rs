@@ -12,7 +12,8 @@ use super::{
 };
 
 const IDLE_INTERVAL: Duration = Duration::from_millis(250);
-/// Polling interval of a prepared standby, which adds to the write pause.
+/// Interval at which a prepared standby polls the servers. It is short, because it adds to the time
+/// for which the cutover pauses writes.
 const PREPARED_INTERVAL: Duration = Duration::from_millis(50);
 const MIN_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(3);

@@ -54,8 +54,8 @@ pub(super) async fn parameters(
         {
             describe(server, &tenancy, node, proxy)
         }
-        // Respond "not found" only to a token that may read the node, because that reveals what is
-        // registered on it.
+        // Respond "not found" only to a token that may read the node, because that response reveals
+        // which services the node has.
         None if identity.can_read_node(scope, &NodeName::from(&query.node)) => {
             Err(Status::not_found(if rows.is_some() {
                 "Service not found"

@@ -17,7 +17,7 @@ use wire::Message;
 
 use crate::net::grpc::limits::CallPermit;
 
-/// Maximum size of a request, in bytes. The largest DNS packet has half of it.
+/// Maximum size of a request, in bytes. It is twice the size of the largest DNS packet.
 const MAX_REQUEST_BYTES: usize = 128 << 10;
 
 /// Encoded response messages. An error ends the call.
@@ -61,7 +61,7 @@ pub(crate) fn respond(messages: Messages, permit: Arc<CallPermit>) -> http::Resp
     response
 }
 
-/// Prepends the compression flag and the length.
+/// Frames a gRPC message by prepending the compression flag and the length.
 fn add_prefix(message: &[u8]) -> Bytes {
     let mut bytes = vec![0];
     bytes.extend(u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes());

@@ -20,7 +20,8 @@ pub async fn log_in(server: &Server, request: LoginRequest) -> Result<LoginRespo
     };
     let login = LogIn { tenancy, method: name, credential };
     let token = server.cluster().operate(&Caller::ANONYMOUS, login).await;
-    // A status travels in a header, so it quotes only the start of the name.
+    // Shorten the auth method's name for the errors below, because a gRPC status travels in a
+    // header of limited size.
     let name: String = method.name.chars().take(128).collect();
     let token = token.map_err(|error| match error {
         RpcError::InvalidRequest(reason) => Status::unauthenticated(reason),
@@ -50,7 +51,7 @@ pub async fn log_out(server: &Server, request: LogoutRequest) -> Result<LogoutRe
     let logout = AclCommand::Logout { secret_fingerprint: fingerprint(&request.token) };
     let caller = Caller::Client(Some(Secret::new(request.token)));
     let cluster = server.cluster();
-    // Resolving the token first keeps unknown ones out of the Raft log.
+    // Resolve the token first, so that the logout of an unknown token causes no Raft write.
     if let Err(status) = identify(&cluster, &caller).await {
         let is_unknown = status.code() == Code::Unauthenticated;
         return if is_unknown { Ok(LogoutResponse {}) } else { Err(status) };

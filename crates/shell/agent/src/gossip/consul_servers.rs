@@ -13,8 +13,9 @@ use super::role::has_consul_server;
 /// Time for gossip to deliver the tags of servers that have just become active.
 const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
-/// Returns `true` if the pool has Consul servers, and no Proconsul server other than standbys. Even
-/// a failed Proconsul server prevents that, so that a stray Consul server cannot stop the client
+/// Returns `true` if the pool has Consul servers, and no Proconsul server other than standbys.
+///
+/// A failed Proconsul server counts too, so that a stray Consul server cannot stop the client
 /// agents during an outage.
 fn is_consul_cluster(members: &Members) -> bool {
     has_consul_server(members)

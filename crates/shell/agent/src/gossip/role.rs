@@ -26,7 +26,7 @@ struct State {
     has_others: bool,
     /// A Consul server is alive, or was when this agent last saw another member.
     has_consul_server: bool,
-    /// This server takes or took part in a migration.
+    /// `true` if this server takes or took part in a migration, and so always advertises its role.
     keeps_role: bool,
     is_standby: bool,
     is_stale: bool,

@@ -29,12 +29,14 @@ use crate::{
     tls::rpc::{RpcTls, server_name},
 };
 
-/// Limit for one wait, because the wall clock may jump, and so that a failed write is retried.
+/// Maximum sleep between two checks of the certificate. It is short, because the wall clock may
+/// jump and a failed write must be retried.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 const CLIENT_WAIT: Duration = Duration::from_secs(300);
 const CLIENT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Returns a server's link, with the CA and the token that `consul cluster init` has left.
+/// Returns the `agent_ca` state that a server shares with its agent, including the CA key and the
+/// bootstrap token that `consul cluster init` has left in files.
 pub(crate) fn link(config: &AgentConfig) -> Result<Option<Arc<AgentCaLink>>, StartError> {
     let Some(settings) = config.agent_ca.as_ref().filter(|_| config.server) else {
         return Ok(None);
@@ -135,8 +137,8 @@ impl ManagedFiles {
         let remaining = remaining(&current, now);
         let is_due = remaining < link.cert_ttl / 2;
         let Some(ca) = stored.filter(|ca| may_issue(ca, &self.trusted, is_due)) else {
-            // Fail only when the certificate nears its expiry, because it is normal for a new
-            // server to lack the CA until it has caught up with the leader.
+            // Report the missing CA only when the certificate nears its expiry, because a new
+            // server normally lacks the CA until it has caught up with the leader.
             if remaining < link.cert_ttl.min(model::agent_ca::DEFAULT_CERT_TTL) / 4 {
                 return Err(format!(
                     "the certificate is valid only until {}, and this server's data lacks the \
@@ -220,8 +222,8 @@ impl ManagedFiles {
         if link.first.lock().is_none() && link.bootstrap_token.lock().is_none() {
             return Ok(());
         }
-        // Delete the key first. A server that still has the key after a crash can create a cluster,
-        // and then needs the token too.
+        // Delete the CA key before the bootstrap token. A server that still has the key after a
+        // crash can create a cluster, and then needs the token too.
         for path in [CA_KEY_FILE, BOOTSTRAP_TOKEN_FILE].map(|name| self.directory.join(name)) {
             if let Err(error) = std::fs::remove_file(&path)
                 && error.kind() != ErrorKind::NotFound
@@ -251,7 +253,8 @@ fn remaining(certificate: &OperatorChain, now: Timestamp) -> Duration {
     Duration::from_nanos(nanos.filter(|_| certificate.not_before <= now).unwrap_or_default())
 }
 
-/// Returns `true` if the agents that have `trusted` accept a certificate of the stored CA.
+/// Returns `true` if this server may issue its certificate from the `stored` CA, which requires
+/// that agents with the `trusted` CAs accept that certificate.
 fn may_issue(stored: &AgentCa, trusted: &TrustedCas, is_due: bool) -> bool {
     if stored.generation < trusted.generation() {
         // The store is still catching up. Use its older CA only if the certificate would otherwise

@@ -40,7 +40,8 @@ pub(crate) async fn complete(
     if ResponseFile::read(&client.response_file)?.is_some() {
         return Ok(config);
     }
-    // A missing file is retried, because another process may be about to write it.
+    // Fail at once for a missing intro token, unless it comes from a file. The file is read again
+    // at each attempt, because another process may be about to write it.
     if client.intro_token_file.is_none() {
         read_intro_token(client).map_err(StartError::AutoConfig)?;
     }

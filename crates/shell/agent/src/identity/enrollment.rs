@@ -77,10 +77,11 @@ impl Enrollment {
             return Err(Rejection::forbidden(format!("set {AUTO_ENCRYPT_SETTING} on the servers")));
         }
         let request = request.bytes_up_to(MAX_REQUEST_BYTES).await?;
-        // The decoder's message could quote the token.
+        // Discard the decoder's error message, because it could quote the token.
         let SignRequest { token, csr_pem } = msgpack::read(&request)
             .map_err(|_| Rejection::invalid("malformed auto_encrypt request"))?;
-        // The caller has no certificate, so it must not obtain one for a service.
+        // Sign only an agent's CSR. The caller has shown no certificate, and must not be able to
+        // obtain a service's certificate here.
         let LeafCsr::Agent(_) = LeafCsr::from_pem(&csr_pem).map_err(Rejection::invalid)? else {
             return Err(Rejection::invalid("the CSR does not identify a client agent"));
         };

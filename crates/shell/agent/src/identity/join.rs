@@ -42,7 +42,8 @@ impl JoinService {
         let response = *response.map_err(|error| JoinError::Unavailable(error.to_string()))?;
         let targets = probe_targets(&response, from, &listeners);
         let mut accepted = response.inspect_err(|error| {
-            // A caller without a token must not be able to fill the log.
+            // Log an unknown join token only at debug level, so that a caller without a token
+            // cannot fill the log.
             if *error == JoinError::UnknownToken {
                 tracing::debug!(%from, "rejected an unknown join token");
             } else {

@@ -27,7 +27,7 @@ pub(super) async fn call_once<T: DeserializeOwned>(
     let response = timeout(REQUEST_TIMEOUT, call).await;
     rpc.shutdown().await;
     let response = response.map_err(|_| format!("the server at {server} did not respond"))?;
-    // The decoder's message could quote a secret.
+    // Discard the decoder's error message, because it could quote a secret in the response.
     msgpack::read::<Result<T, String>>(&response.map_err(|error| error.to_string())?)
         .map_err(|_| format!("malformed response from {server}"))?
 }

@@ -31,12 +31,14 @@ use crate::{
 };
 
 const BACKOFF: Backoff = Backoff::from_millis(250, 10_000);
-/// Limit for one wait, because renewal times are wall-clock times and that clock may jump.
+/// Maximum sleep before the renewal time is checked again, because it is a wall-clock time and that
+/// clock may jump.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 /// Time without a response from the servers after which the certificate is replaced. The servers
 /// may no longer trust its CA, for example after a snapshot was restored.
 const MAX_DISCONNECTED: Duration = Duration::from_secs(15);
-/// Renewals after a root rotation are spread out, to stay below the CA's default signing rate.
+/// Time that each agent of the cluster adds to the period over which renewals are spread after a
+/// root rotation, so that they stay below the CA's default signing rate.
 const ROTATION_SPREAD_PER_AGENT: Duration = Duration::from_millis(50);
 /// Minimum time between two certificates, so that a wrong clock does not flood the leader.
 const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
@@ -59,7 +61,8 @@ pub(crate) struct Requester {
     pub(crate) last_error: Arc<Mutex<Option<String>>>,
 }
 
-/// Explains a denial in a partition, which the server's text does not mention.
+/// Returns advice to append to a permission error if the agent is in a non-default partition,
+/// because the server's error does not mention the partition.
 fn partition_advice(partition: &str, error: &str) -> String {
     if matches!(partition, "" | model::tenancy::DEFAULT) || !names_missing_permission(error) {
         return String::new();
@@ -162,14 +165,16 @@ impl Requester {
         self.rpc_tls.set_requested_certificate(identity).map_err(|error| error.to_string())
     }
 
-    /// Returns when, after `delay`, a server of this agent's cluster rejects the certificate.
+    /// Sleeps for `delay`, and then waits until a server of this agent's cluster rejects the
+    /// agent's certificate.
     async fn wait_for_rejection(&self, delay: Duration) {
         sleep(delay).await;
         let mut rejections = self.rpc_tls.handle().rejections();
         while rejections.changed().await.is_ok() {
             let Some(server) = *rejections.borrow_and_update() else { continue };
             let Ok(tls) = self.rpc_tls.without_identity() else { continue };
-            // A server of another cluster has another CA, so its rejection means nothing.
+            // Ask the server for its cluster, and ignore its rejection if that is not this agent's.
+            // Another cluster has another CA, so a new certificate would not help.
             let stated = self.rpc.with_tls(tls).inspect(server).await;
             if stated.is_ok_and(|stated| stated.is_none_or(|it| self.rpc.trust().observe(&it))) {
                 tracing::warn!(%server, "auto_encrypt: the certificate was rejected; replacing it");
@@ -187,7 +192,8 @@ impl Requester {
             let remaining = leaf.renew_at(&leaf.root_id, now(), now()).0.saturating_sub(now().0);
             let Ok(remaining @ 1..) = u64::try_from(remaining) else { return };
             let wait = MAX_WAIT.min(Duration::from_nanos(remaining));
-            // The roots are public, and the agent token may have been deleted.
+            // Read the roots anonymously: they are public, and the agent token may have been
+            // deleted.
             match read_roots(&self.cluster, &model::Caller::ANONYMOUS, index, wait).await {
                 Ok((roots, next)) => {
                     (index, last_response) = (next.max(1), Instant::now());

@@ -116,7 +116,8 @@ impl<C: Catalog> Fallback<'_, C> {
             let is_listed = has_failed && !self.withdraw(registration, &instance).await?;
             return Ok(if is_listed { Effect::FalselyHealthy } else { self.effect_on(&instance) });
         }
-        // A node's check applies to all of its instances, and `node:write` suffices to write it.
+        // This is a check of the node. Write it with the agent token, whose `node:write` suffices,
+        // because its status applies to all of the node's instances.
         if has_failed || stored.is_some() && !is_critical(check) {
             let update = Registration { checks: vec![check.clone()], ..registration.clone() };
             let result = self.catalog.apply(Command::Register(update), &Author::Agent).await?;

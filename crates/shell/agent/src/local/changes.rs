@@ -7,8 +7,8 @@ use model::{HealthCheck, NodeService, agent::ScopedId};
 /// Maximum number of recorded rows, which bounds the record while no sync can run.
 const MAX_ROWS: usize = 4_096;
 
-/// The changed IDs. Each has the row that was registered when the last sync began, if there was
-/// one, from which its removal is planned.
+/// The IDs of the changed services and checks. Each maps to the row that it had when the last sync
+/// began, if any, because planning a removal needs the removed row.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     pub(super) services: BTreeMap<ScopedId, Option<Arc<NodeService>>>,

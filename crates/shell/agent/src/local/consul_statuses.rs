@@ -22,8 +22,8 @@ pub(super) fn take_over(data_dir: &Path) -> bool {
     })
 }
 
-/// Returns `true` if a check awaits its first result since Consul ran it. Ordinary restarts do not
-/// match, because a status from `restart_state` is never critical.
+/// Returns `true` if a check has had no result since this agent took it over from Consul. An
+/// ordinary restart does not match, because a status from `restart_state` is never critical.
 fn lacks_status(entry: &CheckEntry) -> bool {
     entry.unconfirmed_since.is_some()
         && entry.ttl.is_none()

@@ -45,8 +45,8 @@ pub(super) fn take_commands(state: &mut Registry, node: &Arc<Node>) -> Option<Ve
             return None;
         }
         desired.services.push(state.effective_service(entry));
-        // Write the instance's checks too. If the catalog has lost the instance, it would otherwise
-        // return without them.
+        // Write the instance's checks too. If the catalog has lost the instance, writing it alone
+        // would register it again without any checks.
         checks.extend(state.by_service.get(&id).into_iter().flatten().cloned());
     }
     for id in checks {

@@ -64,8 +64,8 @@ pub(super) struct CheckEntry {
     pub(super) critical_since: Option<Instant>,
     /// `true` while the warning about a new proxy's failing check is postponed.
     pub(super) is_starting: bool,
-    /// Time of the restart since which no result has confirmed the status, in Unix seconds. Further
-    /// restarts do not change it.
+    /// Unix time, in seconds, of the restart at which the status was restored; `None` once a result
+    /// has confirmed the status. Further restarts do not change it.
     pub(super) unconfirmed_since: Option<i64>,
     /// Time until which syncing the new output is deferred.
     pub(super) output_deferred_until: Option<Instant>,
@@ -116,8 +116,8 @@ pub(super) struct Registry {
     pub(super) alias_count: usize,
     /// Central config entries to merge into proxies, if any.
     pub(super) central: Option<CachedEntries>,
-    /// `true` if the central config entries have changed since their last read began. It is
-    /// separate from `changes`, which a running comparison consumes even if it has read the old
+    /// `true` if the central config entries have changed since their last read began. `changes`
+    /// cannot record that, because a running sync clears it even if the sync has read the old
     /// entries.
     pub(super) is_central_outdated: bool,
     pub(super) tag_overrides: TagOverrides,
@@ -214,8 +214,8 @@ impl Registry {
         let id = ScopedId::from_service(&entry.row);
         self.copy_service_fields_to_checks(&entry.row);
         let before = self.services.get(&id).map(|previous| &previous.row);
-        // An unchanged registration triggers a comparison, which repairs the catalog if necessary
-        // and otherwise writes nothing.
+        // If the instance is registered again unchanged, make the next sync compare all rows. That
+        // repairs the catalog if necessary, and otherwise writes nothing.
         self.changes.needs_comparison |= before == Some(&entry.row);
         self.changes.record_service(&id, before);
         self.service_ids.insert(&id);
@@ -349,8 +349,8 @@ impl Registry {
             row.output = previous.row.output.clone();
             entry.critical_since = previous.critical_since;
             entry.is_starting = previous.is_starting;
-            // An unchanged check triggers a comparison, as in `put_service`, unless it is written
-            // with its instance anyway.
+            // If the check is registered again unchanged, make the next sync compare all rows, as
+            // in `put_service`, unless the check is written with its instance anyway.
             self.changes.needs_comparison |= previous.row == entry.row
                 && !self.changes.services.contains_key(&ScopedId::from_check_service(&entry.row));
         }

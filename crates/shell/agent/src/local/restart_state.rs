@@ -36,8 +36,8 @@ use super::{
 const FILE_NAME: &str = "mesh-state.json";
 /// Maximum age of the file at which check statuses are restored, in seconds.
 const MAX_AGE_SECONDS: i64 = 120;
-/// Interval at which the file is rewritten, which keeps its age close to that of the agent's stop
-/// and bounds the appended results.
+/// Interval at which the whole file is rewritten. That keeps its timestamp close to the time at
+/// which the agent stops, and bounds the number of appended lines.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// Minimum time between two writes.
 const WRITE_PAUSE: Duration = Duration::from_millis(200);
@@ -56,12 +56,14 @@ pub(super) struct RestartState {
     /// Unix seconds.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unconfirmed: Vec<(Id, i64)>,
-    /// Proxies with the status and output of their configuration check. A proxy stays broken for
-    /// any length of time, so these do not expire.
+    /// Proxies with the status and output of their configuration check. Unlike `statuses`, these do
+    /// not expire, because a proxy can stay broken for any length of time.
     problems: Vec<(Id, StoredStatus, Str)>,
-    /// Proxies with the fingerprint of their token, which may be revoked while the agent is down.
+    /// Proxies with the fingerprint of the token that last received their configuration, so that
+    /// the agent recognizes that token even if it is revoked while the agent is down.
     tokens: Vec<(Id, Str)>,
-    /// Checks with their proxy, its host, and the path on which it is already listening.
+    /// Exposed checks, each with its ID, its proxy's ID, and the host and path at which that proxy
+    /// already listens for it.
     exposed: Vec<(Id, Id, Str, ExposePath)>,
 }
 
@@ -172,7 +174,8 @@ fn take_results(state: &mut Registry) -> Option<Results> {
     let unsaved = std::mem::take(&mut state.unsaved_statuses);
     let result = |id: &ScopedId| {
         let entry = state.checks.get(id).filter(|entry| entry.unconfirmed_since.is_none())?;
-        // The agent's own checks have no definition, and their status is never restored.
+        // Save a check without a definition, which the agent itself maintains, as critical, so that
+        // its status is never restored.
         let status = if entry.definition.is_some() {
             entry.row.status.clone()
         } else {
@@ -183,8 +186,10 @@ fn take_results(state: &mut Registry) -> Option<Results> {
     unsaved.iter().map(result).collect()
 }
 
-/// Returns `true` if a check may keep a status that no result has confirmed after the Unix time
-/// `since`. Without a limit, an agent that restarts in a loop would keep a failed instance passing.
+/// Returns `true` if a check may keep a restored status that no result has confirmed since the Unix
+/// time `since`.
+///
+/// Without a time limit, an agent that restarts in a loop would keep a failed instance passing.
 pub(super) fn may_keep_status(definition: &CheckDefinition, since: i64) -> bool {
     let ttl = definition.ttl.to_std().unwrap_or_default().as_secs();
     let max_age = i64::try_from(ttl).unwrap_or(i64::MAX).max(MAX_AGE_SECONDS);
@@ -286,7 +291,7 @@ impl RestartState {
 impl Local {
     /// Applies what remains of the saved state, once the services from files are registered.
     pub(super) async fn finish_restoring(&self) {
-        // The change fails only during shutdown.
+        // Ignore the result: `run_change` fails here only during shutdown.
         let _ = self
             .run_change(|shared, disk| {
                 disk.last_statuses.clear();

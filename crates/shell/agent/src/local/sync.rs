@@ -49,8 +49,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Default)]
 struct Progress {
     is_node_registered: bool,
-    /// The node's catalog row at the last comparison. `None` unless the catalog lacks only the
-    /// registry's recorded changes, which is the precondition of a partial sync.
+    /// The node's catalog row at the last comparison. It is set only while the catalog differs from
+    /// the registry by nothing but the recorded changes, which a partial sync requires.
     synced_node: Option<Arc<Node>>,
     /// Pending commands that the catalog rejected or denied. They would fail again until the
     /// catalog changes, so they are not retried before the next full sync.
@@ -334,8 +334,9 @@ async fn sync_by_comparison(
         }
     }
     let mut commands = local.shared.with_registry(|state| {
-        // `with_authors` drops a check that was deregistered during the read. If its command moved
-        // it to another instance, a partial sync would expect it to be removed with that one.
+        // `with_authors` drops a check that was deregistered during the read, so make the next sync
+        // compare all rows. If the dropped command moved the check to another instance, a partial
+        // sync would wrongly expect the removal of that instance to remove the check.
         let is_deregistered =
             |check: &HealthCheck| !state.checks.contains_key(&ScopedId::from_check(check));
         let drops_check = plan.commands.iter().any(|command| {

@@ -11,7 +11,8 @@ use troubleshoot::{
     report::Finding,
 };
 
-/// The lasting failures in the log. Clones share them.
+/// A shared record of the warnings and errors that this process has logged. `consul doctor` reports
+/// those that keep repeating or have not been followed by a recovery.
 #[derive(Clone, Debug)]
 pub struct LoggedFailures {
     log: Arc<Mutex<FailureLog>>,
@@ -25,8 +26,8 @@ impl Default for LoggedFailures {
 }
 
 impl LoggedFailures {
-    /// Target of the events that end a failure. They have a `code`, optionally a `subject`, and are
-    /// never printed.
+    /// The `tracing` target of the events that mark a logged failure as resolved. They name it by
+    /// `code` and optionally `subject`, and are never printed.
     pub const RECOVERED: &str = "recovered";
 
     /// Records a warning, an error or a recovery.
@@ -39,7 +40,8 @@ impl LoggedFailures {
             return self.log.lock().recover(field("code").unwrap_or_default(), field("subject"));
         }
         let mut text = line.message;
-        // The output of a program or an endpoint may hold secrets, so it stays on this machine.
+        // Omit the `output` field: the output of a program or an endpoint may hold secrets, and
+        // `consul doctor` sends this text to other machines.
         for (name, value) in line.fields.iter().filter(|(name, _)| *name != "output") {
             let _ = match value {
                 Value::String(value) => write!(text, "; {name}: {value}"),

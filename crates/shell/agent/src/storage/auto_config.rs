@@ -10,7 +10,7 @@ use server::{AutoConfigured, SignedLeaf};
 
 use crate::{StartError, storage::small_file};
 
-/// The fields under `Config`, with the settings for which they are defaults.
+/// Pairs of a field under `Config` in the file, and the agent setting whose default it supplies.
 const SETTINGS: [(&str, &str); 16] = [
     ("/Datacenter", "datacenter"),
     ("/PrimaryDatacenter", "primary_datacenter"),

@@ -9,7 +9,8 @@ use super::{gauges::Gauge, process::read_numeric_field};
 /// The counters of one CPU: user, nice, system, idle, iowait, irq, softirq and steal.
 type Ticks = [u64; 8];
 
-/// Minimum length of a CPU sample, so that concurrent collectors do not shorten each other's.
+/// Minimum length of a CPU sample, in clock ticks. Without it, frequent or concurrent readers of
+/// the metrics would each measure only a very short period.
 const MIN_SAMPLE_TICKS: u64 = 500;
 
 /// For each CPU, its counters at the end of the last sample and their growth during it.

@@ -36,7 +36,8 @@ enum CertificateSource {
 enum CaSource {
     /// The operator's files, which a reload reads again.
     Files,
-    /// The cluster's agent CA. A reload ignores the files, which may be older.
+    /// The cluster's agent CA. A reload keeps the CAs and the certificate that are in memory,
+    /// because their copies on disk may not have the latest renewal yet.
     AgentCa,
 }
 
@@ -80,8 +81,8 @@ impl RpcTls {
         let settings = RpcSettings {
             server_name: server_name(config),
             allow_auto_encrypt: config.tls.auto_encrypt.issues_certificates,
-            // Start from the files, whatever the sources are. Other sources replace these values
-            // later.
+            // Start with the certificate and the CAs from the files. `agent_ca` and `auto_encrypt`
+            // replace these values later.
             identity: files.internal_rpc.identity.clone(),
             authority: files.internal_rpc.client_ca.clone(),
             ..RpcSettings::default()

@@ -158,8 +158,11 @@ pub(crate) fn token(
     Ok(environment.variable("CONSUL_HTTP_TOKEN").map(str::to_owned))
 }
 
-/// Returns the management token that `cluster init` saved for the agent at `address`. A token that
-/// is given but empty selects the anonymous token, so a script's mistake never gains permissions.
+/// Returns the management token that `cluster init` saved for the agent at `address`, unless a flag
+/// or a variable gives a token.
+///
+/// Even an empty token counts as given, so that a script with an empty variable runs as the
+/// anonymous token and does not gain the management token's permissions.
 fn saved_token(
     flags: &ClientFlags,
     environment: &Environment,

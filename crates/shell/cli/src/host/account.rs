@@ -25,7 +25,8 @@ impl Account {
         Some(Self { uid: uid.parse().ok()?, gid: gid.parse().ok()?, home: PathBuf::from(home) })
     }
 
-    /// Returns the user who became root with `sudo`, unless the environment selects a directory.
+    /// Returns the user who became root with `sudo`. Returns `None` if `XDG_CONFIG_HOME` or a
+    /// custom `HOME` is set, because that variable then selects the directory for saved tokens.
     pub(super) fn behind_sudo(environment: &Environment) -> Option<Self> {
         if !geteuid().is_root() || environment.variable("XDG_CONFIG_HOME").is_some() {
             return None;

@@ -32,7 +32,8 @@ pub fn exec_child(mut arguments: impl Iterator<Item = OsString>) -> i32 {
     {
         (Err(error), _) => error.into(),
         (_, Err(error)) => error,
-        // The signal is not sent for a parent that exited before the request.
+        // Check that the parent still runs, because the kernel sends no signal for a parent that
+        // exited before the signal was requested.
         _ if parent != Some(Pid::as_raw(getppid())) => io::Error::other("the parent has exited"),
         (Ok(()), Ok(binary)) => std::process::Command::new(binary).args(arguments).exec(),
     };
@@ -48,7 +49,7 @@ pub(super) struct Child {
     log: File,
     /// Length of the log before this process started.
     log_start: u64,
-    /// Tells other commands that this one runs the process.
+    /// The lock that tells other commands that this command runs the process.
     _lock: File,
 }
 
@@ -57,9 +58,11 @@ impl Child {
     pub(super) fn command() -> Result<Command, Failure> {
         let binary = std::env::current_exe().context("Error locating the consul executable")?;
         let mut command = Command::new(binary);
-        // In its own process group, the child gets Ctrl-C only from the parent, in a safe order.
+        // Put the child in its own process group, so that Ctrl-C reaches only the parent, which
+        // then stops its children in a safe order.
         command.arg0(CHILD_ARGV0).arg(std::process::id().to_string()).process_group(0);
-        // The operator's token, address and tenancy must not apply to a long-running process.
+        // Remove the operator's token, address and tenancy from the child's environment, because
+        // they must not apply to a long-running process.
         for (name, _) in std::env::vars_os() {
             let prefixes = ["CONSUL_HTTP_", "CONSUL_NAMESPACE", "CONSUL_PARTITION", "CONNECT_"];
             if prefixes.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {

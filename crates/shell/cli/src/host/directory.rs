@@ -19,7 +19,7 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 /// Every step below `base` therefore uses a descriptor and refuses symbolic links.
 #[derive(Clone, Debug)]
 pub(crate) struct Directory {
-    /// A path that `owner` cannot redirect.
+    /// The trusted start of the path, which `owner` cannot redirect with a symbolic link.
     base: PathBuf,
     below: Vec<String>,
     owner: Option<Account>,
@@ -43,7 +43,8 @@ impl Directory {
     /// Returns the text of a file, or `None` if it does not exist.
     pub(crate) fn read(&self, name: &str) -> Result<Option<String>, Failure> {
         let read = || {
-            // Without NONBLOCK, opening a named pipe would wait for a writer.
+            // Open with `NONBLOCK`, because the entry may be a named pipe, which would wait for a
+            // writer.
             let file = self.open_entry(&self.open(false)?, name, OFlags::NONBLOCK)?;
             let metadata = file.metadata()?;
             if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
@@ -61,7 +62,7 @@ impl Directory {
     /// Creates a file with the permissions `mode`. Returns `false` if it already has this content,
     /// and fails if it has another.
     pub(crate) fn create(&self, name: &str, content: &str, mode: u32) -> Result<bool, Failure> {
-        // Unlike a rename, a link fails if the name exists.
+        // Publish the file with a hard link, which unlike a rename fails if the name exists.
         let linked = self.write(name, content, mode, |directory, temporary| {
             linkat(directory, temporary, directory, name, AtFlags::empty())
         });
@@ -103,8 +104,8 @@ impl Directory {
     ) -> io::Result<()> {
         let temporary = format!(".{}.tmp", entry_name(name)?);
         let directory = self.open(true)?;
-        // The name is fixed, so that the next write removes what a killed command left behind. The
-        // lock keeps concurrent commands from sharing it.
+        // The temporary file has a fixed name, so that the next write removes one that a killed
+        // command left behind. Lock the directory, so that concurrent commands do not share it.
         directory.lock()?;
         let discard = || unlinkat(&directory, &temporary, AtFlags::empty()).unwrap_or_default();
         discard();

@@ -81,7 +81,8 @@ impl Processes {
         let Some(mut child) = Child::start("agent", command, logs).await? else { return Ok(()) };
         let (sender, ready) = tokio::sync::oneshot::channel();
         child.tasks.spawn(async move {
-            // Keep reading, or the agent would log that its later notifications fail.
+            // Keep reading after `READY=1`, or the agent would log that its later notifications
+            // fail.
             let mut sender = Some(sender);
             let mut message = [0; 7];
             while socket.recv(&mut message).await.is_ok() {
@@ -143,7 +144,8 @@ impl Processes {
             Err(failure) => Err(failure),
         };
         for child in self.children() {
-            // A further signal is passed on, and makes the child skip its graceful shutdown.
+            // Signal the child again at each further interrupt, which makes it skip its graceful
+            // shutdown.
             while interrupt.run_until_interrupted(child.stop()).await.is_none() {}
         }
         outcome

@@ -70,8 +70,10 @@ impl SavedTokens {
         self.directory.replace(AGENT, &agent.to_string())
     }
 
-    /// Returns the management token if it was saved for `address`, and the agent's user listens
-    /// there. Any local user can open that port while the agent is stopped.
+    /// Returns the management token if it was saved for `address`, and only the agent's user
+    /// listens there.
+    ///
+    /// While the agent is stopped, any local user could open its port and receive the token.
     pub(crate) fn management_for(&self, address: SocketAddr) -> Option<Secret<String>> {
         let agent: LocalAgent = serde_json::from_str(&self.directory.read(AGENT).ok()??).ok()?;
         if agent.address != address || !address.ip().is_loopback() {
@@ -103,7 +105,8 @@ impl SavedTokens {
         names
     }
 
-    /// Saves a service's token in place of an earlier one, which an operator can read or recreate.
+    /// Saves a service's token, replacing an earlier one. Unlike the management token, a service's
+    /// token is safe to overwrite, because an operator can read or recreate it.
     pub(crate) fn save_service(
         &self,
         service: &str,

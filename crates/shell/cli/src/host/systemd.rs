@@ -41,7 +41,8 @@ impl Unit {
 
     /// Starts the unit now and at every boot.
     pub(super) async fn start(&self) -> Result<(), Failure> {
-        // `enable --now` succeeds in some versions of systemd although the unit fails to start.
+        // Run `enable` and `start` separately, because in some versions of systemd `enable --now`
+        // succeeds although the unit fails to start.
         for verb in ["enable", "start"] {
             let output = Command::new("systemctl").args([verb, &self.name]).output().await;
             let output = output.context("Error running systemctl")?;

@@ -9,7 +9,8 @@ use crate::environment::Environment;
 
 /// Loads the file that `AWS_CA_BUNDLE` or the profile's `ca_bundle` names, if any.
 pub(super) fn load(environment: &Environment) -> Result<Option<Arc<ClientConfig>>, String> {
-    // Other credential sources need no profile, so they must work with an unreadable `~/.aws`.
+    // Ignore an unreadable profile, because credential sources that need no profile must work even
+    // if `~/.aws` cannot be read.
     let from_profile = || Profile::load(environment).ok()?.ca_bundle();
     let path = environment.variable("AWS_CA_BUNDLE").map(str::to_owned).or_else(from_profile);
     let Some(path) = path else { return Ok(None) };

@@ -35,7 +35,8 @@ pub(crate) async fn login_body(
 ) -> Result<Value, String> {
     let mut environment = environment.clone();
     if settings.param("access_key").is_some() {
-        // Parts of the process's own credentials must not be mixed with the configured key.
+        // Require the configured secret key and drop the process's session token, so that no part
+        // of the process's own credentials is mixed with the configured access key.
         settings.param("secret_key").ok_or("set secret_key together with access_key")?;
         environment.variables.remove("AWS_SESSION_TOKEN");
     }
@@ -51,13 +52,14 @@ pub(crate) async fn login_body(
     let region =
         ["AWS_REGION", "AWS_DEFAULT_REGION"].into_iter().find_map(|it| environment.variable(it));
     let region = region.unwrap_or(GLOBAL_REGION);
-    // The region becomes part of a host name.
+    // Restrict the characters of the region, because it becomes part of a host name.
     if !region.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
         return Err("the region may contain only letters, digits and dashes".to_owned());
     }
     let sts = endpoint("sts", region, &environment);
     let credentials = Box::pin(resolve_credentials(&environment, &sts)).await?;
-    // Vault chooses the endpoint that receives the request, so overrides do not apply to its URL.
+    // Sign the standard STS URL and ignore endpoint overrides, because Vault, not this process,
+    // chooses the endpoint that receives the request.
     let url = match region {
         GLOBAL_REGION => "https://sts.amazonaws.com/".to_owned(),
         region => endpoint("sts", region, &Environment::default()) + "/",

@@ -62,8 +62,6 @@ impl fmt::Debug for VaultClient {
 impl VaultClient {
     /// Creates a client.
     ///
-    /// Creates a client.
-    ///
     /// # Errors
     /// Fails if the settings are invalid, as those of a restored snapshot may be.
     pub fn new(settings: VaultSettings, environment: Environment) -> Result<Self, String> {
@@ -138,7 +136,8 @@ impl VaultClient {
         }
     }
 
-    /// Sends a request with a valid token, so that status 403 means a denial by its policy.
+    /// Sends a request, and repeats it after a new login if the token is invalid. Status 403 in the
+    /// result therefore means that the token's policy denies the request.
     pub(super) async fn send(&self, call: &Call<'_>) -> Result<Response, String> {
         let token = self.token_other_than("").await?;
         let response = self.exchange(call, token.expose()).await?;
@@ -152,7 +151,7 @@ impl VaultClient {
         self.exchange(call, token.expose()).await
     }
 
-    /// Returns the token, after a login if it equals `invalid`.
+    /// Returns the current token. If that is the `invalid` one, logs in first to replace it.
     async fn token_other_than(&self, invalid: &str) -> Result<Secret<String>, String> {
         let token = tokio::time::timeout(TIMEOUT, self.token.lock()).await;
         let mut token = token.map_err(|_| self.error("has not completed a login; try again"))?;
@@ -262,7 +261,8 @@ impl VaultClient {
         })
     }
 
-    /// Explains a response that Vault would give to any request.
+    /// Returns an error message if the response shows that Vault serves no requests at all, for
+    /// example because it is sealed.
     fn unavailable(&self, response: &Response) -> Option<String> {
         Some(self.error(match response.status {
             503 if response.body.contains("sealed") => "is sealed; unseal it",

@@ -44,8 +44,10 @@ pub(super) async fn body(
     }
 }
 
-/// Reads a file that holds one word. The API sets both the path and Vault's address, and must not
-/// become a way to download the server's keys or configuration.
+/// Reads a credential file, and rejects it unless it holds a single word.
+///
+/// An API client can set both the path and Vault's address, and could otherwise have the server
+/// send it the server's keys or configuration.
 fn read_credential(environment: &Environment, path: &Path) -> Result<String, String> {
     let text = environment.read(path)?;
     let text = text.trim();

@@ -83,7 +83,8 @@ impl<'m> PkiMount<'m> {
         }
     }
 
-    /// Creates the mount. No other call needs `sys/mounts`, which many policies deny.
+    /// Creates the mount. This is the only call that needs `sys/mounts`, so a token that is denied
+    /// that path still works with an existing mount.
     pub async fn create(&self, max_ttl: u64) -> Result<(), String> {
         let call = Call {
             method: Method::POST,
@@ -119,7 +120,8 @@ impl<'m> PkiMount<'m> {
         let certificate = root.field(&signed?, "certificate")?;
         let imported =
             self.write("intermediate/set-signed", json!({"certificate": certificate})).await?;
-        // Since version 1.11, a mount has several issuers, and an import does not select one.
+        // Make the imported certificate the default issuer. Since Vault 1.11, a mount can have
+        // several issuers, and an import does not change the default.
         if let Some(issuer) = imported["imported_issuers"][0].as_str() {
             self.write("config/issuers", json!({"default": issuer})).await?;
         }
@@ -138,7 +140,8 @@ impl<'m> PkiMount<'m> {
         let role = json!({
             "allow_any_name": true, "allowed_uri_sans": "spiffe://*", "key_type": "any",
             "max_ttl": max_ttl, "no_store": true, "require_cn": false,
-            // The name of a datacenter may contain underscores.
+            // Accept names that are not valid host names, because a datacenter's name may contain
+            // underscores.
             "enforce_hostnames": false,
         });
         self.write("roles/leaf-cert", role).await.map(drop)

@@ -21,7 +21,8 @@ pub(super) fn text(call: &Call, field: &str) -> Str {
     call.body().text(field).into()
 }
 
-/// Returns the error after which an agent responds with 403 or 404 and forgets a token.
+/// Returns Consul's "ACL not found" error. An agent reacts to that text by responding with 403 or
+/// 404 and removing the token from its cache.
 pub(super) fn not_found(reason: &str) -> Error {
     format!("{reason}: ACL not found").into()
 }
@@ -41,7 +42,8 @@ pub(super) fn decode_object<T>(
     // Drop empty strings, because an agent sends every field of its Go struct, including those that
     // later releases have removed.
     fields.retain(|_, value| value.as_str() != Some(""));
-    // Consul 1.14 marks current rules with syntax 0. Legacy rules stay an unknown field.
+    // Drop `Syntax: 0`, with which Consul 1.14 marks current rules. Any other value means legacy
+    // rules, so the field stays and the decoder rejects it as unknown.
     fields.retain(|name, value| name != "Syntax" || value.as_u64() != Some(0));
     let is_foreign = |name| fields.get(name).is_some_and(|value| value != "default");
     if is_foreign("Partition") || is_foreign("Namespace") {

@@ -84,8 +84,10 @@ async fn own_token(call: &Call) -> Result<(ExpandedToken, Meta), Error> {
     by_secret(call, call.caller.token().map_or(ANONYMOUS_SECRET, |it| it.expose())).await
 }
 
-/// Encodes the objects whose IDs are in `field`. An ID that the token does not link to fails the
-/// call: the agent would cache an omitted object as deleted, for all of its tokens.
+/// Encodes the `linked` objects whose IDs the request lists in `field`.
+///
+/// Fails if the token does not link to one of the IDs, because the agent would cache an omitted
+/// object as deleted, for all of its tokens.
 fn select<T>(
     call: &Call,
     field: &str,

@@ -22,7 +22,8 @@ pub(super) async fn update(call: &Call) -> Result<Reply, Error> {
     Ok(Reply::empty())
 }
 
-/// Lists the living servers. Without a WAN pool, each has the initial coordinate.
+/// Lists this datacenter with its living servers. There is no WAN pool that would measure
+/// distances, so every server has the default coordinate.
 pub(super) async fn list_datacenters(call: &Call) -> Result<Reply, Error> {
     let members = call.agent.pool().members();
     let servers = members

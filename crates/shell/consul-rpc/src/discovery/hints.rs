@@ -32,7 +32,8 @@ pub(super) fn restore(encoded: GoValue, hints: &EncodingHints) -> GoValue {
 
 type Fields<'v, 'b> = std::collections::BTreeMap<&'b str, &'v Value<'b>>;
 
-/// Indexes a map, because the sender decides how many keys it has.
+/// Indexes a map by key. The sender decides how many keys the map has, so a linear search for each
+/// key could take quadratic time.
 fn fields<'v, 'b>(value: &'v Value<'b>) -> Fields<'v, 'b> {
     let Value::Map(entries) = value else { return Fields::new() };
     entries.iter().filter_map(|(key, value)| Some((str::from_utf8(key).ok()?, value))).collect()

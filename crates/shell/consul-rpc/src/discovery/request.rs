@@ -5,7 +5,8 @@ use model::{Scope, Str, tenancy::DEFAULT};
 
 use crate::{call::Call, error::Error};
 
-/// Rejects the tenancy fields of Consul Enterprise, so that its rows never land in `default`.
+/// Rejects a partition or namespace other than `default`. Ignoring these fields would put the rows
+/// of a Consul Enterprise agent into the wrong tenancy.
 pub(super) fn require_default_tenancy(value: &Value<'_>) -> Result<(), Error> {
     require_default_name(text(value, "Partition")?)?;
     require_default_name(text(value, "Namespace")?)

@@ -11,7 +11,8 @@ use state::{ServiceQuery, query::NodesByDistance};
 use super::request::{self, text};
 use crate::{call::Call, error::Error};
 
-/// The part of a request that is held during a blocking query.
+/// The filters and sort order of a request. A blocking query holds only these while it waits,
+/// instead of the whole decoded body.
 pub(super) struct Selection<'c> {
     pub(super) scope: Scope,
     pub(super) node_meta: BTreeMap<Str, Str>,

@@ -51,7 +51,8 @@ pub(super) fn new_session(sent: &Value<'_>) -> Result<Session, Error> {
     })
 }
 
-/// Decodes a list strictly, because a session without its checks would outlive their failure.
+/// Decodes a session's list of checks, and fails if the list is malformed. Reading it as empty
+/// would create a session that survives the failure of those checks.
 fn checks<T: DeserializeOwned + Default>(session: &Value<'_>, name: &str) -> Result<T, Error> {
     let list = session.field(name);
     Ok(if list.is_nil() { T::default() } else { decode::row(list)? })

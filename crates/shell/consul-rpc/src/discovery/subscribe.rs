@@ -55,7 +55,7 @@ struct Subject {
     peer: String,
 }
 
-/// An index with exactly one of the other fields.
+/// One event of a subscription. It sets `index` and exactly one of the other fields.
 #[derive(Message)]
 struct Event {
     #[prost(uint64, tag = "1")]
@@ -121,11 +121,12 @@ async fn open(call: Call) -> Result<Events, Status> {
         }),
         view: View::default(),
     };
-    // Nothing is sent before the first result, so a failure leaves the agent its previous view.
+    // Read before sending any event, so that the agent keeps its previous view if the read fails.
     subscription.view = match subscription.read().await {
         // As in Consul, a service that the token may not read has no instances.
         Err(RpcError::PermissionDenied(_)) => View::default(),
-        // Only this status makes the agent discard what a deleted token was able to read.
+        // Abort, because only that status makes the agent discard the view that it read with a
+        // token which has since been deleted.
         Err(error @ RpcError::TokenNotFound { .. }) if request.index > 0 => {
             return Err(Status::aborted(error.to_string()));
         }
@@ -189,8 +190,8 @@ struct View {
 impl View {
     /// Returns the first messages for an agent whose view has `known_index`.
     fn opening(&self, known_index: u64) -> Vec<Bytes> {
-        // The index also covers the token's permissions. Resuming spares the agent the moment
-        // before a new snapshot, in which its view is empty.
+        // Resume without a snapshot if the agent's index is current, because the agent's view is
+        // empty until a snapshot arrives. A change of permissions also changes the index.
         if known_index > 0 && known_index == self.index {
             return self.changes_from(self);
         }

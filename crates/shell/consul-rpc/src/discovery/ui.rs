@@ -35,7 +35,8 @@ pub(super) async fn node_info(call: &Call) -> Result<Reply, Error> {
     let read = call.read(&query).await?;
     let mut meta = Meta::from(&read);
     let (found, checks) = read.result.into_value();
-    // Clear the flag if the node is not returned, or it would reveal that a hidden node exists.
+    // Clear `filtered_by_acls` if the node is not returned, because the flag would reveal that a
+    // hidden node exists.
     meta.filtered_by_acls &= found.is_some();
     let row = found.map(|(node, services)| NodeRow::new(node, services, checks));
     Ok(Reply::read(meta, go! { "Dump": encode_nodes(row.as_slice()) }))
@@ -151,7 +152,7 @@ pub(super) async fn topology(call: &Call) -> Result<Reply, Error> {
 }
 
 /// Returns the instances and sidecars of the linked services, and each link's decision and source.
-/// Consul identifies a link by name alone, which leaves out imported services.
+/// Omits links to other partitions and to peers, because Consul identifies a link by name alone.
 fn encode_links(links: &[Link], instances: &[CheckServiceNode]) -> [GoValue; 3] {
     let local = links.iter().filter_map(|link| match link.service() {
         [name, DEFAULT, ""] => Some((name, link)),

@@ -60,8 +60,11 @@ async fn bound_gateways(call: &Call, name: Option<Str>) -> Result<(Meta, Vec<GoV
     Ok((Meta::from(&read), entries.collect()))
 }
 
-/// Fails if a user would get an entry without a restriction, because writing it back, as `consul
-/// connect expose` does, would widen access. Proxies get their restrictions from other calls.
+/// Encodes config entries, and fails if the agent would drop a restricting field from one of them.
+///
+/// A user who wrote the incomplete entry back, as `consul connect expose` does, would widen access.
+/// Requests from the agent's cache are exempt: they serve proxies, which get their restrictions
+/// from other calls.
 fn encode_entries(call: &Call, entries: &[Arc<ConfigEntry>]) -> Result<Vec<GoValue>, String> {
     let agent = (!is_from_cache(call)).then(|| capabilities(call));
     let encode = |entry: &Arc<ConfigEntry>| match agent.and_then(|it| it.dropped_field(entry)) {

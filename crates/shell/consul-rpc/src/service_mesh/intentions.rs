@@ -43,8 +43,8 @@ pub(super) async fn get(call: &Call) -> Result<Reply, Error> {
         IntentionGet::ById { partition: default_name(), id: legacy_id(id)?.into() }
     };
     let mut read = call.read(&query).await?;
-    // Clear the flag: the response has only one intention, so it does not matter if ACLs have
-    // removed the entry's other sources.
+    // Clear `filtered_by_acls`: the response has only one intention, so it does not matter if ACLs
+    // have removed the config entry's other sources.
     read.filtered_by_acls = false;
     let found = match read.result.value() {
         IntentionLookup::Found(entry) => query.find_in(entry),
@@ -90,8 +90,11 @@ pub(super) async fn matches(call: &Call) -> Result<Reply, Error> {
     Ok(Reply::read(&read, go! { "Matches": GoValue::list(lists) }))
 }
 
-/// Returns what will enforce the intentions, or `None` if the agent only passes them on to an HTTP
-/// client. Requests for Envoy omit the datacenter, and those for `Authorize` come from the cache.
+/// Returns the component that will enforce the intentions, or `None` if the agent only passes them
+/// on to an HTTP client.
+///
+/// A request for Envoy is recognized by its missing datacenter, and a request for `Authorize` by
+/// coming from the agent's cache.
 fn enforcer(call: &Call) -> Option<Enforcer> {
     if call.body().text("Datacenter").is_empty() {
         return Some(Enforcer::Envoy(capabilities(call)));

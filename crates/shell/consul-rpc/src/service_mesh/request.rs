@@ -24,8 +24,8 @@ pub(super) fn default_policy(call: &Call) -> DefaultPolicy {
     call.agent.proxy_configs().default_policy()
 }
 
-/// Returns the capabilities of the oldest agent that may have sent the request. If no member has
-/// its address, as behind NAT, that is the oldest of Consul's agents in the pool.
+/// Returns the capabilities of the oldest Consul agent at the caller's address. If there is none,
+/// as behind NAT, returns those of the oldest Consul agent in the gossip pool.
 pub(super) fn capabilities(call: &Call) -> Capabilities {
     let members = call.agent.pool().members();
     let agents = members.values().filter(|it| it.status != MemberStatus::Left);

@@ -28,8 +28,8 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
-/// Serves calls until the stream ends. A stream that `is_connection` has no pings that would
-/// detect a dead agent, so it is closed when idle.
+/// Serves calls until the stream ends. If `is_connection` is set, the stream is a whole connection
+/// without yamux's pings, so an idle timeout detects a dead agent instead.
 pub(super) async fn serve(
     dispatcher: &Dispatcher,
     client: &Client,
@@ -94,8 +94,8 @@ fn split_request(input: &Bytes) -> io::Result<(&str, u64, Bytes)> {
     Ok((header.text("ServiceMethod"), header.unsigned("Seq"), input.slice_ref(rest)))
 }
 
-/// Reads until `scanner` is complete, within the limits on unauthorized requests, and returns the
-/// length of its values.
+/// Reads until `scanner` has found the end of a request, and returns the request's length in bytes.
+/// The memory budget and the timeout for unauthorized requests apply.
 pub(super) async fn read_rest(
     client: &Client,
     stream: &mut dyn Stream,
@@ -127,8 +127,8 @@ fn poll_append(
     Poll::Ready(if count == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(count) })
 }
 
-/// Waits until the agent abandons the call. Input is an error too, because it would otherwise
-/// accumulate in yamux's buffers, outside the budget.
+/// Returns an error once the agent abandons the running call. Further input during a call is an
+/// error too, because it would otherwise accumulate in yamux's buffers, outside the memory budget.
 fn poll_interruption(stream: &mut dyn Stream, context: &mut Context<'_>) -> Poll<io::Error> {
     Pin::new(stream).poll_read(context, &mut [0]).map(|read| match read {
         Ok(0) => io::ErrorKind::UnexpectedEof.into(),

@@ -19,7 +19,7 @@ pub(super) const MAX_STREAMS: u32 = 65_536;
 
 /// Estimated memory of a stream with a blocked query, in bytes.
 const STREAM_BYTES: usize = 4 << 10;
-/// Maximum size of a trusted connection's request that stops counting once it is complete.
+/// Size up to which a complete request on a trusted connection is exempt from the memory budget.
 const MAX_UNCOUNTED_BYTES: usize = 64 << 10;
 
 pub(super) struct Client {
@@ -45,7 +45,8 @@ impl Client {
         is_counted.then(|| self.reserve(STREAM_BYTES + bytes)).transpose()
     }
 
-    /// Accounts for a complete request while its handler runs.
+    /// Reserves memory for a complete request while its handler runs. Returns `None` for a small
+    /// request on a trusted connection, which is exempt from the budget.
     pub(super) fn reserve_call(
         &self,
         bytes: usize,

@@ -35,8 +35,9 @@ impl Scanner {
     pub(crate) fn scan(&mut self, input: &[u8]) -> io::Result<Option<usize>> {
         while self.scanned < self.announced {
             let Some([marker, rest @ ..]) = input.get(self.offset..) else { return Ok(None) };
-            // The width of the length field, the length if there is no such field, and the values
-            // per unit of length; 0 if the length counts bytes.
+            // `width` is the size of the marker's length field, and `fixed` the length if there is
+            // no such field. `values` is the number of nested values per unit of length, or 0 if
+            // the length counts bytes.
             let (width, fixed, values) = match Marker::from_u8(*marker) {
                 Marker::FixPos(_) | Marker::FixNeg(_) => (0, 0, 0),
                 Marker::Null | Marker::True | Marker::False => (0, 0, 0),

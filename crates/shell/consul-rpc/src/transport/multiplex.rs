@@ -68,8 +68,9 @@ pub(super) async fn serve(
 }
 
 async fn serve_stream(dispatcher: &Dispatcher, client: &Client, mut stream: yamux::Stream) {
-    // The library acknowledges a stream with its first write. An agent closes the whole connection
-    // if that takes 75 s, as a blocking query may.
+    // Write nothing, to make yamux acknowledge the stream now instead of with the response. An
+    // agent closes the whole connection if a stream is unacknowledged for 75 s, and a blocking
+    // query may take longer.
     if matches!(stream.write(&[]).await, Ok(0))
         && let Err(error) = calls::serve(dispatcher, client, &mut stream, false).await
         && error.kind() != io::ErrorKind::UnexpectedEof
@@ -111,7 +112,8 @@ impl PartialFrame {
         if self.missing == 0 {
             self.reservation = None;
         } else if length > BUFFER_BYTES {
-            // A failure closes the connection through `Client::revoked`.
+            // Ignore a failed reservation here: the budget also cancels `Client::revoked`, which
+            // closes the connection.
             self.reservation = client.reserve(length).ok();
         }
     }

@@ -71,7 +71,8 @@ async fn save(call: &Call, is_stale: bool) -> Result<SavedArchive, Error> {
     Ok(call.cluster().save_archive(&call.caller, SaveArchive { is_stale, consul: None }).await?)
 }
 
-/// Authorizes the restore before it reads the archive, of which `start` has arrived already.
+/// Authorizes a restore, then receives the archive and restores it. `start` holds the first bytes
+/// of the archive, which arrived with the header.
 async fn restore(call: &Call, start: &Bytes, io: &mut Box<dyn Io>) -> Result<(), Error> {
     let mut upload = call.cluster().begin_restore(&call.caller).await?.append(start).await?;
     loop {

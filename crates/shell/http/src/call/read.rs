@@ -68,7 +68,8 @@ impl Call {
         self.read_as(query.erased(), ReadMode::Cacheable(None))
     }
 
-    /// Like [`Self::read_cacheable`], but `key` identifies the request instead of the query.
+    /// Like [`Self::read_cacheable`], but a repeated request is recognized by `key` instead of by
+    /// its query.
     pub(crate) fn read_cacheable_by<'a, Q: RpcQuery>(
         &'a self,
         query: &'a Q,

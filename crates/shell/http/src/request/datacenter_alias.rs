@@ -4,7 +4,8 @@ use model::peering::DatacenterAliases;
 
 use crate::{error::HttpError, uri::query::Params};
 
-/// The endpoints that read imported services outside the mesh. All others reject the datacenter.
+/// The endpoints that accept a datacenter alias: those that read imported services outside the
+/// mesh. All other endpoints reject the alias as they do any other datacenter.
 const ALIASED_PATHS: [&str; 9] = [
     "/v1/catalog/nodes",
     "/v1/catalog/services",

@@ -193,7 +193,8 @@ pub(super) async fn node(call: Call) -> Result<Reply, HttpError> {
 /// `/v1/catalog/node-services/NAME`: for an unknown node, `Node` and `Services` are both `null`.
 pub(super) async fn node_services(call: Call) -> Result<Reply, HttpError> {
     let (found, meta) = read_node(&call, call.merges_central_config()).await?;
-    // `consul connect envoy -node-name` selects its proxy with a filter.
+    // Record a filtered read of a single proxy, so that this client may open the proxy's xDS
+    // stream. `consul connect envoy -node-name` finds its proxy with such a read.
     if let Some((node, services)) = &found
         && let [only] = services.as_slice()
         && !only.kind.is_typical()

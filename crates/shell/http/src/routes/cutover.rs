@@ -26,7 +26,8 @@ pub(super) async fn prepare(call: Call) -> Result<Reply, HttpError> {
     }
 }
 
-/// Returns the server's coordinator, after checking the token if this agent can.
+/// Returns the server's cutover coordinator. Requires `access` to `operator`, except on a server
+/// that has no state in which to look up tokens.
 pub(super) async fn coordinator(call: &Call, access: Access) -> Result<&Coordinator, HttpError> {
     call.require_datacenter()?;
     let coordinator = call.api.agent().coordinator();

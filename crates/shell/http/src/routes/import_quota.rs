@@ -18,7 +18,8 @@ pub(super) async fn configuration(call: Call) -> Result<Reply, HttpError> {
 
 async fn replace(call: &Call) -> Result<Reply, HttpError> {
     let config = call.decode_body("Error parsing import quota: ", ImportQuotaConfig::read)?;
-    // The decoder reads `null` as an empty object, which would remove every limit.
+    // Reject a body of `null`. The decoder reads it as an empty object, which would remove every
+    // limit.
     if call.body_bytes()?.trim_ascii_start().starts_with(b"null") {
         return Err(HttpError::bad_request(
             "the import quota is null; send {} to restore the defaults",
@@ -30,7 +31,8 @@ async fn replace(call: &Call) -> Result<Reply, HttpError> {
     let is_written =
         call.apply_command(Command::ImportQuotaPut { config, cas }).await?.is_success();
     let reply = call.json(&is_written)?;
-    // The write is committed, so a failure of this read must not fail the request.
+    // Read the quota back for its warnings. The write is already committed, so a failure of this
+    // read must not fail the request.
     let warning = match call.read_non_blocking(&ImportQuotaGet).await {
         Ok(read) => read.into_parts().0.warning(),
         Err(_) => Some("the overrides were not checked; run `consul peering quota read`".into()),

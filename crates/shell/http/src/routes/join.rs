@@ -81,7 +81,8 @@ async fn remove(call: &Call, request: RemoveHost) -> Result<Reply, HttpError> {
     let force = call.flag_param("force")?;
     // Start with a dry run, so that the leader checks the permissions before gossip is changed.
     let plan = call.operate(RemoveHost { dry_run: true, ..request.clone() }).await?;
-    // A compromised host can prolong the wait for gossip, so it loses its tokens first.
+    // With `?force`, delete the host's tokens before removing it from gossip, because a compromised
+    // host can prolong that removal.
     let mut deleted_first = Vec::new();
     if force && !request.dry_run {
         let request = RemoveHost { is_running: true, ..request.clone() };
@@ -92,8 +93,8 @@ async fn remove(call: &Call, request: RemoveHost) -> Result<Reply, HttpError> {
     let mut is_running = false;
     for member in members.values().filter(|member| request.node.matches(&member.name)) {
         if member.partition() != &*request.partition {
-            // Remove a known host even if its member names another partition. A member sets its own
-            // tags, so they must not prevent the deletion of its tokens.
+            // Remove a known host even if its gossip tags name another partition. The host sets
+            // those tags itself, and must not be able to prevent the deletion of its tokens.
             if plan.found {
                 continue;
             }

@@ -69,15 +69,15 @@ pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
     Ok(warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
 }
 
-/// Names the file that makes this server advertise a loopback address. It may override the file
-/// that the operator has edited.
+/// Names the configuration file that makes this server advertise a loopback address, because that
+/// file may be overriding the one that the operator has edited.
 fn loopback_origin(call: &Call) -> Option<String> {
     let config = call.api.agent().startup_config();
     let address = config.cluster.advertise_wan;
     let setting = config.peering_address_setting()?;
     let is_from_file = matches!(setting.origin, config::Origin::Text { .. });
     (config.server && address.is_loopback() && is_from_file).then(|| {
-        // The warning is a header, which holds only ASCII.
+        // Escape the file's name, because the warning is sent in a header, which holds only ASCII.
         let origin = setting.origin.to_string();
         format!(" ({} sets {} to {address})", origin.escape_default(), setting.path)
     })

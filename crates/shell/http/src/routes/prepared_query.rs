@@ -131,8 +131,8 @@ async fn execute(call: &Call, name: &str) -> Result<Reply, HttpError> {
         call.cluster().keep_cached(&call.caller, execution.erased());
         request = request.stale();
     }
-    // Wait first and execute afterwards, so that the execution uses the prepared query's latest
-    // token.
+    // For a blocking request, wait for a change first and execute the prepared query afterwards, so
+    // that the execution uses the token that the prepared query has by then.
     let warning = if request.min_index > 0 {
         let options = request.to_read_options(rand::random());
         Box::pin(wait_for_change(call, &execution, options)).await?

@@ -113,8 +113,8 @@ pub(super) async fn xds_credential(call: Call) -> Result<Reply, HttpError> {
     call.json(&serde_json::json!({"Credential": credential.expose()}))
 }
 
-/// Lets the client open an xDS stream for a proxy whose registration it has read, provided that it
-/// could also have asked for a credential.
+/// Records that the client has read a proxy's registration, which lets its address open that
+/// proxy's xDS stream. Does nothing if `http_config` blocks the endpoint for xDS credentials.
 pub(super) fn record_registration_read(call: &Call, node: &Node, namespace: &str, id: &str) {
     let agent = call.api.agent();
     let path = format!("/v1/agent/connect/xds-credential/{id}");

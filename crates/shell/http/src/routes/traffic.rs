@@ -7,7 +7,7 @@ use troubleshoot::pairs::TrafficQuery;
 
 use crate::{call::Call, error::HttpError, response::reply::Reply};
 
-/// Time in which a server sends one more inquiry to a peer, with a margin.
+/// Time to wait for each inquiry about calls that a server sends to a peer. It includes a margin.
 const INQUIRY_TIME: Duration = Duration::from_millis(300);
 const MAX_AWAITED_INQUIRIES: u32 = 6;
 

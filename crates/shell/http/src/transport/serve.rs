@@ -84,7 +84,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> ClientStream for S {}
 /// Serves the HTTP API on `listener` until the agent stops, then gives in-flight requests five
 /// seconds to finish.
 pub fn serve(listener: Listener, agent: Agent) -> BoxFuture<'static, ()> {
-    // An unboxed future, and with it hyper's server, would be compiled in the crate that polls it.
+    // Box the future. Otherwise it, and with it hyper's server, would be compiled in the crate that
+    // polls it.
     Box::pin(accept_loop(listener, agent, Transport::Plaintext))
 }
 

@@ -14,7 +14,7 @@ use xds::{Fallback, RejectedResource, Rejection, ResourceType};
 /// The resources that inbound calls need.
 #[derive(Debug)]
 pub(super) enum InboundResources {
-    /// A gateway has only inbound calls.
+    /// All resources. This applies to a gateway, because all of its calls are inbound.
     All,
     /// The names of a sidecar's public listeners, and of their routes and clusters.
     Named(BTreeSet<Str>),
@@ -80,7 +80,9 @@ impl InboundResources {
         if let Some(fallback) = resource.fallback {
             return is_inbound && fallback == Fallback::Closed;
         }
-        // The previous version of an extension or a listener may admit a caller that is now denied.
+        // A rejected extension or inbound listener is always critical, because its previous version
+        // may admit a caller that is now denied. Other resources are critical only without a
+        // previous version.
         match resource.rejection.kind {
             ResourceType::Extension => true,
             ResourceType::Listener => is_inbound,

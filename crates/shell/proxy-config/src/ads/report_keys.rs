@@ -17,7 +17,7 @@ use super::turns::Schedule;
 
 /// Maximum number of reports per second from one Envoy. Each worker sends a few.
 const MAX_STREAM_RATE: f64 = 256.0;
-/// Maximum number of reports per second from all of them.
+/// Maximum number of reports per second from all Envoys together.
 const MAX_TOTAL_RATE: f64 = 2_048.0;
 /// Reports per second of each Envoy that are exempt from [`MAX_TOTAL_RATE`], so that other Envoys
 /// cannot silence it.
@@ -28,7 +28,8 @@ const MAX_CONNECTIONS: usize = 256;
 /// The keys of an agent's xDS streams.
 #[derive(Debug)]
 pub struct ReportKeys {
-    /// The map's hash is keyed, so the time of a lookup does not help to guess a key.
+    /// The streams by report key. The map hashes with a random seed, so the duration of a lookup
+    /// does not help to guess a report key.
     streams: Secret<Mutex<Streams>>,
     total: Mutex<TokenBucket>,
     pub(super) schedule: Schedule,

@@ -46,8 +46,8 @@ pub(super) struct Reports {
     settings: Reporting,
     /// `None` while the plan turns reporting off.
     plan: Option<Arc<Plan>>,
-    /// Set if reporting would drain listeners that Envoy has from an earlier stream, or if Envoy
-    /// rejected it.
+    /// `true` if Envoy is not configured to report: it has rejected the reporting settings, or
+    /// adding them would drain the listeners that it has from an earlier stream.
     is_withheld: bool,
     has_accepted: bool,
     /// The time of the last report or health check; `None` once that is too long ago.
@@ -59,8 +59,10 @@ pub(super) struct Reports {
     sampler: Sampler,
     measured_since: Option<Instant>,
     phase: Phase,
-    /// Failures that arrived while the proxy waited for its turn, with the time until which they
-    /// are held back. Recorded without the successes that follow, they would look like an outage.
+    /// Failures that arrived while the proxy waited for its turn to report, and the time until
+    /// which they are held back.
+    ///
+    /// If they were recorded before the successes that follow, they would look like an outage.
     held: Option<(Instant, Vec<Batch>)>,
 }
 
@@ -114,8 +116,8 @@ impl Reports {
     pub(super) fn resume(&mut self, request: &DeltaDiscoveryRequest) {
         let clusters = &request.initial_resource_versions;
         self.has_accepted = clusters.contains_key(Log::Failures.cluster());
-        // Withhold reporting only to avoid draining our own listeners. Those of an Envoy that comes
-        // from Consul are replaced in any case.
+        // Withhold reporting only if Proconsul configured Envoy's listeners, which adding it would
+        // drain. Listeners that Consul configured are replaced in any case.
         let is_ours = clusters.values().any(|version| Version::parse(version).is_some());
         self.is_withheld = is_ours && !self.has_accepted;
     }
@@ -125,7 +127,8 @@ impl Reports {
         self.has_accepted |= self.plan.is_some() && !self.is_withheld;
     }
 
-    /// Gives up reporting, and returns `true`, if it is the reason for a rejection.
+    /// Stops asking Envoy to report if its rejection `message` blames the reporting settings.
+    /// Returns `true` in that case.
     pub(super) fn reject(&mut self, message: &str) -> bool {
         let is_cause = !self.has_accepted && !self.is_withheld && Reporting::is_cause_of(message);
         self.is_withheld |= is_cause;
@@ -184,8 +187,9 @@ impl Reports {
         let decoded = self.decoder.decode(report, plan, self.phase.scale(), &mut self.sampler)?;
         let was_paused = self.phase.pauses_calls();
         if matches!(source, ProxySource::Catalog(_)) {
-            // A failure log without any failure does not extend a permit. During a wait it counts
-            // as a failure all the same, so that such reports are limited too.
+            // A failure log that lists no failure does not extend the proxy's permit to report.
+            // While the proxy waits for its turn, such a log does count as a failure, so that the
+            // limit on failing proxies applies to it too.
             let is_failure = decoded.is_failure_log && (was_paused || !decoded.batches.is_empty());
             self.phase.on_report(&self.issued.keys.schedule, is_failure, now);
         }
@@ -198,8 +202,8 @@ impl Reports {
         None
     }
 
-    /// Returns `true` if Envoy is known to reach this agent with its reports. For the bootstrap's
-    /// cluster, the xDS stream itself proves that.
+    /// Returns `true` if Envoy's reports are known to reach this agent. If Envoy reports through a
+    /// cluster of its bootstrap, the xDS stream itself proves that.
     const fn is_reachable(&self) -> bool {
         self.envoy.addresses.is_empty() || self.heard_at.is_some()
     }

@@ -1,8 +1,9 @@
 //! Bounds the reports that a server receives from proxies without an agent.
 //!
-//! Each report costs a request, and each reporting worker of an Envoy a connection. A limited
-//! number of proxies therefore report continuously. The others take turns of a second, whose calls
-//! stand for the whole wait. A failure ends the wait, within a limit of its own.
+//! Each report costs a request, and each reporting worker of an Envoy a connection. Only a limited
+//! number of proxies therefore report continuously. The others take turns of one second, and the
+//! calls of a turn are scaled up to cover the time between turns. A proxy with a failed call skips
+//! the wait for its turn, up to a separate limit on the number of such proxies.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,7 +24,7 @@ const TURN_SPACING: Duration = Duration::from_millis(9);
 /// Time for which a proxy keeps its permit without using it.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The limits that the streams of a server share.
+/// The limits on reporting that all xDS streams of a server share.
 #[derive(Debug)]
 pub(super) struct Schedule {
     continuous: Arc<Semaphore>,
@@ -125,7 +126,7 @@ impl Phase {
         }
     }
 
-    /// Returns the number of calls for which a reported call stands.
+    /// Returns the factor by which reported calls are multiplied, to cover the time between turns.
     pub(super) const fn scale(&self) -> u64 {
         if let Self::Turn { scale, .. } = self { *scale } else { 1 }
     }

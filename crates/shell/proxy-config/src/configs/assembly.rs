@@ -38,7 +38,7 @@ pub(super) struct Assembly {
     delayed: BTreeMap<FeedId, Instant>,
     /// `true` if the proxy runs the configuration of an earlier stream.
     pub(super) is_resumed: bool,
-    /// The leaf certificates of the current plan that the proxy has only from that stream.
+    /// The leaf certificates of the current plan that the proxy has only from an earlier stream.
     kept_leaves: BTreeSet<FeedId>,
 }
 
@@ -75,8 +75,9 @@ impl Assembly {
         self.release_unused();
     }
 
-    /// Takes the endpoints from the feeds that are shared under these permissions or, with `None`,
-    /// from the token's own. The proxy keeps its endpoints until a new feed has a value.
+    /// Switches to the endpoint feeds that tokens with the permissions of `authorizer` share or,
+    /// with `None`, to the token's own feeds. The proxy keeps its endpoints until a new feed has a
+    /// value.
     pub(super) fn set_authorizer(&mut self, authorizer: Option<Arc<Authorizer>>) {
         for (old, new) in self.subscriber.set_authorizer(authorizer) {
             if let Some((_, parts)) = &mut self.current

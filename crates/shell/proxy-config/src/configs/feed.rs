@@ -44,7 +44,8 @@ pub(super) enum Value {
 enum Audience {
     /// The fingerprint of a token.
     Token(Str),
-    /// The address of [`Feed::authorizer`], which cannot be reused while the feed exists.
+    /// The memory address of [`Feed::authorizer`]. It is unique, because the feed keeps that
+    /// allocation alive.
     Authorizer(usize),
 }
 
@@ -203,7 +204,8 @@ impl Subscriber {
     /// Subscribes to a topic, unless it is subscribed already. A new plan counts as changed;
     /// the values of its parts are read with it.
     pub(super) fn subscribe(&mut self, topic: Topic) -> FeedId {
-        // A plan or a private key is always read with the proxy's own token.
+        // Share only endpoints between tokens. A plan or a private key is always read with the
+        // proxy's own token.
         let authorizer = self.authorizer.clone().filter(|_| matches!(topic, Topic::Endpoints(_)));
         let (audience, caller) = match &authorizer {
             Some(shared) => (Audience::Authorizer(Arc::as_ptr(shared).addr()), Caller::ANONYMOUS),

@@ -64,7 +64,7 @@ pub(super) struct StatusBoard {
     stopping: CancellationToken,
     /// Has a single waiter, which reports to the servers.
     pub(super) changed: Notify,
-    /// Like `changed`, but notified when the state of a flow changes.
+    /// Notified when the state of a flow changes. Like `changed`, it has a single waiter.
     pub(super) traffic_changed: Notify,
     /// The origin of the times in the windows of calls.
     started_at: Instant,
@@ -96,7 +96,7 @@ struct Record {
     /// The stream that may write the record while it is connected. During a hot restart of Envoy,
     /// that is the newer one.
     stream: u64,
-    /// Fingerprint of that stream's token.
+    /// Fingerprint of the token with which `stream` was authorized.
     token: Str,
     /// The connected streams. The newest one describes the proxy.
     streams: BTreeMap<u64, Box<Progress>>,
@@ -108,7 +108,8 @@ struct Record {
     calls: mesh::traffic::Window,
 }
 
-/// A rejection that is not published yet, because the proxy may have a new token.
+/// A rejection of the proxy's token that is not published yet, because the proxy may reconnect with
+/// a new token.
 #[derive(Debug)]
 struct Rotation {
     /// The stream that the rejection ended.

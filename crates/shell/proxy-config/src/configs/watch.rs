@@ -49,10 +49,11 @@ pub struct ConfigWatch {
     /// Closes when the registration changes.
     registration: Option<Receiver<()>>,
     config: Receiver<Arc<AgentConfig>>,
-    /// The servers' default denial of calls. It is watched separately, because a server that
-    /// restarts with another default changes no index, and so wakes no blocked read.
+    /// `true` if the servers deny calls by default. It is watched separately, because a server that
+    /// restarts with another default changes no index, and so wakes no blocking query.
     servers_deny: Receiver<bool>,
-    /// The resolved token, on a server. The stream watches it, because shared feeds do not.
+    /// The proxy's resolved token, on a server. The stream watches it for changes of permissions,
+    /// because a feed that several tokens share would not notice them.
     identity: Option<Arc<Identity>>,
     reporter: Option<Reporter>,
     warn_at: Option<Instant>,
@@ -126,7 +127,8 @@ impl ConfigWatch {
         self.configs.record_traffic(&self.source, batches);
     }
 
-    /// Records whether an absence of reports means that the proxy has no calls.
+    /// Records whether the proxy reports its calls. If it does, an absence of reports means that it
+    /// has no calls.
     pub(crate) fn set_reporting(&self, is_reporting: bool) {
         if let Some(reporter) = &self.reporter {
             reporter.set_reporting(is_reporting);
@@ -253,14 +255,15 @@ impl ConfigWatch {
         }
     }
 
-    /// Leaves the shared feeds whose permissions the token no longer has. A client agent shares
-    /// none, because its copy of a token may be outdated.
+    /// Moves to other shared feeds if the token's permissions have changed. A client agent shares
+    /// no feeds between tokens, because its copy of a token may be outdated.
     fn follow_permissions(&mut self) {
         let shared = &self.configs.shared;
         if !shared.is_server || self.identity.as_ref().is_some_and(|it| it.is_current()) {
             return;
         }
-        // Ignore an unknown token here, because the plan's feed decides whether it ends the stream.
+        // Ignore an unknown token here. The feed of the plan also reads with that token, and
+        // decides whether the stream must end.
         self.identity = shared.cluster.identify(self.assembly.subscriber().caller()).ok();
         self.assembly
             .set_authorizer(self.identity.as_ref().and_then(|it| it.authorizer().cloned()));

@@ -20,7 +20,7 @@ pub(super) struct Call {
     number: u64,
     /// The endpoint of the current attempt.
     pub(super) target: Option<Target>,
-    /// The failure of that attempt, if more is known about it than its [`LocalReply`] says.
+    /// The failure of the current attempt, if more is known about it than its [`LocalReply`] says.
     pub(super) cause: Option<Box<LastError>>,
 }
 

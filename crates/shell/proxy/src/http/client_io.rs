@@ -20,9 +20,11 @@ use crate::{buffer::Buffer, socket::ResetOnDrop, stream::Stream};
 const LINGER_IDLE_TIME: Duration = Duration::from_secs(1);
 const MAX_LINGER_TIME: Duration = Duration::from_secs(30);
 
-/// Masks request targets for hyper, and closes in stages (RFC 9112, section 9.6): it ends its own
-/// half, and discards what the client still sends. Closing with unread data would reset the
-/// connection, and a client that is still uploading would lose the response.
+/// A client's stream, which masks the characters that hyper rejects in a request target and closes
+/// in stages (RFC 9112, section 9.6).
+///
+/// It ends its own half first, and discards what the client still sends. Closing with unread data
+/// would reset the connection, and a client that is still uploading would lose the response.
 #[derive(Debug)]
 pub(super) struct ClientIo {
     stream: Stream,

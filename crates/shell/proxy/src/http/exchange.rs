@@ -133,7 +133,8 @@ impl Session {
             drop(self.activity.begin());
             reply.to_response(is_grpc).map(|text| Either::Right(Full::new(text)))
         });
-        // hyper closes a connection with an unread body, so the client must not reuse it.
+        // Send `Connection: close` if the connection is closing or the request body was left
+        // unread. hyper closes an HTTP/1 connection in that case, so the client must not reuse it.
         let is_last =
             self.is_closing.load(Relaxed) || is_body_abandoned && head.version != Version::HTTP_2;
         if is_last && !opens_tunnel(&head.method, response.status()) {
@@ -167,7 +168,7 @@ impl Session {
             normalizer.apply(head)?;
         }
         if let Some(verifier) = &rules.jwt {
-            // Boxed, so that it does not enlarge the future of every other request.
+            // Box this future, so that it does not enlarge the future of requests that need no JWT.
             Box::pin(verifier.verify(head)).await;
         }
         self.client.authorize(chain, head).map_err(|(reason, denial)| {
@@ -270,8 +271,9 @@ fn opens_tunnel(method: &Method, status: StatusCode) -> bool {
     status == StatusCode::SWITCHING_PROTOCOLS || method == Method::CONNECT && status.is_success()
 }
 
-/// Returns `true` if a server has answered `CONNECT` like any other request, and awaits the next.
-/// In a tunnel, that request would keep the caller's own `x-forwarded-client-cert`.
+/// Returns `true` if a server has answered `CONNECT` like any other request, and awaits another. No
+/// tunnel may open then, or the caller could send that request with a forged
+/// `x-forwarded-client-cert`.
 fn is_connect_ignored(response: &Response<Incoming>) -> bool {
     let headers = response.headers();
     let has_body = headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING);

@@ -43,7 +43,8 @@ impl Multiplexed {
         executor: Executor,
     ) -> Result<Self, ServerProtocol> {
         let (io, mut protocol) = ServerIo::new(upstream.stream);
-        // The window suffices for all streams, so a client that stops reading delays no other.
+        // Size the connection's window for all streams together, so that a client that stops
+        // reading delays no other client.
         let handshake = http2::Builder::new(executor.clone())
             .max_header_list_size(MAX_HEAD_BYTES as u32)
             .initial_stream_window_size(STREAM_WINDOW)

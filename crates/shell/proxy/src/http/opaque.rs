@@ -27,8 +27,8 @@ use crate::{
 
 /// Time after which the upstream is dialed for a silent client, in case the server speaks first.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_millis(20);
-/// Time for which the start of a request line is withheld from the upstream, and that a client has
-/// to send a request after the upstream proved unreachable.
+/// Time for which an incomplete request line is withheld from the upstream. It is also the time
+/// that a client has to send a request after the upstream has proved unreachable.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time that a denied client has to send a request. A silent one may be waiting for a greeting.
@@ -218,7 +218,8 @@ async fn detect(client: &mut Stream, dialer: &Dialer, cluster: &str) -> Detected
 /// Copies the client's undecided bytes to the server until either side shows its protocol. They are
 /// consumed only if it is not HTTP. Returns `None` if the server fails.
 async fn probe(client: &mut Stream, server: &mut Stream) -> Option<Opening> {
-    // After a clean close, a server could take half a request line for a request.
+    // Reset the connection if it is dropped, because after a clean close the server could mistake
+    // the partial request line for a whole request.
     server.enable_reset_on_drop();
     let mut sent = 0;
     let mut opening = Opening::Incomplete;

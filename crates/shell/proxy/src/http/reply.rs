@@ -57,7 +57,7 @@ macro_rules! reset {
 }
 
 impl LocalReply {
-    /// Returns `None` if the reply is no failure.
+    /// Returns the reason under which the call counts as failed, or `None` for a redirect.
     pub(super) const fn reason(&self) -> Option<Reason> {
         Some(match self {
             Self::Rejected(Rejection::Redirect(_)) => return None,

@@ -82,7 +82,8 @@ impl BodySource {
         self.0.is_none()
     }
 
-    /// Raises the capacity to that of a retry policy, unless recording has begun.
+    /// Raises the size of the buffer for resending the body to `MAX_RETRY_BYTES`, unless a part of
+    /// the body has already been buffered.
     pub(super) fn expect_resend(&self) {
         let Some(recording) = &self.0 else { return };
         let mut recording = recording.lock();

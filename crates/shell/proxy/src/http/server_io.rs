@@ -65,7 +65,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for ServerIo<S> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
         let bytes = &buffer.filled()[before..];
-        // The kernel reports a reset only once. A body that it cut short must not look complete.
+        // Repeat a reset that an earlier write has consumed, because the kernel reports it only
+        // once. A body that the reset cut short would otherwise look complete.
         if bytes.is_empty() && self.write_error == Some(ErrorKind::ConnectionReset) {
             return Poll::Ready(Err(ErrorKind::ConnectionReset.into()));
         }

@@ -199,8 +199,8 @@ impl Delivery<'_> {
         }
     }
 
-    /// Chooses an endpoint that is not `unreachable`. As in Envoy, a retry neither starts a
-    /// failover nor leaves the endpoint of its hash.
+    /// Chooses an endpoint that is not `unreachable`. As in Envoy, a retry does not fail over to
+    /// another cluster, and a request with a hash is retried on the endpoint that the hash selects.
     fn select(&self, unreachable: &[Target], retried: &[Target]) -> Result<Target, DialError> {
         if let Some(hash) = self.hash {
             return self.dialer.select_by_hash(self.cluster, hash, unreachable);
@@ -254,7 +254,8 @@ impl Delivery<'_> {
         let mut uri = self.verbatim_target.unwrap_or(&self.head.uri).clone();
         let mut headers = self.head.headers.clone();
         if self.head.method == Method::CONNECT {
-            // A server that answers 200 to any method must not read requests from the tunnel.
+            // Ask the server to close after its response. A server that answers 200 to any method
+            // would otherwise read the tunnel's bytes as further requests.
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
         if self.route.rewrites_host
@@ -293,7 +294,8 @@ impl Delivery<'_> {
 }
 
 fn classify(error: &hyper::Error) -> Reason {
-    // In TLS 1.3, the rejection of this proxy's certificate arrives after the handshake.
+    // Look for a TLS error in the request's failure too, because in TLS 1.3 the rejection of this
+    // proxy's certificate arrives after the handshake.
     let io = error.source().and_then(|cause| cause.downcast_ref());
     if error.is_parse() {
         Reason::Protocol

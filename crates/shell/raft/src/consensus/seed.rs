@@ -21,7 +21,7 @@ use crate::{
 /// A failure of [`Consensus::seed`].
 #[derive(Debug, thiserror::Error)]
 pub enum SeedError {
-    /// The log is as it was.
+    /// The attempt failed before it changed the log.
     #[error("{0}")]
     Unchanged(String),
     /// The outcome is unknown. The cluster exists if the server has a snapshot at its next start.

@@ -45,7 +45,8 @@ pub struct RestoreOptions {
     omits_dialers: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     only_once: bool,
-    /// Set if the snapshot's cluster is known to stop, so that its peerings need no warning.
+    /// Set if the cluster that took the snapshot is known to stop. The warning that both clusters
+    /// would dial the same peers is then omitted.
     #[serde(skip)]
     is_cutover: bool,
 }
@@ -365,8 +366,10 @@ fn discard_unusable_ca(store: &mut Store, now: Timestamp) -> Option<String> {
     })
 }
 
-/// Lists the peerings that dial. An omission is always confirmed, because earlier releases ignore
-/// the option.
+/// Returns a warning that names the peerings that the restored cluster dials, or has omitted.
+///
+/// An omission is confirmed even without such peerings, so that the CLI can detect an earlier
+/// release, which ignores `-omit-dialing-peerings`.
 fn dialers_warning(store: &Store, is_omitted: bool) -> Option<String> {
     let rows = store.all_peerings();
     let dialers = rows.iter().filter(|row| row.is_dialer() && row.peering.state.is_live());

@@ -54,8 +54,8 @@ const REPLACED_TOO_SOON: &str = "the intermediate in Vault needs replacing again
 #[derive(Debug)]
 pub(super) struct VaultProvider {
     replica: Replica,
-    /// The clients of the stored settings and of the last update. They are reused because a login
-    /// credential may be valid only once.
+    /// The Vault clients for the stored settings and for the last requested update. They are reused
+    /// because a login credential may be valid only once.
     clients: Mutex<Vec<Arc<VaultClient>>>,
     status: Mutex<VaultStatus>,
     /// Held from a change in Vault until the store reflects it.
@@ -175,7 +175,8 @@ impl VaultProvider {
                 }
                 let now = Timestamp::from_millis(rt::unix_millis());
                 status.failing_since = Some(previous.failing_since.unwrap_or(now));
-                // A failed renewal is the likely cause of a failed signature.
+                // Keep an error that `renew` has already recorded, because a failed renewal is the
+                // likely cause of the failed signature.
                 status.error.get_or_insert(error);
             }
         }
@@ -286,8 +287,8 @@ impl VaultProvider {
         Box::pin(async move {
             let mut signed = self.sign_once(request, csr_pem).await?;
             if matches!(signed, Err(LeafError::Discarded(ExternalCaError::OtherRoot))) {
-                // A rotation has replaced the intermediate. Wait until it has stored its root, and
-                // sign again.
+                // A rotation has replaced Vault's intermediate, but not yet stored the new root.
+                // Wait for the rotation to finish, and sign again.
                 drop(self.lock_changes().await);
                 signed = self.sign_once(request, csr_pem).await?;
             }

@@ -64,8 +64,8 @@ impl VaultIssuer {
         external_ca::attach_copy(old, &copy, new, now_secs()).map_err(|error| error.to_string())
     }
 
-    /// Records Vault's intermediate in `root` if it belongs there. Returns `false` if it does not,
-    /// or is due for renewal.
+    /// Records Vault's intermediate in `root` if that root has issued it. Returns `false` if a new
+    /// intermediate is needed, because Vault's is missing, has another root or is due for renewal.
     pub(super) async fn adopt_intermediate(&self, root: &mut CaRoot) -> Result<bool, String> {
         let mount = PkiMount::intermediate(&self.client);
         let Some(found) = mount.certificate().await? else {
@@ -122,7 +122,8 @@ impl VaultIssuer {
         datacenter: &str,
     ) -> Result<Box<VaultState>, String> {
         let mount = PkiMount::intermediate(&self.client);
-        // The role may be managed in Vault, so a failure matters only if signing fails too.
+        // Report a failure to write the role only if signing fails too, because an operator may
+        // manage the role in Vault.
         let role = mount.write_leaf_role(seconds(self.settings.leaf_cert_ttl)).await;
         let (key, approved) = external_ca::server_csr(root, datacenter)?;
         let leaf = self.sign(root, &key.csr_pem, &approved).await.map_err(|error| match role {

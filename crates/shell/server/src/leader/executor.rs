@@ -128,8 +128,8 @@ impl Executor {
             check_caller_kind(caller, &command.required_permissions(&EMPTY_STORE))?;
         }
         gateway_certificate::validate_inline_certificate(command)?;
-        // Skip the trial for a repeated request. Its earlier attempt may still be in the log, so
-        // only applying the log may reject it.
+        // Try a config write on the current store before proposing it, unless it is a repeat. A
+        // repeat's first attempt may still be in the log, so only applying the log may reject it.
         if matches!(command, Command::ConfigPut { .. } | Command::ConfigDelete { .. })
             && !submission.is_repeat
         {
@@ -140,8 +140,8 @@ impl Executor {
         self.replica.commit_attempt(submission.id, submission.repeated_after(), command).await
     }
 
-    /// Returns the command to commit instead, if `command` registers a mesh gateway and the caller
-    /// lacks `mesh:write`.
+    /// Returns a replacement for `command` that marks its mesh gateways as unverified, if it
+    /// registers a mesh gateway and the caller lacks `mesh:write`.
     fn as_unverified(&self, caller: &Caller, command: &Command) -> Option<Box<Command>> {
         let is_permitted = |gateway: &GatewayId| {
             let partition = Tenancy::of_partition(&gateway.tenancy.partition);

@@ -9,8 +9,11 @@ use super::LocalBackend;
 use crate::RpcError;
 
 impl LocalBackend {
-    /// Verifies a gateway whose configuration `caller` has fetched, if the caller may do so. The
-    /// server does this, so that it also works for the client agents of earlier releases.
+    /// Marks a mesh gateway as verified if `caller`, which has fetched its configuration, has the
+    /// permission to do so.
+    ///
+    /// The server does this instead of the gateway's agent, so that it also works for the client
+    /// agents of earlier releases.
     ///
     /// # Errors
     /// Fails if the command cannot be committed, so that the proxy's agent asks again.

@@ -29,8 +29,8 @@ impl LocalBackend {
         self.route_command(caller, command).await
     }
 
-    /// Commits a command here or forwards it to the leader. It is validated only if it is
-    /// forwarded, by the server that receives it.
+    /// Commits a command here or forwards it to the leader. This method does not call
+    /// `Command::validate`; a server that receives the forwarded command does.
     pub(crate) async fn route_command(
         &self,
         caller: &Caller,

@@ -55,8 +55,8 @@ async fn form_cluster(replica: &Replica, probe: &ServerProbe) {
     let elects_itself = options.bootstrap == Bootstrap::Expect(1);
     loop {
         let mut servers = other_servers(&members, &options.node_name);
-        // Ignore a failed server that elected itself and is the only other one: this server is
-        // replacing it.
+        // Ignore the only other server if it has failed and had elected itself, because this server
+        // is then its replacement.
         if elects_itself
             && let [only] = &servers[..]
             && only.status == MemberStatus::Failed

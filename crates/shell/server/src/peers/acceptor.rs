@@ -262,7 +262,8 @@ impl PeerStreamHandler {
         self.start_stream(&row, inbound).await
     }
 
-    /// Rejects a second cluster with the same secret, and records the one that gets the stream.
+    /// Rejects a dialer if another cluster is using the same peering secret. Otherwise records the
+    /// dialer's cluster as the one that holds the stream.
     async fn admit_dialer(
         &self,
         row: &StoredPeering,
@@ -363,8 +364,8 @@ impl PeerStreamHandler {
                 *takeovers = Takeovers::default();
                 Ok(())
             }
-            // Accept a secret that is already active, because a cancelled attempt may have promoted
-            // it.
+            // Accept a secret that is already active, because an earlier attempt may have promoted
+            // it before that attempt was cancelled.
             Err(RpcError::Rejected(ApplyError::InvalidStreamSecret))
                 if self.is_active_secret(id, &presented) =>
             {

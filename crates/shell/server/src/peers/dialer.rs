@@ -255,8 +255,8 @@ pub(super) async fn dial_loop(
     }
 }
 
-/// Shortens a delay by up to a quarter. The peers of a hub lose it together, and retries in step
-/// would exceed its limit on pending handshakes every time.
+/// Shortens a delay by up to a quarter, at random. All peers of a hub lose their streams together,
+/// and simultaneous retries would exceed the hub's limit on pending handshakes every time.
 fn with_jitter(millis: u64) -> Duration {
     Duration::from_millis(millis - rt::random() % (millis / 4 + 1))
 }

@@ -1,9 +1,9 @@
-//! Works out once per commit which streams it affects, and wakes only those.
+//! Works out once per commit which peering streams it affects, and wakes only those.
 //!
-//! Each stream has an [`Inbox`] in which its changes accumulate. Taking them first dispatches all
-//! published commits, and returns the store that they lead to. A stream that slept through any
-//! number of commits can therefore prove the latest index, and never reads a store that has
-//! revoked an export without learning of that.
+//! Each stream has an [`Inbox`] in which the changes to its exports accumulate. `Inbox::take` first
+//! dispatches all published commits, and then returns the changes with the resulting store. A
+//! stream that slept through any number of commits can therefore confirm the latest index to its
+//! peer, and never reads a store in which an export is revoked without being told so.
 
 mod partition;
 mod pending;
@@ -116,7 +116,8 @@ impl Dispatcher {
     fn drain(&self, state: &mut State) {
         while let Some(change) = state.changes.try_next() {
             match change {
-                // The store is read after subscribing, so it may be ahead of the first batches.
+                // Skip a batch that is older than `state.store`. That store was read after
+                // subscribing, so it may already contain the first batches.
                 Change::Batch(batch) if batch.store.index() < state.store.index() => {}
                 Change::Batch(batch) => {
                     let before = std::mem::replace(&mut state.store, Arc::clone(&batch.store));

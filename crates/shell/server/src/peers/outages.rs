@@ -45,8 +45,8 @@ async fn wait_until_needed(replica: &Replica, term: &Term) -> bool {
     is_needed() || term.next_change(&mut changes, false).await
 }
 
-/// Returns the command that brings the store up to date, if one is needed and every server knows
-/// it. During the grace period, outages only end.
+/// Returns the command that updates the recorded outages, if they have changed and every server can
+/// apply it. During a new leader's grace period, outages can end but none begins.
 fn next_command(store: &Store, peerings: &PeeringManager, is_in_grace: bool) -> Option<Command> {
     let recorded = peering_outages::recorded(store);
     let mut ids = disconnected(store, peerings, &recorded);
@@ -74,8 +74,8 @@ fn disconnected(
     down.map(|row| row.peering.id.clone()).collect()
 }
 
-/// Returns `true` if the health imported through an active stream is current. A stream is active
-/// from its first frame, when the store still has the rows from before an outage.
+/// Returns `true` if the health imported through an active stream is current. Being active is not
+/// enough: at the stream's first frame, the store still has the rows from before an outage.
 fn has_current_health(link: &LinkStatus, had_outage: bool) -> bool {
     // A service that can never arrive in full must not prolong the outage of all the others.
     let is_incomplete = link.over_quota.is_some()

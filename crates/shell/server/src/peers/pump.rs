@@ -218,7 +218,8 @@ impl Pump {
         }
     }
 
-    /// Handles a whole service of many instances, which only a peer without deltas sends.
+    /// Passes a large frame to the link on the blocking pool, so that decoding does not stall the
+    /// runtime. Such a frame holds a whole large service, which only a peer without deltas sends.
     async fn handle_large_frame(&mut self, frame: ReplicationMessage) -> Result<(), Status> {
         let now = self.peerings.replica.clock().millis();
         // Move the link to the blocking pool. Its placeholder is never used, because the stream

@@ -43,8 +43,8 @@ pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
     loop {
         let mut ids = peerings.streams.take_unreconciled();
         ids.append(&mut failed);
-        // Collect the IDs before reading the store, so that the store contains every change that
-        // named one.
+        // Collect the IDs before reading the store, so that the store already contains every change
+        // that added an ID to the set.
         while let Some(change) = change.take().or_else(|| changes.try_next()) {
             match change {
                 Change::Batch(batch) => {
@@ -80,7 +80,8 @@ pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
         if ids.iter().any(|id| store.peering_by_id(id).is_none()) {
             remove_obsolete_status(peerings);
         }
-        // Holding this version during the wait would keep all rows that later commits replace.
+        // Release the store before waiting, or it would keep alive all rows that later commits
+        // replace.
         drop(store);
         tokio::select! {
             biased;
@@ -95,8 +96,8 @@ pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
     }
 }
 
-/// Returns the ID of the peering that a row belongs to. A removed peering is named by its row in
-/// `PeeringsById`.
+/// Returns the ID of the peering that a changed row belongs to. The `Peerings` row of a removed
+/// peering yields `None`, but the same commit also touches its row in `PeeringsById`.
 fn touched_id(store: &Store, row: &Touched) -> Option<Str> {
     match row.table {
         TableId::PeeringsById | TableId::Secrets | TableId::Farewells => {

@@ -69,7 +69,8 @@ struct StreamEntry {
     lists_changed_at: u64,
     /// Store index of the last commit that affected the exports to the peer.
     affected_at: u64,
-    /// The Raft term and the time from which `record` covers the peer.
+    /// The Raft term in which this leader began to observe the peer, and the time at which it
+    /// began. `record` says nothing about the peer before that time.
     observed_since: Option<(u64, u64)>,
     /// Locked while a stream is being accepted, so that streams start in the order of admission.
     takeovers: Arc<AsyncMutex<Takeovers>>,
@@ -83,8 +84,8 @@ impl StreamEntry {
     fn view(&self) -> StreamView {
         let failure = self.dial_failures.last();
         let mut record = self.record.clone();
-        // A stream does not see the commits that leave its exports alone. It is therefore current
-        // at every index, also on followers, until `mark_affected` changes this entry.
+        // A stream is not woken by commits that leave its exports alone. If it has handled the last
+        // commit that affected it, report it as current at every index, also on followers.
         if let Some(link) = &mut record.link
             && link.notified_index >= self.affected_at
         {
@@ -294,7 +295,8 @@ impl StreamRegistry {
         self.entries().get(id).filter(|entry| entry.running.is_some())?.dialed.clone()
     }
 
-    /// Returns the time of the first call for this peer in the Raft term `term`.
+    /// Returns the time since which this leader has observed the peer. The first call in the Raft
+    /// term `term` sets that time to `now`.
     pub(super) fn observe(&self, id: &Str, term: u64, now: u64) -> u64 {
         let mut entries = self.entries();
         let since = &mut entries.entry(id.clone()).or_default().observed_since;

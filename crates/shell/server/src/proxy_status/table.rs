@@ -91,7 +91,8 @@ impl Row {
         flows.shrink_to_fit();
     }
 
-    /// Returns the flows whose start and end are worth rendering every live page again.
+    /// Returns the flows that are worse than degraded. Of all changes in traffic, only a change to
+    /// these wakes readers, because waking them renders every live page again.
     fn failing_flows(&self) -> impl Iterator<Item = (&FlowKey, FlowState)> {
         self.traffic.iter().flat_map(|it| it.states()).filter(|it| it.1 > FlowState::Degraded)
     }
@@ -155,7 +156,8 @@ impl Table {
         Some((entry.row.traffic.clone()?, entry.age(now)))
     }
 
-    /// Frees the flows of proxies that are gone, whose status is retained much longer.
+    /// Frees the flows of proxies that have stopped reporting. The status of such a proxy stays,
+    /// because it is retained much longer than its flows.
     fn sweep(&mut self, now: Instant) {
         let entries = self.entries.range_mut(self.swept + 1..);
         for (sequence, entry) in entries.take_while(|(_, entry)| entry.age(now) > WINDOW) {
@@ -179,8 +181,11 @@ impl Table {
         .collect()
     }
 
-    /// Like [`Self::insert`], but keeps another reporter's valid row if its stream is open and this
-    /// one is not, or is newer. The clocks of two servers thus matter only in a tie.
+    /// Like [`Self::insert`], but keeps a valid row from another reporter if that row's stream
+    /// ranks higher.
+    ///
+    /// An open stream ranks above a closed one, and otherwise the newer stream wins. The clocks of
+    /// two servers thus matter only if both streams are open or both are closed.
     pub(super) fn offer(&mut self, row: Row, is_down: impl Fn(&str) -> bool, now: Instant) -> bool {
         let rank = |status: &ProxyStatus| (status.connected, status.connected_at);
         let is_superseded = self.get(&row.key, now).is_some_and(|known| {

@@ -43,9 +43,11 @@ pub(crate) struct ReadBarrier {
     forwarder: Forwarder,
     lease_reads: Batch,
     quorum_reads: Batch,
-    /// Set once the store has reached a leader's read index. Raft may learn only from a later
-    /// heartbeat that it has caught up, and stale reads must not wait for an election until then.
-    /// Also set once the stored state has been served for the lack of a leader.
+    /// Set once stale reads may be served: the store has reached a leader's read index, or the
+    /// stored state has been served because there was no leader.
+    ///
+    /// Raft's own flag is not enough. Raft may learn only from a later heartbeat that it has caught
+    /// up, and stale reads must not wait for an election until then.
     has_confirmed: AtomicBool,
     started_at: rt::Instant,
 }
@@ -88,8 +90,8 @@ impl ReadBarrier {
                     if !self.has_only_stored_state() {
                         return None;
                     }
-                    // Remember the fallback, so that stale reads do not fail again after an
-                    // election, while this server catches up.
+                    // Remember that the stored state has been served, so that stale reads do not
+                    // start to fail after an election, while this server catches up.
                     self.has_confirmed.store(true, Ordering::Release);
                 }
                 Some(Passed::Stale)

@@ -85,8 +85,8 @@ impl ResultCache {
         let outdated = cached.replace(result.clone());
         drop(cached);
         drop(outdated);
-        // An incremental result shares its rows with its history, so scale its cost down to the
-        // histories' larger limit.
+        // Count an incremental result as fewer rows, by the ratio of the two caches' limits,
+        // because it shares its rows with its history, which has the larger limit.
         let discount = if query.is_incremental() { history::MAX_ROWS / MAX_ROWS } else { 1 };
         let rows = result.state().watched_keys() + query.row_count(result.output()) / discount;
         self.record_cost_and_evict(query, &slot, rows);

@@ -141,7 +141,8 @@ impl Delta {
     }
 }
 
-/// Combines the members in order, with FNV-1a. Their scopes are part of their instances.
+/// Hashes the members' digests and connection states in order, with FNV-1a. A member's scope is not
+/// hashed separately, because its instances include it.
 fn group_digest(members: &[MemberInstances]) -> u64 {
     let bytes = members.iter().flat_map(|member| {
         member

@@ -35,7 +35,8 @@ const IDLE_TTL: Duration = Duration::from_secs(11 * 60);
 const VERSION_TTL: Duration = Duration::from_secs(60);
 /// Fixed overhead of a replaced version, in rows. Its changed rows are counted in addition.
 const VERSION_COST: usize = 32;
-/// Total cost that the replaced versions of even the smallest result may have.
+/// Allowance for the replaced versions of a result, in rows, in addition to the result's own size.
+/// It lets even the smallest result keep a few versions for deltas.
 const MIN_VERSIONS_COST: usize = 8 * VERSION_COST;
 
 #[derive(Default)]
@@ -62,7 +63,8 @@ pub(super) enum Origin {
     Unrestricted,
     /// The rules allow reading the whole unfiltered result, whose memory the output shares.
     FullyVisible,
-    /// The query ran with the rules, for the unfiltered result that has this watch.
+    /// The query ran with the ACL rules. The output is reused for as long as the unfiltered result
+    /// has this `watch`.
     Restricted { watch: Weak<ResultWatch>, is_filtered: bool },
 }
 
@@ -74,8 +76,9 @@ struct Replaced {
 }
 
 impl History {
-    /// Records that a client agent reads `output`. The versions that it replaces may take about as
-    /// much memory as it does.
+    /// Records that a client agent reads `output`, and keeps the previous version as a base for
+    /// deltas. Drops the oldest versions once they expire, or together exceed about the size of
+    /// `output`.
     pub(crate) fn record(&mut self, output: &Patchable) {
         let now = rt::now();
         if let Some(old) = self.served.replace(output.clone())
@@ -170,8 +173,8 @@ struct Entry {
 }
 
 impl Histories {
-    /// Calls `access` with the history of `query` for `rules`, which is `None` without ACLs. Equal
-    /// calls wait meanwhile, instead of repeating the work.
+    /// Calls `access` with the history of `query` for `rules`, which is `None` without ACLs. Other
+    /// calls for the same query and rules wait meanwhile, instead of repeating the work.
     pub(crate) fn with<T>(
         &self,
         query: &dyn ErasedQuery,

@@ -111,8 +111,8 @@ pub(crate) struct ClusterView {
     /// The value is `true` if the partition is marked for deletion.
     pub(crate) partitions: BTreeMap<Str, bool>,
     pub(crate) namespaces: BTreeSet<Str>,
-    /// The server's default denial of calls. It is `None` from a server of an earlier release,
-    /// which must not lift a known denial.
+    /// `true` if the server denies calls that match no intention. A server of an earlier release
+    /// sends `None`, and the client agent then keeps the last value that it knows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) denies_calls_by_default: Option<bool>,
     pub(crate) leader: Option<String>,

@@ -13,9 +13,11 @@ use super::entry::Entry;
 pub(super) const MAX_ENTRIES: usize = 4_096;
 /// Maximum total size of the keys and encoded results, in bytes.
 const MAX_BYTES: usize = 32 << 20;
-/// Size from which a result that deltas keep current counts towards [`MAX_LARGE_BYTES`] instead.
+/// Size from which a result that is updated by deltas counts towards [`MAX_LARGE_BYTES`] instead of
+/// `MAX_BYTES`.
 const MIN_LARGE_BYTES: usize = 1 << 20;
-/// Maximum total size of such results. Evicting one makes the next lookup transfer a whole service.
+/// Maximum total size of the large results that are updated by deltas. The limit is high, because
+/// evicting such a result makes the next lookup transfer a whole service.
 const MAX_LARGE_BYTES: usize = 256 << 20;
 /// Time after its last use at which an entry without a subscription expires.
 const IDLE_TTL: Duration = Duration::from_secs(60);

@@ -367,7 +367,8 @@ impl Reads {
             let mut result = Some(self.fetch(entry, &entry.target, consistency).await);
             while let Some(Ok(snapshot)) = result {
                 entry.publish(consistency, Status::Live(snapshot.clone()));
-                // Hash a whole result now, so that verifying it does not delay the first change.
+                // Compute the result's digest now, while waiting. It is cached, so verifying the
+                // first delta then hashes only the changed rows.
                 if entry.target.accepts_delta
                     && let Some(output) = Patchable::of(snapshot.result.output())
                 {

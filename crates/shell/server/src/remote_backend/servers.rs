@@ -95,7 +95,8 @@ impl Servers {
         }
     }
 
-    /// Like [`Self::prefer`], but does not resend the requests in flight at once.
+    /// Like [`Self::prefer`], but gives the requests in flight `DRAIN_TIME` to finish on the
+    /// previous server before they are resent.
     pub(super) fn drain_to(&self, server: SocketAddr) {
         let replaced = self.target().filter(|in_use| *in_use != server);
         self.queue().draining = replaced.map(|replaced| (replaced, rt::now() + DRAIN_TIME));

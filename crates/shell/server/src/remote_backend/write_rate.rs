@@ -5,8 +5,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use raft::rt::{self, Instant, channel::watch};
 
-/// Number of commands within [`WINDOW`] at which an agent counts as busy. The cluster's write
-/// throughput thus bounds the number of agents that move to the leader at a time.
+/// Number of commands within [`WINDOW`] at which an agent counts as busy and moves to the leader.
+/// Few agents can move at a time, because the cluster's write throughput limits how many are busy.
 pub(super) const BUSY_WRITES: u32 = 200;
 const WINDOW: Duration = Duration::from_secs(1);
 

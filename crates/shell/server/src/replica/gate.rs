@@ -24,7 +24,7 @@ pub(crate) enum GateState {
 #[derive(Debug)]
 pub(crate) struct Gate {
     state: watch::Sender<GateState>,
-    /// A copy that every request reads without a lock.
+    /// A copy of `state == Open`, so that every request can check the gate without a lock.
     is_open: AtomicBool,
 }
 
@@ -42,7 +42,7 @@ impl Gate {
         *self.state.borrow() == GateState::Retired
     }
 
-    /// Changes the state. An open gate closes only by retiring.
+    /// Changes the state. Once the gate is open, every change except to `Retired` is ignored.
     pub(crate) fn set(&self, next: GateState) {
         self.state.send_if_modified(|state| {
             let is_waiting = matches!(state, GateState::Refusing | GateState::Holding);

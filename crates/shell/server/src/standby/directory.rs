@@ -1,7 +1,8 @@
 //! The Raft directories of a migration (docs/reference/files.md). All functions block.
 //!
-//! Each exchange of `raft/` takes two renames. The directory that moves in shows the intent, by its
-//! pledge or by its name, so that [`Directories::recover`] can complete an interrupted exchange.
+//! Each exchange of `raft/` takes two renames. The directory that is to become `raft/` is marked
+//! beforehand, by a pledge file or by its name, so that [`Directories::recover`] can complete an
+//! interrupted exchange.
 
 use std::{
     fs::{self, DirBuilder, File},
@@ -33,7 +34,7 @@ const CONSUL_FILE: &str = "peers.info";
 pub(super) struct Pledge {
     /// The coordinator's node ID.
     pub(super) coordinator: Str,
-    /// Set if Consul's data was set aside for this pledge, and returns when it is withdrawn.
+    /// Set if Consul's data was moved aside for this pledge. Withdrawing the pledge moves it back.
     pub(super) has_moved: bool,
 }
 
@@ -77,8 +78,9 @@ impl Directories {
         if !self.has(RAFT)? && self.read::<Pledge>(STANDBY, PLEDGE_FILE)?.is_some() {
             self.rename(STANDBY, RAFT)?;
         }
-        // Undo this server's own attempt as the coordinator unless it was committed. The first
-        // snapshot is the commit, and without it the log has at most a vote.
+        // Undo this server's attempt to form a cluster as the coordinator, unless the attempt was
+        // committed. Writing the first snapshot commits it; before that, the log has at most a
+        // vote.
         if let Some(pledge) = self.read::<Pledge>(RAFT, PLEDGE_FILE)?
             && *pledge.coordinator == *node_id
             && !self.has_snapshot()?
@@ -97,7 +99,7 @@ impl Directories {
                 self.remove_pledge(RAFT)?;
             }
         }
-        // Discard the standby's log. The next one gets a new Raft ID, which tells a coordinator
+        // Discard the standby's log. The next log gets a new Raft ID, which tells a coordinator
         // that Consul may have run in the meantime.
         self.remove(STANDBY)?;
         self.layout()
@@ -167,8 +169,8 @@ impl Directories {
         self.remove_pledge(STANDBY)
     }
 
-    /// Removes what must not take effect again, now that the server has data of its own. Returns
-    /// `true` if there was an import file.
+    /// Retires the import file, the fence link and the pledge, which must not take effect again now
+    /// that the server has data of its own. Returns `true` if there was an import file.
     pub(super) fn finish_import(&self) -> io::Result<bool> {
         let has_file = self.has(IMPORT_FILE)?;
         if has_file {

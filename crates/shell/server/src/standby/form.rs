@@ -23,8 +23,11 @@ const PLEDGE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Standby {
-    /// Forms a cluster of `voters`, which include this server. Their reports must be older than
-    /// the snapshot. The work continues if the caller stops waiting.
+    /// Forms a cluster of `voters`, which include this server. The work continues if the caller
+    /// stops waiting.
+    ///
+    /// The voters' reports must be older than the snapshot, so that their Raft IDs reveal a server
+    /// on which Consul has run since.
     ///
     /// # Errors
     /// Except after [`RpcError::OutcomeUnknown`], no cluster exists, and each voter puts Consul's
@@ -44,7 +47,8 @@ impl Standby {
         (coordinator, token): (Str, Secret<String>),
     ) -> Result<(), RpcError> {
         let accept = async move {
-            // Two coordinators that invite each other must not wait for each other's lock.
+            // Reject before taking the `decision` lock, because two coordinators that invite each
+            // other would otherwise wait for each other's lock.
             let local = self.report();
             if local.has_log || !local.invited.is_empty() {
                 return Err(RpcError::Conflict("it has a cluster, or is forming one".into()));
@@ -136,7 +140,8 @@ impl Shared {
 
     async fn store_pledge(&self, pledge: Pledge) -> Result<(), RpcError> {
         if pledge.has_moved {
-            // Recorded first, so that renames which fail halfway are reversed.
+            // Record the pledge in memory before renaming, so that renames which fail halfway are
+            // reversed too.
             self.facts.lock().layout.pledge = Some(pledge.clone());
         }
         let consensus = self.replica.consensus().clone();
@@ -188,7 +193,7 @@ impl Shared {
         self.ask(&member.ok_or_else(unknown)?).await
     }
 
-    /// Looks for the way into a cluster, until this server serves.
+    /// Tries repeatedly to form or join a cluster, until this server serves requests.
     pub(super) async fn find_cluster(&self) {
         while !self.replica.gate().is_open() {
             let round = Box::pin(self.round()).await;

@@ -57,7 +57,8 @@ impl ArchiveSource for ImportFile {
     }
 }
 
-/// Returns the index of the import file, or 0 if it is unusable, which the import then reports.
+/// Returns the index of the import file, or `None` if there is no such file. An unusable file
+/// yields 0; its defect is reported later, by the import.
 pub(super) fn file_index(data_dir: &Path) -> Option<u64> {
     let path = Some(data_dir.join(IMPORT_FILE)).filter(|path| path.exists())?;
     let meta = File::open(path).ok().and_then(|mut file| Archive::verify(&mut file).ok());
@@ -70,8 +71,8 @@ impl Standby {
         Box::pin(self.0.decode(Box::new(archive), RestoreOptions::for_cutover()))
     }
 
-    /// Checks that the disk has space for this state. The commit would find that out only after the
-    /// fence has stopped Consul's writes.
+    /// Checks that the disk has space for the imported state. Without this check, a full disk would
+    /// be noticed only while forming the cluster, after the fence has stopped Consul's writes.
     pub fn check_space(&self, imported: &Imported) -> BoxFuture<'_, Result<(), RpcError>> {
         let bytes = imported.bytes;
         Box::pin(self.0.on_disk(move |directories| directories.check_space(bytes)))
@@ -112,8 +113,8 @@ impl Shared {
             let state::Restored { mut store, warnings, losses } =
                 options.read(&archive).map_err(invalid_request)?;
             let own_row = store.agent_node(DEFAULT, &identity.server.name);
-            // Remove the former servers' rows, unless the servers are replaced in place: their rows
-            // and the addresses that peers know then stay valid.
+            // Remove the former servers' catalog rows, unless the servers are replaced in place. In
+            // that case the rows, and the addresses that peers know, stay valid.
             if own_row.is_none_or(|row| row.node.id != identity.server.node_id) {
                 state::restore::replace_servers(&mut store, Vec::new());
             }

@@ -91,7 +91,7 @@ impl Standby {
         Err(Self::sealed_error())
     }
 
-    /// Returns the error for a request to cancel a rollback that is past that point.
+    /// Returns the error for a request to cancel a rollback that is already sealed.
     pub fn sealed_error() -> RpcError {
         RpcError::Conflict(
             "the servers have exported their data, so the rollback cannot be cancelled; finish it \
@@ -123,7 +123,8 @@ impl Shared {
         for member in self.members().values().filter(|it| it.status != MemberStatus::Left) {
             let name = &member.name;
             let is_server = member.is_consul_server() || member.server_address().is_some();
-            // Consul's old log has a higher term than the export, and would win the election.
+            // Reject a server that gets no export, because its old Consul log has a higher term
+            // than the export and would win the election.
             if is_server && rollback.servers.iter().all(|server| server.name != *name) {
                 return conflict(format!(
                     "server {name:?} is not in the Raft configuration and may have outdated data; \
@@ -194,8 +195,8 @@ impl Shared {
         Ok(true)
     }
 
-    /// Returns `true` if a majority of the servers run Consul again. There may then be no server
-    /// left that could report the seal to this one.
+    /// Returns `true` if this server has no leader and a majority of the servers run Consul again.
+    /// This implies that the rollback is sealed, even if no server is left to report the seal.
     fn is_left_behind(&self, rollback: &Rollback) -> bool {
         let members = self.members();
         let servers = rollback.servers.iter().filter_map(|server| members.get(&server.name));

@@ -26,7 +26,7 @@ use crate::{
 const MAX_ROUTE_BYTES: usize = 32 << 20;
 
 pub(super) struct Hosts<'e> {
-    /// Any listener of the port.
+    /// One of the listeners that share the port. They all have the same protocol and hostname.
     listener: &'e ApiGatewayListener,
     /// Routes by lowercase hostname.
     routes: BTreeMap<String, Vec<Route>>,
@@ -40,7 +40,8 @@ impl<'e> Hosts<'e> {
         Self { listener, routes: BTreeMap::new(), providers: BTreeMap::new(), bytes }
     }
 
-    /// Adds the rules of a route that attaches to the port. Fails if they exceed the limit.
+    /// Adds the rules of a route that attaches to the port. Fails if the plan's routes would exceed
+    /// `MAX_ROUTE_BYTES`.
     pub(super) fn add(
         &mut self,
         builder: &mut Builder<'_>,
@@ -61,7 +62,8 @@ impl<'e> Hosts<'e> {
                 let mut targets = Vec::new();
                 for (backend, id) in settings.services.iter().zip(&mut services) {
                     let target = backends.route_to(builder, id);
-                    // Each split gets a copy of the backend's filters.
+                    // Count the backend's size once for each of its clusters, because each gets a
+                    // copy of the backend's filters.
                     let copies = size(backend).saturating_mul(target.clusters.len());
                     self.reserve(copies.saturating_add(size(&target)), &subject)?;
                     targets.push(target);
@@ -76,7 +78,8 @@ impl<'e> Hosts<'e> {
                 self.add_providers(builder, &jwt)
                     .and_then(|()| Ok(Route { jwt, ..rule::route(settings, &targets)? }))
             } else if settings.jwt_requirements().next().is_some() {
-                // Without the rule, its requests could match another that requires no JWT.
+                // Keep the rule as one that fails. If it were omitted, its requests could match
+                // another rule that requires no JWT.
                 Err("it requires a JWT, and the route is not accepted".to_owned())
             } else {
                 continue;
@@ -115,7 +118,8 @@ impl<'e> Hosts<'e> {
         builder: &Builder<'_>,
         requirements: &[JwtRequirement],
     ) -> Result<(), String> {
-        // Consul Community Edition and earlier releases drop the providers of a requirement.
+        // Reject a requirement without providers instead of treating it as met. It may have had
+        // some: Consul Community Edition and earlier Proconsul releases drop them.
         if requirements.iter().any(|requirement| requirement.providers.is_empty()) {
             return Err(
                 "its JWT requirement names no provider; add Providers, or remove JWT".into()
@@ -156,7 +160,8 @@ impl<'e> Hosts<'e> {
         });
         Http {
             virtual_hosts: virtual_hosts.collect(),
-            // The backend's sidecar normalizes paths, and the rules must see the same path.
+            // Normalize paths as the backend's sidecar does, so that the gateway's rules match the
+            // path that the backend receives.
             normalization: builder.normalization(),
             tracing_json: builder.tracing_json.clone(),
             jwt_providers: Some(self.providers.into_values().collect()),
@@ -165,13 +170,17 @@ impl<'e> Hosts<'e> {
     }
 }
 
-/// Returns the spellings of a hostname in `Host`, so that none falls to the routes for any host.
-/// A load balancer in front of the gateway may have another port.
+/// Returns the forms that a hostname can take in the `Host` header, so that no request for it
+/// reaches the routes for `*` instead.
+///
+/// They include other ports than `port`, because a load balancer in front of the gateway may listen
+/// on one.
 fn domains(hostname: &str, port: i64) -> Vec<Str> {
     let own_port = format!(":{port}");
     let suffixes = match hostname {
         "*" => vec![""],
-        // Envoy allows one wildcard in a domain, and tries a leading one before a trailing one.
+        // A wildcard hostname cannot also match any port: Envoy allows one wildcard in a domain,
+        // and tries a leading one before a trailing one.
         _ if hostname.starts_with('*') => vec!["", own_port.as_str()],
         _ => vec!["", own_port.as_str(), ":*", ".", ".:*"],
     };

@@ -14,7 +14,8 @@ use crate::{
     planner::chain::{apply_destination, longest_timeout},
 };
 
-/// Matches only an empty value, which the exact match of a plan cannot express.
+/// Regular expression that matches only an empty value. An exact match in a plan cannot express
+/// that condition.
 const EMPTY_VALUE: &str = "^$";
 
 pub(super) fn matches(rule: &HttpRouteRule) -> Vec<HttpRouteMatch> {
@@ -89,7 +90,8 @@ pub(super) fn route(rule: &HttpRouteRule, targets: &[Route]) -> Result<Route, &'
     if clusters.is_empty() {
         return Err("it has no backend; add Services");
     }
-    // Envoy computes one hash for a request, before it chooses the backend.
+    // Use the hash policies of the first backend that has any, because Envoy computes one hash for
+    // a request before it chooses the backend.
     let hashed = targets.iter().find(|target| !target.hash_policies.is_empty());
     let hash_policies = hashed.map(|target| target.hash_policies.clone()).unwrap_or_default();
     let mut route = Route { clusters, timeout, hash_policies, ..Route::default() };
@@ -101,7 +103,8 @@ fn only_backend(rule: &HttpRouteRule) -> Option<&HttpService> {
     rule.services.first().filter(|_| rule.services.len() == 1)
 }
 
-/// Names a filter of one of several backends that Envoy can apply only to a whole route.
+/// Returns the name of a backend's filter that has no effect because the rule has several backends,
+/// and Envoy can apply that filter only to a whole route.
 pub(super) fn ignored_filter(rule: &HttpRouteRule) -> Option<&'static str> {
     let found = rule.services.iter().find_map(|HttpService { filters, .. }| {
         let names = [

@@ -44,7 +44,7 @@ pub(super) fn of_port(
     }))
 }
 
-/// Returns `None` for a listener without TLS.
+/// Returns the TLS parameters of a listener, or `None` if the listener has no TLS.
 fn parameters(tls: &ApiGatewayTls) -> Option<MeshDirectionalTls> {
     let parameters = MeshDirectionalTls {
         tls_min_version: tls.min_version.clone(),
@@ -65,7 +65,8 @@ fn read_certificate(
     let kind = &reference.kind;
     let subject = format!("{kind} {:?}", id.to_string());
 
-    // The private key reaches only a token that could read the entry itself.
+    // Require permission to read the certificate's config entry, because the plan may reveal its
+    // private key.
     let required = required_to_read(&id.tenancy, kind, &reference.name);
     if builder.reader.missing_permission(&required).is_some() {
         return Err(format!(

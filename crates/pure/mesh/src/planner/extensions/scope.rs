@@ -1,4 +1,5 @@
-//! The parts of a plan that an extension's action is for.
+//! Selects the listeners, filter chains and clusters of a plan that an action of an Envoy extension
+//! applies to.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +42,7 @@ impl Scope {
         }
     }
 
-    /// Returns `false` for a chain that is already closed.
+    /// Returns `true` if the filter chain is in scope. A chain that is already closed never is.
     pub(super) fn has_chain(&self, chain: &FilterChain) -> bool {
         !matches!(chain.forwarding, Forwarding::Closed { .. })
             && (self.upstreams.is_empty() || self.upstreams.contains(&chain.stat_prefix))
@@ -57,7 +58,8 @@ impl Scope {
         for listener in plan.listeners.iter().filter(|it| self.has_listener(plan.kind, it)) {
             for chain in listener.filter_chains.iter().filter(|it| self.has_chain(it)) {
                 match (resource, &chain.forwarding) {
-                    // The listener of a transparent proxy belongs to no single upstream.
+                    // A patch for selected upstreams skips the listener of a transparent proxy,
+                    // because all upstreams share that listener.
                     (PatchedResource::Listener, _)
                         if self.upstreams.is_empty() || chain.matching == ChainMatch::Any =>
                     {

@@ -13,7 +13,7 @@ use crate::{plan::ProxyKind, planner::builder::Builder};
 
 pub(super) struct Candidate<'e> {
     pub(super) extension: &'e EnvoyExtension,
-    /// Empty if the arguments are invalid or unsupported.
+    /// The extension's actions. Empty if its arguments are invalid or unsupported.
     pub(super) actions: Vec<Action>,
     /// The reason that the extension cannot be applied, with its fix.
     pub(super) problem: Option<String>,
@@ -46,7 +46,8 @@ pub(super) fn candidates<'e, 'r: 'e>(
                 && other.arguments == it.arguments
         })
     };
-    // `proxy-defaults` covers every kind of proxy, so its extensions for other kinds are no error.
+    // Skip the extensions of `proxy-defaults` that are for another kind of proxy. They are not an
+    // error, because that entry covers every kind.
     let mut all: Vec<&EnvoyExtension> = global.iter().filter(|it| is_for_kind(it)).collect();
     all.extend(own);
     all.extend(registered.envoy_extensions.iter().filter(|it| !is_central(it)));
@@ -81,7 +82,8 @@ pub(super) fn candidates<'e, 'r: 'e>(
         let problem = if !is_for_kind(extension) {
             Some(format!("its ProxyType is another kind of proxy; remove it from the {origin}"))
         } else if extension.runs_code() && !is_central(extension) {
-            // Running code requires `mesh:write`, but a registration needs only `service:write`.
+            // Only config entries may run code, because that requires `mesh:write`, and a
+            // registration needs only `service:write`.
             Some(
                 "a registration cannot run code; move the extension to service-defaults".to_owned(),
             )
@@ -114,8 +116,10 @@ fn is_variant(other: &EnvoyExtension, extension: &EnvoyExtension) -> bool {
         && agrees(Traffic::Outbound)
 }
 
-/// Returns `true` if the action supports the protocol. A Wasm plugin is written for one protocol,
-/// so it may leave the other to a second plugin.
+/// Returns `true` if `action` supports the protocol, which is HTTP or else TCP.
+///
+/// A Wasm plugin is written for one protocol, so it also counts if a variant of the extension
+/// supports the protocol.
 pub(super) fn covers_protocol(
     candidates: &[Candidate<'_>],
     extension: &EnvoyExtension,

@@ -30,7 +30,7 @@ pub struct ServiceConfigRequest {
 pub struct ServiceConfig {
     pub settings: ProxySettings,
     pub proxy_config: Map<String, Value>,
-    /// The opaque config of each upstream. That of `*` applies to all others.
+    /// The opaque config of each upstream. The entry named `*` applies to the unlisted upstreams.
     pub upstreams: Vec<(PeerName, ServiceName, Map<String, Value>)>,
     pub access_logs: Option<AccessLogs>,
     pub extensions: Vec<EnvoyExtension>,

@@ -25,15 +25,17 @@ pub enum RouteVerdict {
         reason: Str,
         message: Str,
     },
-    /// The check is too costly for a write, and is left to the leader.
+    /// Checking the route was too costly while a write was applied, so the leader checks it later.
     Pending {
         message: Str,
     },
 }
 
 impl RouteVerdict {
-    /// Returns the verdict for a check that the write at `index` has deferred. Each such write
-    /// modifies the route, which invalidates a check that is in progress.
+    /// Returns the verdict for a route whose check the write at `index` has deferred.
+    ///
+    /// The message includes `index`, so that each deferral modifies the route. That invalidates any
+    /// check of the route that the leader began before the write.
     pub fn pending(index: u64) -> Self {
         let message = format!("checking the route's discovery chains as of index {index}");
         Self::Pending { message: message.into() }
@@ -134,7 +136,7 @@ pub struct GatewayRoute<'e> {
 }
 
 /// Returns a gateway's routes, whether or not they are accepted. Routes of other partitions are
-/// omitted, because their authors need no permission in the gateway's.
+/// omitted, because writing one requires no permission in the gateway's partition.
 pub fn gateway_routes<'e>(
     entries: &'e impl Entries,
     gateway: &'e ApiGateway,

@@ -43,8 +43,9 @@ impl Exporter {
             self.lagging.remove(key);
             return content;
         }
-        // A service may change faster than the source prepares it, so send any version from after
-        // the wait began. The resource stays due, which prevents a proof.
+        // The latest version is not ready. A service may change faster than the source prepares it,
+        // so accept any version that is at least as new as the start of the wait. The resource
+        // stays in `preparing`, so no proof is sent until its latest version has followed.
         let lag = Lag { min_index: self.index, changed: BTreeSet::new() };
         let since = self.lagging.entry(key.clone()).or_insert(lag).min_index;
         let outdated = self.poll_read(key, source, peer_name, Some(since));
@@ -80,7 +81,9 @@ impl Exporter {
                 (!message.addresses.is_empty())
                     .then(|| ResourcePayload::new(Resource::ServerAddresses, id, &message))
             }
-            // The importer removes the stored proxies that do not precede a stream's first list.
+            // Hold back the stream's first service list until the resources that are being prepared
+            // have been sent. On that list, the importer removes every stored proxy that it has not
+            // yet received on this stream.
             ResourceKey::List
                 if !self.has_sent_list
                     && self.preparing.iter().any(|key| !self.sent.contains(key)) =>
@@ -125,7 +128,8 @@ impl Exporter {
         let mut message = proxy_payload(&plan, endpoints);
         adapt_names(&mut message, name, !self.supports_namespaces);
         let payload = ResourcePayload::service(id, &message);
-        // No other stream shares this encoding, so it is worth holding only if it is large.
+        // Keep the proxy's encoding as a base for deltas only if it is large. No other stream
+        // shares it, so it costs memory for each peer.
         Poll::Ready(Some(if self.supports_deltas && payload.value.len() > MAX_WHOLE_BYTES {
             Content::Service(EncodedService::new(&payload.id, message))
         } else {

@@ -28,8 +28,9 @@ impl Exporter {
             return None;
         }
         let (key, part, overtaken_by) = self.transfers.next_part()?;
-        // If this update is already outdated, resend the services that overtook it. Publishing it
-        // can revert a node that it shares with them, or take back an instance that moved to them.
+        // If this update is already outdated, resend the services that were sent since it began.
+        // When the peer applies the outdated update, it can revert a node that those services
+        // share, or take back an instance that has moved to one of them.
         if self.deferred.contains(&key) || self.queue.contains(&key) {
             for other in overtaken_by {
                 self.force_resend(other);
@@ -170,7 +171,8 @@ impl Exporter {
         self.proof_due = true;
     }
 
-    /// Returns a reference to the peer's copy, if it can replace a service's first payload.
+    /// Returns a reference to the copy that the peer stored before this stream, if that copy equals
+    /// `payload`. The reference is sent instead of the service's first payload on the stream.
     fn find_unchanged(
         &self,
         key: &ResourceKey,
@@ -184,8 +186,11 @@ impl Exporter {
         Some(Unchanged { fingerprint: fingerprint.into(), digest: digest.to_be_bytes().into() })
     }
 
-    /// Resends the services that changed after the version of `key` that is being sent, if that is
-    /// outdated. It may revert their nodes, or take back an instance that moved to them.
+    /// Resends the services that have changed since the version of `key` that is being sent, if
+    /// that version is outdated.
+    ///
+    /// When the peer applies the outdated version, it may revert the nodes of those services, or
+    /// take back an instance that has moved to one of them.
     fn resend_newer_than(&mut self, key: &ResourceKey) {
         let Some(lag) = self.lagging.get_mut(key) else { return };
         lag.min_index = self.index;

@@ -14,9 +14,11 @@ use crate::proof::ProofKey;
 use crate::truncate::truncate_untrusted;
 use crate::{Code, ImportError, ImportRequest};
 
-/// Maximum size of a stream's deltas of several parts, open or awaiting commit, in bytes.
+/// Maximum total size of a stream's multi-part deltas that are incomplete or await their commit, in
+/// bytes.
 const MAX_BUFFERED_BYTES: usize = 2 * MAX_UPDATE_BYTES;
-/// Size of these deltas at which reading pauses, if a commit will reduce it.
+/// Total size of multi-part deltas at which the link stops reading, in bytes. It stops only if one
+/// of them awaits its commit, which will free memory.
 const PAUSE_THRESHOLD_BYTES: usize = MAX_BUFFERED_BYTES / 4 * 3;
 
 /// A complete delta that awaits its commit.
@@ -24,7 +26,7 @@ const PAUSE_THRESHOLD_BYTES: usize = MAX_BUFFERED_BYTES / 4 * 3;
 pub(super) struct PendingDelta {
     /// Number of instances in the peer's version.
     instances: u64,
-    /// `true` if the delta has every instance that differed.
+    /// `true` if the delta replaces the key ranges in which the two copies of the service differed.
     is_repair: bool,
     pub(super) is_comparison: bool,
     /// Size that counts against [`MAX_BUFFERED_BYTES`].
@@ -36,7 +38,8 @@ pub(super) struct PendingDelta {
 pub(super) enum MismatchCause {
     /// The peer asked for these range digests.
     Compared(Vec<u8>),
-    /// The part belongs to no open update. This is expected after an earlier part was rejected.
+    /// The response is a later part of an update that is not open. This is expected after an
+    /// earlier part was rejected.
     OutOfSequence,
     /// The update did not result in the peer's version.
     Failed,
@@ -109,7 +112,8 @@ impl Importer {
             return Err(pending.mismatch(MismatchCause::Failed, reason));
         }
         self.repairs.on_received(folded.clone(), &response.resource_id, Some(delta.after));
-        // A large update is not part of the backlog, or it would pause reading for small ones.
+        // Count a multi-part delta separately from the backlog. Otherwise one large update would
+        // pause reading, and delay the small updates behind it.
         self.buffered_bytes += buffered_bytes;
         pending.bytes = pending.bytes.max(delta.bytes - buffered_bytes);
         pending.proof_entry =
@@ -173,8 +177,10 @@ impl Importer {
         }
     }
 
-    /// Removes the first completed response that may be acknowledged. It may pass only the
-    /// unfinished deltas of services that it neither changes nor removes.
+    /// Removes and returns the first completed response, if it may be acknowledged now.
+    ///
+    /// A response may be acknowledged ahead of earlier ones only if those are unfinished deltas,
+    /// and it neither changes nor removes their services.
     pub(super) fn take_completed(&mut self) -> Option<PendingResponse> {
         let passable =
             |pending: &PendingResponse| pending.result.is_none() && pending.delta.is_some();

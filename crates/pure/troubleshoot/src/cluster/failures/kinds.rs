@@ -28,7 +28,8 @@ const OUTAGE: &[&str] = &["quorum.no-leader", "quorum.no-servers"];
 
 /// Modules whose events are ignored unless they name a kind.
 const IGNORED_MODULES: &[&str] = &[
-    // Notices about an application, or about a request whose sender gets the result.
+    // These modules log notices about an application, or about a request whose sender gets the
+    // error. Neither is a failure of the agent.
     "agent::agent::reload",
     "agent::gossip",
     "agent::local::register",
@@ -40,7 +41,8 @@ const IGNORED_MODULES: &[&str] = &[
     "server::leader::tasks::acl_warnings",
     "server::leader::tasks::chain_warnings",
     "server::leader_tasks",
-    // Conditions that the diagnosis reads from the current state, which shows a recovery at once.
+    // These modules log conditions that the diagnosis reads from the current state instead, because
+    // the state shows a recovery at once.
     "agent::agent::coordinate",
     "agent::agent::proxy_reports",
     "agent::local::blocked",

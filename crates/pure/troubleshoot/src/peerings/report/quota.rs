@@ -96,7 +96,8 @@ fn refer_to_peer(report: Report, context: &ReportContext<'_>) -> Report {
     )
 }
 
-/// Returns a flag with 1.5 times the needed amount, which also clears the warning at 80%.
+/// Returns the flag that raises `limit` to 1.5 times the needed amount, so that the usage also
+/// falls below the warning threshold of 80%.
 fn raising_flag(limit: &LimitUsage, missing: ImportUsage) -> String {
     let needed = limit.used.saturating_add(missing.of(limit.kind));
     let raised = needed.saturating_add(needed.div_ceil(2));

@@ -26,7 +26,8 @@ pub struct SplitDraft {
 }
 
 impl SplitDraft {
-    /// Returns `None` if there is nothing to split between. The token must be able to read `name`.
+    /// Reads the splitter of `name`, which the token must be able to read. Returns `None` if the
+    /// service has no splitter and fewer than two subsets to split between.
     pub(super) fn read(reader: &Reader<'_>, tenancy: &Tenancy, name: &ServiceName) -> Option<Self> {
         let resolver = Entries::entry(reader, tenancy, ServiceResolver::KIND, name)
             .and_then(ServiceResolver::of);

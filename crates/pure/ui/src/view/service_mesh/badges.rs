@@ -16,8 +16,8 @@ pub(super) const DEGRADED: Badge = Badge::small(Tone::Warn, "warning", "Degraded
 pub(super) const BLOCKED: Badge = Badge::small(Tone::None, "lock", "Blocked");
 pub(super) const AVAILABLE: Badge = Badge::small(Tone::Ok, "passing", "Available");
 
-/// Orders the states of calls, worst first. A blocked call precedes an unknown one, because it
-/// fails whatever the unknown part is.
+/// Returns the sort key of a call's state, worst first. A blocked call precedes an unknown one,
+/// because a blocked call is certain to fail.
 pub(super) fn rank(state: Badge) -> u8 {
     match state.tone {
         Tone::Bad => 0,

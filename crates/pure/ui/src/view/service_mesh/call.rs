@@ -224,7 +224,8 @@ impl CallTable {
     }
 }
 
-/// The line that says where the figures come from, and loads those of Prometheus.
+/// The note that explains the figures of the calls. If Prometheus is configured, it also names the
+/// script that loads the rates from there.
 #[derive(Clone, Debug, Template)]
 #[template(path = "rates.html")]
 pub(super) struct RatesNote {

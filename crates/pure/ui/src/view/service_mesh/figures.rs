@@ -5,7 +5,7 @@ use troubleshoot::topology::RecentCalls;
 
 #[derive(Clone, Debug)]
 pub(super) struct Figures {
-    /// Such as `12 req/s`.
+    /// The rate of calls, such as `12 req/s`.
     pub(super) rate: String,
     /// The share of the calls that failed, such as `<1%`.
     pub(super) errors: String,

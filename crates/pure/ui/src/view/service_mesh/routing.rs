@@ -48,7 +48,7 @@ struct Share {
     target: String,
     /// Position of the resolver in its list.
     resolver: usize,
-    /// `down` or `unused`; empty if a target takes the traffic.
+    /// The share's state: `down`, `unused`, or empty if a target takes the traffic.
     state: &'static str,
     /// The SVG path to the resolver.
     line: String,
@@ -110,7 +110,8 @@ impl<'a> View<'a> {
     }
 }
 
-/// Returns one split for each resolver: that with the most traffic.
+/// Returns one split for each distinct resolver. If several splits lead to a resolver, the one with
+/// the highest weight represents it.
 fn distinct_resolvers(routes: &[Route]) -> Vec<&Split> {
     let mut found: Vec<&Split> = Vec::new();
     for split in routes.iter().flat_map(|route| &route.splits) {

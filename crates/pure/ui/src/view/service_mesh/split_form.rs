@@ -27,8 +27,8 @@ struct WeightField {
     id: String,
     label: String,
     weight: f64,
-    /// JSON of the split, so that its other settings are saved unchanged. It has no weight if the
-    /// splitter does not have the split yet.
+    /// JSON of the split, so that the form saves its other settings unchanged. The JSON has no
+    /// weight if the split is not in the splitter yet.
     split: String,
 }
 

@@ -29,7 +29,8 @@ pub(in crate::render) fn local_reply(providers: &[Provider]) -> Option<LocalRepl
     Some(LocalReplyConfig { mappers: vec![ResponseMapper { filter, headers_to_add }] })
 }
 
-/// Returns `None` for a name that is too long or has special characters, which cannot be escaped.
+/// Returns the response header that reports why `provider` verified no token. Returns `None` if the
+/// provider's name is too long, or has special characters, which cannot be escaped.
 fn header(provider: &str) -> Option<HeaderValueOption> {
     let is_plain = provider.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it));
     (is_plain && provider.len() <= MAX_NAME_BYTES).then(|| {

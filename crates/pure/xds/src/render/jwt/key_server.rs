@@ -21,17 +21,18 @@ use crate::{
 /// given, because Envoy has no default roots.
 const SYSTEM_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
 
-/// Adds the cluster, and returns the settings of the fetch.
+/// Adds the cluster of the key server, and returns the settings with which Envoy fetches the keys.
 ///
-/// They omit `async_fetch`, with which Envoy would trust expired keys for as long as the server is
-/// unreachable.
+/// The settings omit `async_fetch`, with which Envoy would trust expired keys for as long as the
+/// server is unreachable.
 pub(super) fn render(
     provider: &str,
     remote: &RemoteKeys,
     output: &mut Output,
 ) -> proto::RemoteJwks {
-    // The name changes with the settings. Otherwise Envoy would fetch from the previous server
-    // until it has accepted the new cluster, which it never does if a CA file is missing.
+    // Put a hash of the settings in the cluster's name. Under an unchanged name, Envoy would fetch
+    // from the previous server until it has accepted the new cluster, which it never does if a CA
+    // file is missing.
     let version = Version::of(&cluster("", remote).encode_to_vec()).to_string();
     let name = format!("jwks_cluster_{provider}~{version:.8}");
     let name = output.add_shared(ResourceType::Cluster, &name, |name| cluster(name, remote));

@@ -28,7 +28,7 @@ const ALTERNATE_CAPITALS: &str =
 pub(super) struct Pattern {
     /// The trust domain of a peer's cluster, in lowercase; `None` for the local cluster.
     peer_domain: Option<Str>,
-    /// Set if the cluster shares its trust domain with another.
+    /// The caller's datacenter, if its cluster shares a trust domain with another cluster.
     datacenter: Option<Str>,
     /// In lowercase.
     partition: Option<Str>,

@@ -92,7 +92,8 @@ async fn ask_all(agent: &Agent, allow_cached: bool) -> Outcomes {
     // times out.
     members.sort_by_key(|member| member.tag(tag::STALE).is_none());
     let deadline = Instant::now() + SURVEY_TIMEOUT;
-    // Calls that shared one task would also share its scheduling budget, which starves some.
+    // Run each call in its own task. Calls in one task would share Tokio's scheduling budget, and
+    // some would starve.
     let mut calls = JoinSet::new();
     let mut outcomes = Vec::new();
     for member in members {
@@ -149,8 +150,11 @@ async fn serve(state: &DoctorState, request: &[u8]) -> Result<Value, String> {
     member_calls::dispatch(&agent, &ticket.method, request).await
 }
 
-/// Describes this agent. Unless the ticket can be redeemed, the requester may be any member of the
-/// pool, so the findings are replaced by the kind of error that keeps the agent from the servers.
+/// Describes this agent for a survey.
+///
+/// Any member of the pool can ask, so findings are revealed only if a server confirms the ticket.
+/// Otherwise they are replaced by the kind of error that keeps this agent from reaching the
+/// servers.
 async fn report(agent: &Agent, ticket: &Ticket) -> AgentReport {
     let name = &ticket.node;
     let mut report = own_report(agent, &Caller::Agent, TokenLookup::Cached).await;

@@ -1,5 +1,5 @@
-//! Finds the peerings and proxies that keep failing. Either can be deleted while it fails, so their
-//! state is read instead of the log.
+//! Finds the peerings and proxies that keep failing. It reads their current state instead of the
+//! log, because the log would still show the failure of one that has since been deleted.
 
 use std::time::Duration;
 

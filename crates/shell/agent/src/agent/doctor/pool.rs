@@ -18,12 +18,13 @@ use troubleshoot::cluster::pool::{
 use super::require_read;
 use crate::Agent;
 
-/// Maximum wait for a silent member.
+/// Maximum wait for the members to list their gossip keys.
 const KEY_TIMEOUT: Duration = Duration::from_secs(4);
 const RULES_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_CACHED_AGE: Duration = Duration::from_secs(60);
 
-/// The last survey. It is locked during a query, so that concurrent diagnoses share it.
+/// The last survey of the gossip keys. It is locked during a query, so that concurrent diagnoses
+/// share one query.
 pub(super) type KeyCache = Mutex<Option<CachedSurvey>>;
 
 #[derive(Debug)]

@@ -26,7 +26,8 @@ use super::{
 use crate::{Agent, agent::member_calls::REDEEM_METHOD};
 
 const METHOD: &str = "agent.doctor";
-/// The survey methods take the same request as [`METHOD`], and return a [`ClientSurvey`] in JSON.
+/// The RPC method that surveys the client agents. Like its cached variant, it takes the same
+/// request as [`METHOD`] and returns a [`ClientSurvey`] in JSON.
 const SURVEY_METHOD: &str = "agent.survey";
 const CACHED_SURVEY_METHOD: &str = "agent.survey.cached";
 /// A method that responds at once, which shows that a server is reachable and supports the survey.

@@ -14,7 +14,8 @@ use crate::Agent;
 const INTERVAL: Duration = Duration::from_secs(1);
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(3);
 const TEST_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// Time for which a problem must last. Each change of the tag is gossiped and committed.
+/// Time for which a problem must last before the agent tags itself as stale. Brief problems are
+/// ignored, because each change of the tag is gossiped and causes a Raft write.
 const GRACE: Duration = Duration::from_secs(2);
 /// Like [`GRACE`], for a failing sync. It is longer, because syncs also fail during an election.
 const SYNC_GRACE: Duration = Duration::from_secs(10);
@@ -69,8 +70,8 @@ pub(in crate::agent) async fn run(agent: &Agent) {
     }
 }
 
-/// Returns `true` if a client agent's token may not write its node. A sync would reveal that only
-/// once there is a change to write.
+/// Returns `true` if a client agent's token may not write its node. This is tested separately,
+/// because a sync notices the denial only when it has a change to write.
 async fn is_token_unusable(agent: &Agent) -> bool {
     if agent.server().is_some() || !agent.cluster().acls_enabled() {
         return false;

@@ -52,7 +52,8 @@ pub(super) fn choose<'a>(own: Option<&ClusterInfo>, servers: &'a [Observed]) -> 
         return joined.or(sole).map_or(undecided, Choice::Follow);
     };
     let confirmed = servers.iter().find(|it| it.confirms(own)).and_then(Observed::cluster);
-    // A recovery with `peers.json` gives the same logs a new cluster ID.
+    // Treat a cluster that shares a voter with the followed one as its successor, because a
+    // recovery with `peers.json` gives the same Raft logs a new cluster ID.
     let is_successor =
         |it: &&ClusterInfo| it.has_leader && it.voters.iter().any(|id| own.voters.contains(id));
     if let Some(cluster) = confirmed.or_else(|| only(clusters().filter(is_successor))) {

@@ -1,5 +1,6 @@
-//! Decides which proxies to report: a new status or state of a flow at once, and new figures at an
-//! interval that grows with the cluster.
+//! Decides which proxies to report to the leader. A change of a proxy's status or of a flow's state
+//! is reported at once. Call statistics ("figures") are sent at an interval that grows with the
+//! cluster.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,14 +12,17 @@ use server::ReportProxies;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 const MIN_REFRESH: Duration = Duration::from_secs(1);
-/// Maximum interval between figures. Every status is repeated about this often anyway.
+/// Maximum interval between two reports of a proxy's call statistics. Every status is repeated
+/// about this often anyway.
 const MAX_REFRESH: Duration = Duration::from_secs(15);
-/// Maximum interval between the figures of a proxy with failing calls. It is short, because readers
-/// ignore the failures of a proxy whose last call seems much older than another's.
+/// Maximum interval between two reports of a proxy with failing calls.
+///
+/// It is short, because readers ignore the failures of a proxy whose last call seems much older
+/// than that of another proxy.
 const MAX_FAILING_REFRESH: Duration = Duration::from_secs(3);
-/// Time that each proxy of the cluster adds to the interval between figures.
+/// Time that each proxy of the cluster adds to the interval between reports of call statistics.
 const REFRESH_PER_PROXY: Duration = Duration::from_millis(5);
-/// Time that each proxy of this agent adds to the pause after its calls were read.
+/// Time that each proxy of this agent adds to the pause between two reads of the proxies' calls.
 const PAUSE_PER_PROXY: Duration = Duration::from_micros(800);
 /// Number of flows at which a request is full.
 const BATCH_FLOWS: usize = 512;
@@ -34,7 +38,7 @@ struct Entry {
     refresh_at: Option<Instant>,
 }
 
-/// The reports that the leader has.
+/// The last report of each proxy that was sent to the leader, from which changes are detected.
 pub(super) struct Sent<K> {
     entries: BTreeMap<K, Entry>,
     /// `true` if the state of some flow has changed since `checked_at`.
@@ -93,8 +97,9 @@ impl<K: Clone + Ord> Sent<K> {
             });
             self.entries.insert(id, entry);
         }
-        // Send an empty status for each withdrawn proxy that is gone. Readers list a withdrawn
-        // proxy although the catalog lacks it, so they would keep showing it.
+        // Send an empty status for each proxy that was withdrawn from the catalog and is now
+        // deregistered. Readers list a withdrawn proxy from its status alone, and would otherwise
+        // keep showing it.
         let withdrawn = previous.into_iter().filter(|(_, it)| it.status.withdrawn.is_some());
         due.extend(withdrawn.map(|(id, _)| (id, ProxyStatus::default(), None)));
         due

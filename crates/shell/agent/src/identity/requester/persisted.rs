@@ -77,8 +77,8 @@ impl Requester {
                 Ok(leaf) => Ok(Some(leaf)),
                 Err(error) if error.is_denial() => Ok(None),
                 Err(error) => {
-                    // Give `wait_for_rejection` time to win: the error may come from a rejected
-                    // certificate that it has yet to confirm.
+                    // Delay the error, so that `wait_for_rejection` below can finish first. The
+                    // cause may be a rejected certificate, which that function has yet to confirm.
                     sleep(MIN_RENEWAL_INTERVAL).await;
                     Err(error.to_string())
                 }

@@ -50,7 +50,8 @@ pub(crate) struct DnsContext {
     pub(crate) cluster: ClusterClient,
     pub(crate) is_server: bool,
     pub(crate) tokens: AgentTokens,
-    /// The sender of a query over gRPC. Other queries carry no token, and use the agent's.
+    /// The caller of a DNS query that arrived over gRPC. `None` for a query over UDP or TCP, which
+    /// carries no token and uses the agent's DNS token.
     pub(crate) caller: Option<Caller>,
     /// Rate limiter. A DNS request that reads the store counts as one read.
     pub(crate) limiter: RateLimiter,

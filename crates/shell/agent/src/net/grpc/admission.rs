@@ -62,8 +62,9 @@ impl Admission {
 
 /// Resolves the caller's token on a server.
 ///
-/// A client logs in only once, so a token counts as unknown only after this server has applied
-/// every acknowledged write. If it cannot, the status is `UNAVAILABLE`.
+/// A client logs in only once, so a new token must not be rejected by a server that lags behind. A
+/// token therefore counts as unknown only after this server has applied every acknowledged write.
+/// If the server cannot catch up, the status is `UNAVAILABLE`.
 pub(crate) async fn identify(
     cluster: &ClusterClient,
     caller: &Caller,

@@ -62,7 +62,8 @@ struct Observation {
 
 type Observer = Box<dyn Fn() -> Observation + Send + Sync>;
 
-/// A handle to the verdict. Clones share it. A client agent is always available.
+/// A shared handle that tells whether this server should hold streams. A client agent is always
+/// available.
 #[derive(Clone)]
 pub(crate) struct Availability(Arc<Shared>);
 
@@ -95,7 +96,8 @@ impl Availability {
         Self(Arc::new(Shared { observer, state: watch::Sender::new(state), servers }))
     }
 
-    /// Fails with `UNAVAILABLE` if a new stream belongs on another server.
+    /// Fails with `UNAVAILABLE` if this server is catching up, has lost its leader or is stopping,
+    /// so that the client opens its stream on another server.
     pub(crate) fn check(&self) -> Result<(), Status> {
         self.state().check()
     }
@@ -132,7 +134,7 @@ impl Availability {
         }
     }
 
-    /// Keeps the verdict and the list current. Never returns.
+    /// Keeps this server's availability and the list of healthy servers current. Never returns.
     pub(crate) async fn monitor(&self) {
         loop {
             self.refresh();

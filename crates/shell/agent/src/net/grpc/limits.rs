@@ -39,7 +39,8 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    /// Leaves a quarter of the file descriptors to the log and the other listeners.
+    /// Creates limits under which gRPC uses at most three quarters of the file descriptors. The
+    /// rest remain for the Raft log and the other listeners.
     pub(super) fn new(max_open_files: Option<u64>, memory: Budget) -> Self {
         let files = max_open_files.and_then(|limit| usize::try_from(limit).ok());
         let quarter = files.unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS) / 4;
@@ -50,7 +51,7 @@ impl Limits {
         }
     }
 
-    /// Returns `None` at the limit of all connections.
+    /// Admits a connection from `ip`. Returns `None` if the limit on all connections is reached.
     pub(super) fn admit(&self, ip: IpAddr) -> Option<Arc<Connection>> {
         let connection = Connection {
             _permit: Arc::clone(&self.connections).try_acquire_owned().ok()?,
@@ -107,8 +108,8 @@ impl Connection {
     }
 
     fn charge(&self, bytes: usize) {
-        // Drop an expired permit here, because even an idle connection is charged for its
-        // keepalives.
+        // Check here whether the permit in `kept` has expired. This function runs even for an idle
+        // connection, because its keepalives are charged.
         let expired = self.usage.lock().kept.take_if(|permit| permit.semaphore().is_closed());
         if expired.is_some() {
             self.update(|_| {});
@@ -126,8 +127,8 @@ impl Connection {
     }
 }
 
-/// A call in progress. A service that authorizes after responding finds it in the request's
-/// extensions.
+/// The permit of a gRPC call in progress. It is stored in the request's extensions, so that a
+/// service can mark the call as authorized even after it has responded.
 #[derive(Debug)]
 pub(crate) struct CallPermit {
     connection: Arc<Connection>,
@@ -141,7 +142,8 @@ impl CallPermit {
         }
     }
 
-    /// Counts the connection as authorized between its calls too. Envoy reuses it for each report.
+    /// Counts the connection as authorized between its calls too, if one of `permits` is free,
+    /// because Envoy reuses the connection for each report.
     pub(crate) fn keep_connection(&self, permits: &Arc<Semaphore>) {
         self.connection.update(|usage| {
             usage.kept = usage.kept.take().or_else(|| Arc::clone(permits).try_acquire_owned().ok());

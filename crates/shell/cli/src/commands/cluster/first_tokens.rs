@@ -54,8 +54,8 @@ pub(super) async fn offer(
             description: JoinTokenInfo::INIT_MARKER.into(),
             uses: Some(uses),
             services: setup.record.services.iter().map(|name| name.as_str().into()).collect(),
-            // A server's token may also run a gateway, because a server has full control in any
-            // case.
+            // A server's join token also permits running a mesh gateway, because a server has full
+            // control in any case.
             gateway: is_server,
             ..JoinTokenSpec::default()
         };

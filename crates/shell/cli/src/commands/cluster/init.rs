@@ -92,8 +92,8 @@ impl Subcommand for Init {
         let agent = LocalAgent::new(&config, setup.timeout)?;
         let token = management_token(&mut setup, &agent)?;
         if let Some(token) = token.as_ref().filter(|_| !setup.record.pending.is_empty()) {
-            // Write the token before the configuration, so that the server never accepts a
-            // bootstrap with another token.
+            // Write the management token before the configuration, so that the server never accepts
+            // an ACL bootstrap with another token.
             setup.record.pending.insert(0, (SetupFile::BootstrapToken, token.expose().clone()));
         }
         setup.write_files(&config)?;
@@ -210,8 +210,10 @@ impl Init {
     }
 }
 
-/// Returns the management token, which is saved before ACLs are bootstrapped with it. Returns
-/// `None` if the operator has since taken it off the host.
+/// Returns the saved management token, or generates and saves one before ACLs are bootstrapped with
+/// it.
+///
+/// Returns `None` if the set-up is complete and the operator has removed the token from the host.
 fn management_token(
     setup: &mut Setup,
     agent: &LocalAgent,
@@ -236,7 +238,7 @@ fn management_token(
 /// The steps that need the running server.
 struct FirstServer {
     agent: LocalAgent,
-    /// A client with `token`.
+    /// A client that authenticates with the management token in `token`.
     client: Client,
     token: Option<Secret<String>>,
     backup: Option<Backup>,
@@ -274,8 +276,8 @@ impl FirstServer {
         }
         let agent_token = setup.record.acl_token(&TokenPurpose::Agent).unwrap_or_default();
         let as_agent = call.client(&agent.flags(&agent_token))?;
-        // Prefer the management token, because the operator may have replaced the recorded agent
-        // token. `consul doctor` checks the one that the agent uses.
+        // Diagnose with the management token if it is valid, because the operator may have replaced
+        // the recorded agent token. `consul doctor` checks the one in use.
         let reader = if is_manager { client } else { &as_agent };
         setup.outcome.finding(processes.watch(agent.diagnose(call, reader)).await?);
         setup.start_gateway(call, processes, agent).await?;
@@ -321,8 +323,8 @@ impl FirstServer {
         Ok(true)
     }
 
-    /// Creates the tokens of this host. A restart does not replace those that the operator has
-    /// deleted or set.
+    /// Creates this host's agent, DNS and gateway ACL tokens. Once the set-up is complete, a
+    /// repeated command does not replace tokens that the operator has deleted or set.
     async fn install_tokens(&self, setup: &mut Setup) -> Result<(), Failure> {
         let context = "Error creating the agent's ACL tokens";
         let record = &mut setup.record;

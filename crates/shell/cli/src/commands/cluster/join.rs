@@ -100,7 +100,8 @@ impl Join {
             return Err(Failure::new(USAGE));
         }
         let argument = call.args.pop();
-        // No message names the file, because the name may be a misplaced token.
+        // Keep the `-token-file` path out of errors: it may be a token that was given there by
+        // mistake.
         let context = "Error reading the join token";
         let source: Box<dyn Read + '_> = match (argument.as_deref(), self.token_file.as_deref()) {
             (None, None) => return Ok(None),
@@ -139,8 +140,8 @@ impl Join {
         if let Some(token) = token.filter(|token| *token.id != *used.id) {
             differences.compare("the datacenter", &identity.datacenter, &token.datacenter);
             differences.compare("the role", identity.role, &token.role.to_string());
-            // Accept a token that pins the current CA, which after a rotation differs from the
-            // recorded one.
+            // Compare the token's pin with the current CA file first, because the recorded pin is
+            // out of date after a rotation.
             let ca = SetupFile::Ca.directory(&setup.host).read(SetupFile::Ca.name())?;
             if ca.and_then(|pem| pki::agent_ca::pin(&pem).ok()) != Some(token.ca_pin) {
                 let given = format!("{:.16}", hex::encode(token.ca_pin));
@@ -166,7 +167,8 @@ impl Join {
         ))
     }
 
-    /// Checks the token, the configuration and the ports, and only then takes a use of the token.
+    /// Checks the join token, the configuration and the ports before it enrolls the host, so that a
+    /// failed check does not consume one of the token's uses.
     async fn enroll(
         &self,
         setup: &mut Setup,
@@ -201,7 +203,8 @@ impl Join {
                 ca_pin: hex::encode(token.ca_pin),
             }),
         };
-        // An unusable directory must not cost a use of the token.
+        // Read the saved service tokens now, so that an unusable directory fails the command before
+        // it consumes one of the join token's uses.
         for service in &accepted.token.services {
             setup.saved_tokens.service(service)?;
         }
@@ -260,7 +263,8 @@ impl Join {
     }
 }
 
-/// Fails unless the gossip port of a server accepts a connection. The others may be down.
+/// Fails unless at least one of `servers` accepts a connection on its gossip port. One suffices,
+/// because the other servers may be down.
 async fn check_gossip(source: IpAddr, servers: &[String]) -> Result<(), Failure> {
     let mut result = Ok(());
     for server in servers.iter().filter_map(|server| server.parse::<SocketAddr>().ok()) {
@@ -278,8 +282,8 @@ async fn check_gossip(source: IpAddr, servers: &[String]) -> Result<(), Failure>
 fn save_service_tokens(setup: &mut Setup) -> Result<(), Failure> {
     let Setup { record, saved_tokens, outcome, .. } = setup;
     for service in &record.services {
-        // During the set-up, replace a saved token, because it belongs to another cluster.
-        // Afterwards keep it, because the operator may have put it there.
+        // Until the set-up is complete, replace a saved service token, which must be from another
+        // cluster. Afterwards keep it, because the operator may have put it there.
         let is_needed = !record.is_complete || saved_tokens.service(service)?.is_none();
         let path = saved_tokens.service_path(service);
         if outcome.step(is_needed, format!("Save the token of {service} in {}", path.display()))
@@ -305,7 +309,7 @@ async fn verify(
     let client =
         |purpose| call.client(&agent.flags(&setup.record.acl_token(&purpose).unwrap_or_default()));
     let as_agent = client(TokenPurpose::Agent)?;
-    // Counting the servers takes the DNS token, because the agent token may not read other nodes.
+    // Count the servers with the DNS token, because the agent token may not read other nodes.
     let as_dns = client(TokenPurpose::Dns)?;
     agent.wait_for_leader(call, processes).await?;
     setup.outcome.finding(processes.watch(agent.diagnose(call, &as_agent)).await?);

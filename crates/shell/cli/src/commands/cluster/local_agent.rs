@@ -107,8 +107,8 @@ impl LocalAgent {
         processes: &mut Processes,
     ) -> Result<(), Failure> {
         let client = call.client(&self.flags(&Secret::default()))?;
-        // A removed host also times out here, and only the agent's log shows the difference, so the
-        // error says what to look for.
+        // A host that was removed from the cluster also times out waiting for a leader. Only the
+        // agent's log shows that cause, so the error says what to look for there.
         let symptom = if self.is_server { "UnknownCA" } else { "ACL not found" };
         let removed = format!(
             ". If the agent logs \"{symptom}\" instead, this host was removed; stop the agent, \

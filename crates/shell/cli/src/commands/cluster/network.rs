@@ -82,10 +82,12 @@ pub(super) async fn connect(source: IpAddr, target: SocketAddr) -> io::Result<Tc
     tokio::time::timeout(CONNECT_TIMEOUT, socket.connect(target)).await?
 }
 
-/// Returns a server's test datagrams to it. Ends only with an error.
+/// Echoes the datagrams with which a server tests that UDP reaches this host's gossip port. Returns
+/// only on an error.
 pub(super) async fn echo_udp_tests(gossip: SocketAddr) -> io::Result<()> {
     let receiver = tokio::net::UdpSocket::bind(gossip).await?;
-    // A stateful firewall would pass a reply from the same port, although it blocks new packets.
+    // Echo from another port, so that the test also covers the way back. A stateful firewall that
+    // blocks new packets would still pass a reply from the gossip port.
     let sender = tokio::net::UdpSocket::bind((gossip.ip(), 0)).await?;
     let mut buffer = [0; 64];
     loop {
@@ -138,7 +140,8 @@ pub(super) fn reserve_ports(
     ];
     let mut reserved = Vec::new();
     for (name, addresses, has_udp) in ports {
-        // A wildcard listener for IPv6 would collide with the one for IPv4.
+        // Skip the IPv6 wildcard if the port has other addresses, because binding it would collide
+        // with the IPv4 wildcard.
         let is_repeat = |it: &&SocketAddr| it.ip() == Ipv6Addr::UNSPECIFIED && addresses.len() > 1;
         for address in addresses.iter().filter(|it| !is_repeat(it)) {
             let udp = has_udp.then(|| UdpSocket::bind(address)).transpose();

@@ -22,9 +22,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 enum RequestError {
-    /// Every server would respond in the same way.
+    /// The request failed for a reason that applies at every server, so it is not retried.
     Final(Failure),
-    /// Another server may succeed.
+    /// The request failed at this server, and another server may accept it.
     Server(String),
     /// A later attempt may succeed, for example after an election.
     Transient(String),
@@ -124,7 +124,7 @@ impl PinnedClient {
                 "{error}; check that the address still belongs to a server of the cluster"
             )),
         })?;
-        // The decoder's message could quote a secret.
+        // Do not report the decoder's error, because it could quote a secret from the response.
         match msgpack::read::<JoinResponse>(&response) {
             Ok(Ok(accepted)) => Ok((accepted, source)),
             Ok(Err(error @ JoinError::Unavailable(_))) => {

@@ -16,10 +16,11 @@ pub(super) const RECORD_FILE: &str = "cluster-setup.json";
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Record {
-    /// The secret of a join request whose response has not been saved.
+    /// The secret that identifies a join request whose response has not been saved yet. A repeated
+    /// command sends it again, so that the servers recognize the retry.
     pub(super) attempt: Option<String>,
-    /// The properties that later runs must repeat, saved together with `pending`. While it is
-    /// `None`, a run may use any flags.
+    /// The agent's properties that later runs must not change. They are saved together with
+    /// `pending`, and until then a run may use any flags.
     pub(super) identity: Option<Identity>,
     /// Files that may not have been written yet.
     pub(super) pending: Vec<(SetupFile, String)>,
@@ -28,7 +29,7 @@ pub(super) struct Record {
     pub(super) services: Vec<String>,
     /// The value of `-gateway`.
     pub(super) gateway: String,
-    /// Identifies the file of `-restore`.
+    /// The ID of the backup that `-restore` named, which a repeated `init` must not change.
     pub(super) backup: Option<String>,
     pub(super) acl_tokens: Vec<(TokenPurpose, String)>,
     /// The join tokens that `init` has created.
@@ -68,8 +69,8 @@ pub(super) struct UsedToken {
     pub(super) ca_pin: String,
 }
 
-/// A generated file. The agent's user can edit the record, which therefore names no path for root
-/// to write.
+/// A generated file. The record names files by this enum and not by path, because the agent's user
+/// can edit the record and could otherwise make root write to any path.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum SetupFile {
     BootstrapToken,

@@ -68,8 +68,8 @@ impl Generated {
             ("data_dir", json!(host.data.path().display().to_string())),
             ("bind_addr", json!(identity.address)),
             ("server", json!(is_server)),
-            // A restart keeps the services in the catalog, and finds the cluster through former
-            // members if the servers in `retry_join` are gone.
+            // Do not leave at a restart, so that the services stay in the catalog. Rejoin through
+            // former members, in case the servers in `retry_join` are gone.
             ("leave_on_terminate", json!(false)),
             ("rejoin_after_leave", json!(true)),
             ("acl.enabled", json!(true)),
@@ -142,8 +142,11 @@ impl Generated {
         Ok(())
     }
 
-    /// Returns the two files, without the settings that the operator's files have adjusted. Fails
-    /// if those files contradict another setting, whichever file the agent would read last.
+    /// Returns the generated files with the settings and the secrets. Adjustable settings that the
+    /// operator's files also set are left out.
+    ///
+    /// Fails if the operator's files contradict any other setting, regardless of the order in which
+    /// the agent would read the files.
     pub(super) fn into_files(
         mut self,
         environment: &Environment,
@@ -239,7 +242,8 @@ fn literal(value: &Value) -> String {
         Value::Array(items) => {
             format!("[{}]", items.iter().map(literal).collect::<Vec<_>>().join(", "))
         }
-        // HCL has JSON's escapes, but does not apply them inside an interpolation.
+        // Escape `${`, which would start an HCL interpolation. HCL has JSON's escapes, but does not
+        // apply them inside an interpolation.
         scalar => scalar.to_string().replace("${", "\\u0024{"),
     }
 }

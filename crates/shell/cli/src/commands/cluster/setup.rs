@@ -73,7 +73,8 @@ impl SetupFlags {
         self.output.bind(set);
     }
 
-    /// Returns the gateway's address, or an empty text. Without the flag, `saved` still applies.
+    /// Returns the address that `-gateway` gives, or `saved` from an earlier run if the flag is
+    /// omitted. The result is empty if the host runs no gateway.
     pub(super) fn gateway(&self, saved: &str) -> String {
         match self.gateway.as_str() {
             "" => saved.to_owned(),
@@ -139,7 +140,7 @@ impl Setup {
             setup.lock_without_file()?;
         }
         if let Some(text) = setup.host.data.read(RECORD_FILE)? {
-            // The parser's message could quote a secret.
+            // Discard the parser's error, because it could quote a secret from the record.
             setup.record = serde_json::from_str(&text).map_err(|_| {
                 Failure::new(format!(
                     "{} is damaged; run `consul agent -config-dir {}` instead, or {}",
@@ -348,8 +349,8 @@ impl Setup {
                 self.record.is_complete = true;
                 self.save()?;
             }
-            // Keep an agent that has joined before running despite the failure, because the other
-            // servers may need it to elect a leader.
+            // If the agent has joined before, report the failure as a finding and keep the agent
+            // running, because the other servers may need it to elect a leader.
             Err(failure) if self.record.is_complete => {
                 let finding = Finding::broken("setup.not-ready", failure.to_string());
                 self.outcome.finding(finding.detail(

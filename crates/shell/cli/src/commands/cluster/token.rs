@@ -229,7 +229,8 @@ impl Subcommand for Revoke {
             argument.parse::<JoinToken>().map_or_else(|_| argument.as_str().into(), |it| it.id);
         let client = call.client(&self.http)?;
         let tokens = fetch_tokens(&client).await?;
-        // The argument may be a damaged secret, so it is neither sent nor printed.
+        // Look the ID up in the list first. An argument that is not listed may be a damaged token
+        // with its secret, so it must be neither sent nor printed.
         let Some(ListedToken { info, .. }) = tokens.iter().find(|token| token.info.id == id) else {
             return Err(Failure::new(
                 "The partition has no such join token; see `consul cluster token list`, or give \

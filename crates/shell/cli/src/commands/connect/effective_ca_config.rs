@@ -40,7 +40,8 @@ impl EffectiveCaConfig {
     /// indexes are ignored, because they change on every write.
     pub(super) fn is_equivalent_to(&self, other: &Self) -> bool {
         let fields = ["Provider", "Config"];
-        // Vault's credentials are hidden, so only the index shows that they have changed.
+        // With Vault, treat any write as a change: the API hides Vault's credentials, so only
+        // `ModifyIndex` can show that they have changed.
         let is_written = self.configuration["ModifyIndex"] != other.configuration["ModifyIndex"];
         if is_written && self.uses_vault() {
             return false;

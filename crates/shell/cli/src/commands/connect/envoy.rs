@@ -330,7 +330,8 @@ async fn fetch_credential(
     let request = request.override_query("ns", &tenancy.namespace).query_if_set("node", node);
     match request.fetch::<Issued>().await {
         Ok(issued) => Some(Secret::new(issued.credential)),
-        // Consul and earlier releases have no credentials.
+        // Consul's agents and earlier Proconsul releases do not issue xDS credentials, so continue
+        // without one and without a warning.
         Err(ClientError::Status { code: 404, .. }) => None,
         Err(error) => {
             call.print_stderr(&format!(

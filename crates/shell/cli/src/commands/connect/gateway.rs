@@ -245,7 +245,8 @@ impl GatewayFlags {
             "Address": lan.host, "Port": lan.port,
             "TaggedAddresses": tagged.map(|(tag, address)| (tag, address.to_json())).collect::<Value>(),
         });
-        // An API gateway listens only on the ports of its config entry.
+        // Give an API gateway no TCP check, because it listens only on the ports of its config
+        // entry and not on the registered port.
         if gateway.kind != GatewayKind::Api {
             body["Check"] = json!({
                 "Name": format!("{kind} listening"),

@@ -23,8 +23,8 @@ use crate::subcommand::Invocation;
 const CONTEXT: &str = "Error registering the mesh gateway";
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_CAS_ATTEMPTS: usize = 8;
-/// File that exists once the config entries were written. A restart then leaves them alone, even if
-/// an operator has deleted them.
+/// Name of the file that records that the gateway's config entries were written. A restart then
+/// does not write them again, even if an operator has deleted them.
 const CONFIGURED: &str = "configured";
 const SET_MODE: &str = "Set MeshGateway.Mode to local in proxy-defaults, for every sidecar";
 const SET_PEERING: &str = "Set Peering.PeerThroughMeshGateways in the mesh entry, for every peer";
@@ -34,7 +34,7 @@ const SET_PEERING: &str = "Set Peering.PeerThroughMeshGateways in the mesh entry
 pub(crate) struct Started {
     was_running: bool,
     writes: Vec<&'static str>,
-    /// The parts of the route that the operator has to complete.
+    /// Warnings about what the operator still has to do for calls to pass through the gateway.
     warnings: Vec<String>,
 }
 
@@ -116,7 +116,7 @@ impl HostGateway {
         token: &Secret<String>,
         lan: IpAddr,
     ) -> Result<Started, Failure> {
-        // consul-gateway.service reads these files.
+        // Save the token and the agent's address in the files that `consul-gateway.service` reads.
         let files = host.data.subdirectory("gateway");
         let agent = http.address.as_deref().unwrap_or("127.0.0.1:8500");
         files.replace("token", token.expose())?;
@@ -138,12 +138,14 @@ impl HostGateway {
             Ok(()) if is_new => {}
             Ok(()) => return Ok(started),
             Err(failure) if is_new => {
-                // Peers would send their calls to a registered gateway, although it never worked.
+                // Deregister a new gateway that never became healthy, or peers would send their
+                // calls to it.
                 let path = format!("/v1/agent/service/deregister/{GATEWAY_SERVICE}");
                 drop(client.put(&path).send().await);
                 return Err(failure);
             }
-            // A failure would also stop an agent in the foreground.
+            // Only warn if a gateway from an earlier run is unhealthy, because failing the command
+            // would also stop an agent that runs in the foreground.
             Err(failure) => return Ok(Started { warnings: vec![failure.to_string()], ..started }),
         }
         started.warnings =
@@ -168,7 +170,8 @@ impl HostGateway {
         let body = self.definition(lan);
         let services: Value = client.get("/v1/agent/services").fetch().await.context(CONTEXT)?;
         let wan = |service: &Value| service["TaggedAddresses"]["wan"].clone();
-        // Registering again also gives the agent the current token for syncing the gateway.
+        // Register the gateway even if it already has this WAN address, because that gives the
+        // agent the current token for syncing the gateway to the catalog.
         if services.get(GATEWAY_SERVICE).is_none_or(|current| wan(current) == wan(&body)) {
             let request = client.put("/v1/agent/service/register").json(&body);
             return request.send_ok().await.map(drop).context(CONTEXT);
@@ -188,8 +191,9 @@ impl HostGateway {
             "TaggedAddresses": {"lan": lan.to_json(), "wan": self.wan.to_json()},
             "Check": {"Name": "mesh-gateway listening", "TCP": lan.to_string(), "Interval": "1s"},
         });
-        // A separate WAN listener does not forward to peers. A host name or a translated address
-        // can lead to any interface, so the gateway then listens on all of them.
+        // If the WAN address is another address of this host, give it its own listener, which does
+        // not forward to peers. If it is a host name or a translated address, it can lead to any
+        // interface, so the gateway listens on all of them.
         if is_separate {
             body["Proxy"] = json!({"Config": {
                 "envoy_gateway_no_default_bind": true, "envoy_gateway_bind_tagged_addresses": true,
@@ -265,7 +269,8 @@ async fn set_if_unset(
             None if kind == "mesh" => json!({"Kind": kind}),
             None => json!({"Kind": kind, "Name": name}),
         };
-        // An unset mode reads as an empty block, whereas an empty `Peering` is an explicit `false`.
+        // An empty block counts as unset in `proxy-defaults`, where an unset mode reads that way.
+        // In the `mesh` entry, an empty `Peering` block is an explicit `false`.
         let current = &entry[block];
         let is_unset = current.is_null() || (kind != "mesh" && *current == json!({}));
         if !is_unset {

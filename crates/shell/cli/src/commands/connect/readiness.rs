@@ -58,7 +58,8 @@ pub(super) async fn wait_until_configured(client: &Client, id: &str) -> Result<(
     }
 }
 
-/// Waits until no check of the instances `ids` is critical. At the timeout, returns such a check.
+/// Waits until no check of the instances `ids` is critical, and then returns `None`. At the
+/// timeout, returns a check that is still critical.
 pub(super) async fn critical_check(
     client: &Client,
     ids: &[&str],

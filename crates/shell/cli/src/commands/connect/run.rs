@@ -134,7 +134,8 @@ impl Subcommand for Run {
 }
 
 impl Run {
-    /// Returns the service as a join token names it, and selects its namespace.
+    /// Returns the service argument in the form that join tokens use, and sets the namespace of
+    /// later requests to the service's.
     fn service(&mut self, call: &Invocation<'_>) -> Result<String, Failure> {
         let [service] = call.args.as_slice() else {
             return Err(Failure::new(
@@ -159,8 +160,10 @@ impl Run {
     }
 }
 
-/// Returns the proxy's environment. The proxy rereads its token file, and would fall back to the
-/// operator's token in these variables if the file became empty.
+/// Returns the proxy's environment, without the variables that give a token.
+///
+/// The proxy rereads its token file, and would fall back to the operator's token in those variables
+/// if the file became empty.
 fn without_tokens(environment: &Environment) -> Environment {
     let mut variables = environment.variables.clone();
     variables

@@ -187,8 +187,8 @@ impl<'a, 'b> Driver<'a, 'b> {
         step: &str,
         servers: &[ServerStatus],
     ) -> Result<(), Failure> {
-        // Do not restart a server a second time. If it runs the previous program again, an operator
-        // has started that program to abort.
+        // Stop if a server that was already replaced needs a restart again: an operator has started
+        // the previous program on it to abort.
         if let Some(server) = servers.iter().find(|server| self.replaced.contains(&server.node)) {
             let target = self.target.name();
             return Err(Failure::new(format!("Stopped: {} no longer runs {target}", server.node)));

@@ -52,7 +52,8 @@ impl Subcommand for Import {
             .context("Error reading snapshot file")?;
         let data_dir = call.environment.resolve_path(&self.data_dir);
         let report = install(&data_dir, &archive)?;
-        // Remove the link to the fence, because it applied to the previous import file.
+        // Remove the link to the fence, the file that stopped Consul's writes. The link vouched for
+        // the previous import file, and says nothing about this one.
         super::single::remove(&data_dir.join(migration::FENCE_LINK)).map(|()| report)
     }
 }

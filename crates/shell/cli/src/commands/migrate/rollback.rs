@@ -16,7 +16,8 @@ use crate::help::HelpPage;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
-/// Time for the last Proconsul server to relay the session renewals that it has held.
+/// Delay before the last Proconsul server is restarted, so that it can relay the session renewals
+/// that it has held.
 const RELAY_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
@@ -135,7 +136,8 @@ impl Rollback {
     }
 }
 
-/// Returns a release whose data the servers can read: Consul's servers are upgraded first.
+/// Returns the oldest release among the Consul agents in the gossip pool. The restored servers can
+/// read an export for that release, because servers are upgraded before client agents.
 async fn oldest_consul_version(client: &Client) -> Result<String, Failure> {
     let members = Member::list(client).await?;
     let versions = members.iter().filter(|member| !member.is_proconsul()).filter_map(|member| {

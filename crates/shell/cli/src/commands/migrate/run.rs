@@ -101,7 +101,8 @@ impl Run {
     }
 }
 
-/// Rejects Consul's leader, because the command reaches the standbys only through its own agent.
+/// Fails if the command's agent is Consul's leader and has followers, because the leader must be
+/// restarted last, but the command reaches the standbys only through its own agent.
 fn require_follower(view: &View) -> Result<(), Failure> {
     let followers = view.select(|state| *state == State::Consul { is_leader: false });
     let is_leader = view.local().is_some_and(|it| it.state == State::Consul { is_leader: true });

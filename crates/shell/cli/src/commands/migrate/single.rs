@@ -66,12 +66,14 @@ pub(super) async fn replace(
     })
 }
 
-/// Deletes the fence after the migration, because it would stop Consul's writes after a rollback.
+/// Deletes the fence after the migration. If it stayed, it would stop Consul's writes after a
+/// rollback.
 pub(super) fn clean_up(driver: &Driver<'_, '_>, config_dirs: &[String]) -> Result<(), Failure> {
     fence_path(driver, config_dirs).map_or(Ok(()), |fence| remove(&fence))
 }
 
-/// Returns `true` if an earlier command has passed the check and left its fence.
+/// Returns `true` if the fence file exists, which shows that an earlier command passed
+/// `migrate check` and did not finish.
 pub(super) fn has_fence(driver: &Driver<'_, '_>, config_dirs: &[String]) -> bool {
     fence_path(driver, config_dirs).is_some_and(|fence| fence.exists())
 }
@@ -177,7 +179,7 @@ async fn is_fenced(client: &Client) -> Result<bool, Failure> {
     Ok(String::from_utf8_lossy(&response.body).contains("rate limit exceeded"))
 }
 
-/// Waits for the reload to take effect.
+/// Waits until Consul has applied the reloaded fence and rejects writes.
 async fn require_fence(client: &Client) -> Result<(), Failure> {
     for _ in 0..MAX_ATTEMPTS {
         if is_fenced(client).await? {
@@ -224,7 +226,8 @@ fn write_fence(path: &Path) -> io::Result<()> {
 }
 
 pub(super) fn remove(path: &Path) -> Result<(), Failure> {
-    // On a read-only file system, even deleting an absent file fails.
+    // Check first that the file exists, because on a read-only file system even deleting an absent
+    // file fails.
     match fs::symlink_metadata(path).and_then(|_| fs::remove_file(path)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => {

@@ -95,7 +95,7 @@ pub(super) async fn append_status(client: &Client, failure: Failure) -> Failure 
 }
 
 struct Advice {
-    /// `None` if the agent cannot tell.
+    /// The phase of the migration, or `None` if the agent cannot tell.
     phase: Option<Phase>,
     next: String,
     abort: Option<String>,

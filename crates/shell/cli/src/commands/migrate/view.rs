@@ -21,7 +21,8 @@ pub(super) struct View {
     pub(super) node: String,
     /// All servers, beginning with that agent if it is one.
     pub(super) servers: Vec<ServerStatus>,
-    /// A Proconsul server to ask instead, if the agent knows its state only through gossip.
+    /// A Proconsul server that the operator should ask instead. Set if the responding agent knows
+    /// that server's state only through gossip.
     pub(super) better_source: Option<String>,
 }
 
@@ -30,7 +31,8 @@ impl View {
         let read = async {
             let response = client.get(STATUS_PATH).send().await.context(READ_ERROR)?;
             let hint = "; a server that runs Proconsul needs no leader for this";
-            // Consul lacks the route, and our client agents reject it.
+            // Fall back to gossip if the agent has no migration status: Consul lacks the route
+            // (404), and Proconsul's client agents reject the request (400).
             if matches!(response.status, 400 | 404) {
                 return Self::read_from_gossip(client).await.map_err(|error| error.append(hint));
             }

@@ -173,7 +173,7 @@ impl GenerateToken {
             );
         }
         outcome.field("PeeringToken", token);
-        // Scripts read the token from standard output.
+        // Print only the token on standard output, where scripts read it, and the rest as a notice.
         if is_json { outcome.report() } else { Report::text(token).notice(outcome.text()) }
     }
 }

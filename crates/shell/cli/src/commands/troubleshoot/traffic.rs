@@ -183,7 +183,7 @@ fn format_row(pair: &PairTraffic) -> [String; 10] {
         pair.destination.as_deref().unwrap_or(UNKNOWN).to_owned(),
         pair.status.to_string(),
         format!("{:.2} {}/s", pair.calls_per_second, if pair.is_http { "req" } else { "conn" }),
-        // Rounded down, so that 100% means no failure.
+        // Round the success rate down, so that 100% is shown only if no call failed.
         or_dash(pair.success.map(|share| format!("{:.1}%", (share * 1e3).floor() / 10.0))),
         millis(latency.map(|it| it.p50)),
         millis(latency.map(|it| it.p95)),

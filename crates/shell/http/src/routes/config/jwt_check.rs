@@ -34,7 +34,8 @@ impl JwtCheck {
         let problem = match self {
             Self::UnusableProvider(problem) => problem,
             Self::Intentions(service) => {
-                // Name a source, so that the query needs only `service:read`.
+                // Name an arbitrary source. The query then needs only `service:read`, whereas the
+                // policy for all sources would need `service:write`.
                 let source = Some(Caller { peer: PeerName::local(), service: service.clone() });
                 let query = CallersQuery { service, source };
                 let options = call.read_options().ok()?.non_blocking();

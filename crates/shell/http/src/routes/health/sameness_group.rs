@@ -103,7 +103,8 @@ impl<'c> GroupLookup<'c> {
     fn select(&self, mut members: Vec<FilteredMember>) -> Vec<FilteredMember> {
         let mut selected = self.mode.select(&members, |rows| rows.iter().any(is_healthy));
         match self.mode {
-            // Like any health query, report failing instances instead of an absent service.
+            // If no member has a healthy instance, return failing instances, as any health query
+            // does, so that the service does not appear to be absent.
             GroupMode::Failover if selected.is_empty() => {
                 selected = self.mode.select(&members, |_| true);
             }

@@ -13,7 +13,8 @@ const MAX_LIST_BYTES: usize = 400;
 pub(super) async fn before_peering(call: &Call, partition: &Str, name: &PeerName) -> Vec<String> {
     let query = query::PeeringGet { partition: partition.clone(), name: name.clone() };
     let current = read(call, &query).await.filter(|row| row.peering.state.is_live());
-    // An existing peering keeps its spelling, which exports must match.
+    // Use the name as an existing peering spells it, because the peering keeps that spelling and
+    // exports must match it.
     let name = current.as_ref().map_or(name, |row| &row.peering.name);
     let mut warnings = Vec::new();
     if let Some(row) = current.as_ref().filter(|row| row.is_dialer() || row.live.is_some()) {

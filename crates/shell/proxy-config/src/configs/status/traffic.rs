@@ -9,7 +9,8 @@ use tokio::time::Instant;
 use super::{Record, Reporter, StatusBoard};
 use crate::configs::proxy_key::ProxyKey;
 
-/// Silence after which a built-in proxy, which also reports while idle, is not reporting.
+/// Time without a report after which a built-in proxy counts as not reporting. A working one sends
+/// reports even while it is idle.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(9);
 
 impl Record {

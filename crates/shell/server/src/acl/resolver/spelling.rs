@@ -17,7 +17,8 @@ impl AclResolver {
         self.authorize_spellings(caller, &*self.resolve(caller)?, required, Extent::Instance)
     }
 
-    /// Checks `required` as it is written, and then for the other spellings.
+    /// Checks `required` for the names as the request spells them, and then for their other
+    /// spellings in the store, because names that differ only in case refer to the same rows.
     pub(crate) fn authorize_spellings(
         &self,
         caller: &Caller,

@@ -25,7 +25,8 @@ async fn check(replica: &Replica) -> Result<(), RpcError> {
     }
     let commands = rt::run_blocking(move || route_status::check_pending_routes(&store)).await;
     for command in commands.map_err(|error| RpcError::internal(&error))? {
-        // An outdated verdict needs no retry: the write that outdated it wakes this task again.
+        // The store ignores a verdict on a route that has changed since the check. No retry is
+        // needed, because that change wakes this task again.
         replica.command(command).await?;
     }
     Ok(())

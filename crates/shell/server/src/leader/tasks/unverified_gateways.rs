@@ -1,5 +1,6 @@
-//! Warns about the mesh gateways that are not used because they have shown no `mesh` permission.
-//! If this leader does not require that permission, it verifies them instead.
+//! Warns about the mesh gateways that are not used because they were registered without
+//! `mesh:write`. If this leader does not require that permission, it marks them as verified
+//! instead.
 
 use raft::rt;
 use state::{Command, GatewayId, TableId, gateway_verification::unverified_gateways};

@@ -37,7 +37,8 @@ impl Challenge {
         Mac::new(secret.as_ref(), "admission", self.address, &[self.nonce])
     }
 
-    /// Responds with each credential of this server.
+    /// Returns a response to the challenge for each credential of this server: its management
+    /// token, its agent token and its gossip keys.
     pub(super) fn offers(self, options: &ServerOptions) -> Vec<Offer> {
         let tokens = [options.acl.initial_management.clone(), options.links.agent_token()];
         let tokens = tokens.into_iter().flatten().map(|token| Offer {
@@ -82,8 +83,8 @@ fn is_operator(acl: &AclResolver, token: &Secret<String>) -> bool {
         names: Names::Unnamed,
         tenancy: Tenancy::default(),
     };
-    // Require a token to exclude the anonymous one, whose secret is public and whose identity has
-    // none.
+    // Require `identity.token()`, which is `None` for the anonymous token. That token's secret is
+    // public, so it must not admit a server.
     acl.resolve(&Caller::Client(Some(token.clone())))
         .is_ok_and(|identity| identity.token().is_some() && identity.allows(&permission))
 }

@@ -1,9 +1,9 @@
 //! Gives the cluster secret to the servers that are entitled to it.
 //!
-//! The leader first has every member store the secret, and only then has them enforce it, so that
-//! no member is locked out. Any other server gets it for a credential, or by approval. Followers
-//! repeat the rounds for the members alone, because one that lost its copy may be needed for an
-//! election.
+//! The leader first has every member of the Raft configuration store the secret, and only then has
+//! them enforce it, so that no member is locked out. A server outside the configuration gets the
+//! secret for a credential, or by approval. Followers also distribute the secret, but only to
+//! members, because a member that lost its copy may be needed for an election.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -115,7 +115,8 @@ impl ServerAdmission {
         Ok(admission)
     }
 
-    /// Returns `true` if the description of a server without proof may be acted on.
+    /// Returns `true` if this server may act on the self-description of `server`, although that
+    /// server has shown neither a server certificate nor the cluster secret.
     pub(crate) fn tolerates(&self, server: &ServerInfo, cluster: Option<ClusterId>) -> bool {
         if !self.holder.is_guarded() {
             return true;
@@ -281,22 +282,23 @@ impl ServerAdmission {
         responses.values().all(|response| response.as_ref().is_ok_and(is_settled))
     }
 
-    /// Returns `true` if the pool has another cluster that is at least as large. A server that
-    /// elected itself by accident must not capture the empty servers that are meant for it.
+    /// Returns `true` if the gossip pool has another cluster that is at least as large. A server
+    /// that elected itself by accident must not capture the empty servers that are meant for that
+    /// cluster.
     fn has_rival(
         &self,
         members: &[(ServerInfo, Option<SocketAddr>)],
         responses: &Responses,
     ) -> bool {
         let voters = self.replica.consensus().identity().voters.len();
-        // Count the non-members of an older release as one rival, because they do not name their
-        // cluster.
+        // Count the servers of an older release outside this Raft configuration as one rival
+        // cluster, because they do not name their cluster.
         let older = responses.iter().filter(|(address, response)| {
             matches!(response, Err(Failure::OlderRelease))
                 && members.iter().all(|(_, member)| *member != Some(**address))
         });
-        // A server that a recovery has left behind is no rival. It is recognized by listing this
-        // cluster's voters as its own.
+        // A server that missed a `peers.json` recovery has another cluster ID, but is no rival. It
+        // is recognized by listing some of this cluster's voters as its own.
         let own = self.replica.consensus().identity().voters;
         let is_own = |voter: &ServerInfo| own.iter().any(|it| it.raft_id == voter.raft_id);
         let identities = responses.values().flatten().map(|it| &it.status.identity);

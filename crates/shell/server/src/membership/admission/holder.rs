@@ -37,7 +37,7 @@ pub(crate) struct Status {
     /// See [`Holder::is_guarded`].
     pub(super) is_guarded: bool,
     pub(super) is_enforced: bool,
-    /// The response for the cluster secret that the server holds.
+    /// The response to the challenge, computed with the cluster secret if the server holds one.
     pub(super) secret: Option<Mac>,
     pub(super) offers: Vec<Offer>,
 }
@@ -84,7 +84,8 @@ impl Holder {
         }
         let was_enforced = stored.as_ref().is_some_and(|secret| secret.is_enforced);
         let is_alone = consensus.is_sole_voter() && consensus.configuration().len() == 1;
-        // Servers that join while admission is off must get the secret before it is enforced again.
+        // Clear the enforcement while admission is off, so that servers that join meanwhile get the
+        // secret before it is enforced again.
         let is_enforced = holder.is_guarded() && (was_enforced || is_alone);
         let value = stored.map(|secret| secret.value).or_else(|| is_enforced.then(generate));
         let Some(value) = value else { return Ok(holder) };
@@ -92,7 +93,7 @@ impl Holder {
         if is_enforced != was_enforced
             && let Err(error) = holder.save(Some(ClusterSecret { value, is_enforced })).await
         {
-            // A server with a full disk still starts, and serves reads.
+            // Only warn, so that a server with a full disk still starts and serves reads.
             tracing::warn!(%error, "failed to store the cluster secret");
             holder.changes.get_mut().is_unsaved = true;
         }
@@ -171,8 +172,8 @@ impl Holder {
         if inquiry.needs_approval && !is_enforced && self.log.is_due("approval", rt::now()) {
             tracing::warn!("this server is not admitted to the cluster: {}", remedy(address));
         }
-        // Make no offers with a log that this process has only just received. Any host can write to
-        // an empty log, and this server's credentials must not vouch for its content.
+        // Offer no credentials if this process started with an empty log and has received entries
+        // since. Any host can write to an empty log, so the credentials must not vouch for it.
         let has_unproven_log = identity.has_log && self.replica.consensus().has_new_log();
         let offers =
             if is_enforced || has_unproven_log { Vec::new() } else { challenge.offers(options) };

@@ -67,8 +67,8 @@ pub(super) fn admit(candidate: &Description, cluster: Cluster<'_>) -> Admission 
     }
     // A server that elected itself by accident must not capture the servers meant for the cluster.
     let voters = cluster.servers.iter().filter(|(_, is_voter)| *is_voter).count();
-    // A server that a recovery has left behind is no rival. It is recognized by listing this
-    // cluster's servers as its own.
+    // A server that missed a `peers.json` recovery has another cluster ID, but is no rival. It is
+    // recognized by listing some of this cluster's servers as its own.
     let is_remnant = |it: &Description| {
         !it.is_leader
             && cluster.servers.iter().any(|(own, _)| it.configuration.contains(&own.raft_id))

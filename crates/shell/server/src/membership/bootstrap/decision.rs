@@ -51,7 +51,8 @@ pub(super) fn decide(local: &Description, others: &[(Str, Option<Description>)])
         return Decision::Wait(Obstacle::NoResponse(name.clone()));
     }
     let candidates = [local].into_iter().chain(responses).filter(|server| !server.read_replica);
-    // Servers that would elect themselves agree on one of them, whose cluster admits the others.
+    // If any servers would elect themselves, only they are candidates. They agree on one founder,
+    // and all other servers wait to be admitted to its cluster.
     let founder = candidates.clone().find(|server| server.expect == Some(1));
     if let Some(founder) = founder.filter(|_| local.expect != Some(1)) {
         return Decision::Wait(Obstacle::Unconfirmed(founder.server.name.clone()));

@@ -1,5 +1,5 @@
 //! Finds the streams of one partition that export a service. This only decides which streams wake;
-//! each reads from the store what it may send.
+//! each stream then reads from the store what it may send.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,8 @@ type Deliver<'d> = dyn FnMut(u64, &dyn Fn(&mut Pending)) + 'd;
 
 #[derive(Debug, Default)]
 pub(super) struct Partition {
-    /// The exports as the config entry spells them, since a new spelling changes a peer's list.
+    /// The exports as the config entry spells them. They are not case-folded, because a change of
+    /// case alters the list of exported services that a peer receives.
     exports: Consumers,
     /// The keys of `exports` by their lowercase form.
     spellings: BTreeMap<QualifiedName, Vec<QualifiedName>>,

@@ -50,8 +50,9 @@ impl Pending {
         self.affected.export_list = true;
     }
 
-    /// Adds a new export. Its services count as changed: if the stream takes a revocation together
-    /// with this export, its list stays the same, but it has missed the changes in between.
+    /// Adds a new export, and marks its services as changed. If the export was revoked and restored
+    /// since the stream last looked, the export list is the same, but the services may have
+    /// changed.
     pub(super) fn add_export(&mut self, pattern: &QualifiedName) {
         self.affected.export_list = true;
         if pattern.name.is_wildcard() || !self.has_capacity() {

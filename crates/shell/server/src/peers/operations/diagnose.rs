@@ -30,8 +30,8 @@ use crate::{
 
 /// Maximum number of peerings diagnosed concurrently.
 const MAX_CONCURRENT_PROBES: usize = 32;
-/// Age up to which a peer's reply is reused, so that a polled diagnosis leaves the peer's rate
-/// limit to traces.
+/// Maximum age of a peer's reply that a diagnosis reuses. Reuse keeps a polled diagnosis from using
+/// up the peer's rate limit, which traces need too.
 const MAX_REPLY_AGE: Duration = Duration::from_secs(2);
 
 /// A request to diagnose peerings.

@@ -123,7 +123,8 @@ where
     Err(RpcError::Conflict("the config entries are being modified concurrently; try again".into()))
 }
 
-/// Adds the applied steps to an error. The result is not retried, which would lose that list.
+/// Adds the steps that were already applied to an error's message. The error becomes `Internal`,
+/// which is never retried, because a retry would lose the list of steps.
 fn with_progress(error: RpcError, applied: &[String]) -> RpcError {
     if applied.is_empty() {
         return error;

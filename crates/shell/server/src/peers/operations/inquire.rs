@@ -28,13 +28,14 @@ impl InquireOfPeer {
     }
 }
 
-/// A request for the test that a peer's inquiry causes, from an operator of the exporting cluster.
+/// A request from an operator of the exporting cluster to test the connections from its mesh
+/// gateways to a service's proxies. A peer's inquiry triggers the same test.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DialFromGateways(pub DestinationQuery);
 
 impl DialFromGateways {
-    /// Also requires read access to the catalog, because the result names the nodes and addresses
-    /// of any service to which a chain leads.
+    /// Requires the permissions of the query, and also read access to the catalog, because the
+    /// result names the nodes and addresses of any service to which a discovery chain leads.
     pub(crate) fn required_permissions(&self) -> Required {
         let catalog = catalog_permissions(&self.0.destination.tenancy.partition);
         Required::All(vec![self.0.required_permissions(KeyListPolicy::Disabled), catalog])

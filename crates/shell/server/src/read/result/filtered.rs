@@ -47,8 +47,10 @@ impl FilteredResults {
     }
 
     /// Like [`Self::get_or_compute`], but retains the version for the most recent permissions even
-    /// while no reader holds it. One version suffices for DNS, which uses a single token. `None`
-    /// stands for the unfiltered result, which must not refer to itself.
+    /// while no reader holds it. One version suffices for DNS, which uses a single token.
+    ///
+    /// `None` stands for the unfiltered result. That result owns this cache, so retaining it here
+    /// would form a reference cycle.
     pub(crate) fn get_or_retain(
         &self,
         permissions: &Arc<Authorizer>,

@@ -109,7 +109,8 @@ impl QuerySource {
             histories.with(&*self.query, identity.authorizer(), |history| history.record(&output));
         }
         Box::new(move |known| {
-            // A version from before a restore or a change of permissions is never patched.
+            // Send a delta only if the agent's version is from after the last restore and the last
+            // change of the token's permissions.
             if let Some((known, identity)) = known.zip(identity)
                 && known.index >= identity.index().max(backend.replica.store().restored_at())
                 && let Some(delta) =
@@ -143,8 +144,9 @@ impl Source for QuerySource {
             let patchable = self.sends_deltas.then(|| Patchable::of(result.output())).flatten();
             let (digest, body) = match patchable {
                 Some(output) => {
-                    // Use the history only if the permissions are unchanged. Otherwise it is
-                    // unknown which set of them has filtered the result.
+                    // Use the history only if the token's permissions did not change during the
+                    // read. Otherwise it is unknown whether the old or the new ones filtered the
+                    // result.
                     let identity = identify().filter(|later| {
                         earlier_identity.is_some_and(|earlier| {
                             earlier.index() == later.index()
@@ -183,8 +185,8 @@ impl Source for QuerySource {
                     () = watch.changed() => {}
                     () = identity.changed() => {}
                 },
-                // The token became known during the read, so return at once: the next read watches
-                // it.
+                // The token became known during the read, so return at once. The next read then
+                // watches the token's permissions.
                 None if backend.identify(&caller).is_ok() => {}
                 // Watch only the result, because public data is served for an unknown token too.
                 None => watch.changed().await,

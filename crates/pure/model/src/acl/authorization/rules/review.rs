@@ -40,8 +40,8 @@ impl Rules {
         defects.chain(warnings).chain(more).map(|line| escape_line(&line)).collect()
     }
 
-    /// Returns `true` if Consul Community Edition finds the same rules for the default partition
-    /// and namespace in the text of a policy that belongs to them.
+    /// Returns `true` if Proconsul and Consul Community Edition read the same rules for the default
+    /// tenancy from `rules`, the text of a policy in that tenancy.
     pub fn match_consul_in_default_tenancy(rules: &str) -> bool {
         let tenancy = Tenancy::default();
         let [native, in_consul] = [Dialect::Native, Dialect::Consul].map(|dialect| {

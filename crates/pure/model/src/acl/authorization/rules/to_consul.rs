@@ -20,8 +20,11 @@ pub struct ConsulRules {
 }
 
 impl Rules {
-    /// Rewrites a policy of the default namespace for Consul. Returns `None` if Consul reads it
-    /// as it is. Flattening blocks loses their precedence, so the caller must compare the outcome.
+    /// Rewrites a policy of the default namespace for Consul. Returns `None` if Consul reads the
+    /// original correctly.
+    ///
+    /// The rewrite flattens namespace and partition blocks, which loses their precedence. The
+    /// caller must therefore check that the new rules grant no more than the original.
     ///
     /// # Errors
     /// Fails in the same cases as [`Self::load`].
@@ -29,7 +32,8 @@ impl Rules {
         let tenancy = Tenancy::default();
         let native = text::parse_policy(original, &tenancy, Dialect::Native)?;
         let in_consul = text::parse_policy(original, &tenancy, Dialect::Consul);
-        // Consul lets other rules override a denial that is not lowercase.
+        // Write a denial such as `Deny` in lowercase, because Consul lets other rules override a
+        // denial in any other spelling.
         let strengthen =
             |setting: Setting| Setting { is_lower_case: !setting.is_weak(), ..setting };
         let statements: Vec<Statement> = native
@@ -52,8 +56,8 @@ impl Rules {
         Ok(Some(ConsulRules { text: lines.join("\n") + "\n", had_blocks: native.has_blocks }))
     }
 
-    /// Returns permissions in the default namespace that cover every case that the rules
-    /// distinguish: each label, and a name that has it only as a prefix.
+    /// Returns sample permissions in the default namespace for comparing two sets of rules. They
+    /// cover each rule's label, and a longer name that starts with the label.
     pub fn distinct_permissions(&self) -> Vec<Permission> {
         let unnamed = [
             Resource::Acl,

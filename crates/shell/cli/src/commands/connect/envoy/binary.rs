@@ -19,7 +19,8 @@ const HOT_RESTART_OPTIONS: [&str; 4] =
     ["--restart-epoch", "--hot-restart-version", "--drain-time-s", "--parent-shutdown-time-s"];
 
 const DRAIN_OPTION: &str = "--drain-time-s";
-/// Time for which a denied caller keeps its open connections. Envoy's default is 600.
+/// Default of Envoy's `--drain-time-s`, which is how long a caller that an intention now denies
+/// keeps its open connections. Envoy's own default is 600 seconds.
 const DEFAULT_DRAIN_SECONDS: &str = "30";
 
 pub(super) struct EnvoyBinary(PathBuf);
@@ -118,7 +119,8 @@ fn arguments(extra: &[String]) -> Vec<&str> {
     arguments
 }
 
-/// Returns the drain time that the user gave, or else the default if this command `runs_envoy`.
+/// Returns the `--drain-time-s` in Envoy's `extra` arguments. Without one, returns the default if
+/// this command `runs_envoy`, and otherwise `None`.
 pub(super) fn drain_seconds(extra: &[String], runs_envoy: bool) -> Option<u32> {
     let words = extra.iter().flat_map(|argument| argument.split(['=', ' ']));
     let given = words.skip_while(|word| *word != DRAIN_OPTION).nth(1);

@@ -153,7 +153,7 @@ pub(super) fn removal_script(existing: &str) -> Option<String> {
 
 fn replacement(existing: &str, rules: &[String]) -> String {
     let mut lines = vec!["*nat".to_owned()];
-    // A declaration creates a chain, or empties it.
+    // Declare every chain, which makes `iptables-restore` create it or remove its earlier rules.
     lines.extend(CHAINS.map(|chain| format!(":{chain} - [0:0]")));
     let is_our_jump = |rule: &&str| {
         (rule.starts_with("OUTPUT ") || rule.starts_with("PREROUTING "))

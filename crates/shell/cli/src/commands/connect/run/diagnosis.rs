@@ -54,7 +54,8 @@ pub(super) async fn diagnose(
     for upstream in ports.upstreams.iter().filter(|upstream| upstream.local_bind_port != 0) {
         if upstream.is_service() {
             for finding in trace(client, name, upstream, deadline).await {
-                // Each trace repeats the findings about the sidecar.
+                // Skip duplicates, because each upstream's trace repeats the findings about the
+                // sidecar.
                 if !reported.contains(&finding) {
                     reported.push(finding.clone());
                     outcome.finding(finding);
@@ -95,7 +96,8 @@ async fn trace(
                 vec![Finding::unknown("upstream.unknown", summary)]
             }
         };
-        // A service's token may not ask a peer about its side, so only this side is reported.
+        // Drop the finding that the peer's side is unreadable. It is expected, because a service's
+        // token may not send inquiries to a peer.
         let is_peers_side = |finding: &Finding| {
             !upstream.destination_peer.is_empty() && finding.code == "destination.unreadable"
         };

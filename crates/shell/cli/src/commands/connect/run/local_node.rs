@@ -24,7 +24,8 @@ impl LocalNode {
         Ok(Self { name: field("NodeName"), partition: field("Partition"), is_joined })
     }
 
-    /// Creates the token of a service. On a joined host, `cluster remove` deletes it.
+    /// Creates the ACL token of a service. On a host that `cluster init` or `join` set up, the
+    /// token is tied to the host, so that `cluster remove` deletes it.
     pub(super) async fn create_token(
         &self,
         operator: &Client,

@@ -207,8 +207,9 @@ impl Request<'_> {
                 )));
             }
         }
-        // The agent syncs a service with the token that registered it, which may have been replaced
-        // since. This command's own registration can be renewed without losing a setting.
+        // Register again even if nothing changed, because the agent syncs a service with the token
+        // that registered it, which may have been replaced since. Skip that if an operator has
+        // edited the registration, whose added settings would be lost.
         let renews = is_unedited(service) && is_unedited(sidecar) && !outcome.is_dry_run();
         if outcome.step(!is_same, format!("Register {name} ({ports})")) || renews {
             let body = ports.definition(name, sidecar["Port"].as_u64().unwrap_or(0));
@@ -225,7 +226,8 @@ async fn instances(client: &Client, name: &str) -> Result<Vec<Value>, ClientErro
     client.get(&format!("/v1/catalog/service/{name}")).fetch().await
 }
 
-/// Returns a node on which `name` runs without `-port`, if other instances accept calls.
+/// Returns a node on which this command registered `name` without `-port`, if other instances of
+/// the service have a port. That node's instance would fail its share of the calls.
 pub(super) async fn node_without_port(client: &Client, name: &str) -> Option<String> {
     let all = instances(client, name).await.ok()?;
     all.iter().find(|it| it["ServicePort"] != 0)?;
@@ -234,7 +236,7 @@ pub(super) async fn node_without_port(client: &Client, name: &str) -> Option<Str
     Some(all.iter().find(lacks_port)?["Node"].as_str()?.to_owned())
 }
 
-/// Returns `true` for an instance of this command to which no operator has added a setting.
+/// Returns `true` if this command registered `instance`, and no operator has added a setting.
 fn is_unedited(instance: &Value) -> bool {
     instance["Meta"] == json!({ORIGIN_KEY: ORIGIN})
         && instance["Weights"] == json!({"Passing": 1, "Warning": 1})

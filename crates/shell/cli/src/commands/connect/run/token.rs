@@ -15,7 +15,7 @@ use crate::subcommand::Invocation;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Access {
     AclsDisabled,
-    /// The token can create tokens, so no proxy may hold it.
+    /// The token can create other tokens, so it is too powerful to give to a proxy.
     Operator,
     Service,
     Insufficient,
@@ -55,7 +55,8 @@ impl Access {
 }
 
 pub(super) struct ServiceToken {
-    /// Flags that select the token. In a dry run, they select the token that would create it.
+    /// Flags that select the sidecar's token. If a dry run has not created that token, they select
+    /// the operator's.
     pub(super) flags: ClientFlags,
 }
 

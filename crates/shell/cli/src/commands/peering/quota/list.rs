@@ -78,7 +78,8 @@ impl PeeringQuotas {
             None => self.name.clone(),
         };
         let status = match quota {
-            // Only a running stream knows what the peer wants to export.
+            // The status is unknown without an active stream, because only the stream shows what
+            // the peer wants to export.
             _ if self.state != model::PeeringState::Active => format!("unknown: {}", self.state),
             None => "unknown: not reported".to_owned(),
             Some(QuotaStatus { rejected: Some(rejected), .. }) => format!("exceeded by {rejected}"),
