@@ -16,6 +16,8 @@ use crate::{
 
 /// Host of the URI in a CSR. An agent learns the trust domain only from its certificate.
 const PLACEHOLDER_TRUST_DOMAIN: &str = "11111111-2222-3333-4444-555555555555.consul";
+/// Host of the URI in the first CSR of a Consul agent.
+const CONSUL_PLACEHOLDER_TRUST_DOMAIN: &str = "unknown";
 /// Limit for the DNS names and IP addresses of one certificate together.
 const MAX_NAMES: usize = 100;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
@@ -72,6 +74,18 @@ impl AgentId {
         let uri = self.requested_uri();
         service_leaf::generate_csr(&uri, alternative_names(dns_names, addresses)?)
     }
+}
+
+/// Returns `true` if `requested` is a form in which the agent with the URI `approved` asks for its
+/// identity. A new agent does not know the trust domain, and Consul escapes fewer characters.
+pub(crate) fn is_request_for(requested: &str, approved: &str) -> bool {
+    let Some(id) = AgentId::parse(approved) else { return false };
+    let [found, own] = [requested, approved].map(|uri| uri.split('/').nth(2).unwrap_or_default());
+    let hosts = [own, PLACEHOLDER_TRUST_DOMAIN, CONSUL_PLACEHOLDER_TRUST_DOMAIN];
+    // A URL parser would end the node's name at a query or a fragment, and so see another node.
+    hosts.contains(&found)
+        && !requested.contains(['?', '#'])
+        && AgentId::parse(requested) == Some(id)
 }
 
 /// A client agent's CSR whose signature has been verified.

@@ -13,7 +13,7 @@ use x509_parser::{
 };
 
 use crate::{
-    agent_leaf::AgentId,
+    agent_leaf::is_request_for,
     cert_info::{self, CertificateError, CertificateInfo, describe_certificate},
     cross_sign::attach_chain,
     leaf::ServerLeaf,
@@ -69,15 +69,12 @@ impl ApprovedCsr {
     /// Returns the certificate's only URI, or `None` if it has anything that was not approved.
     fn certified_uri(&self, leaf: &X509Certificate<'_>) -> Option<String> {
         let VerifiedCsr { uri, dns_names, addresses, public_key_der } = &self.0;
-        // Also accept the URI in an agent's CSR, which differs because a client agent does not yet
-        // know the trust domain.
-        let requested = AgentId::parse(uri).map(|id| id.requested_uri());
         let mut uris = Vec::new();
         for name in alternative_names(leaf) {
             let is_approved = match name {
                 GeneralName::URI(found) => {
                     uris.push((*found).to_owned());
-                    *found == uri.as_str() || Some(*found) == requested.as_deref()
+                    *found == uri.as_str() || is_request_for(found, uri)
                 }
                 GeneralName::DNSName(name) => {
                     dns_names.iter().any(|it| it.eq_ignore_ascii_case(name))

@@ -5,7 +5,10 @@ use proptest::prelude::*;
 use rcgen::{CertificateParams, DistinguishedName, DnType, SanType, SubjectPublicKeyInfo};
 
 use super::*;
-use crate::{LeafCsr, NewRoot, cross_sign::cross_sign, leaf::load_issuer, new_root, vault_root};
+use crate::{
+    LeafCsr, NewRoot, agent_leaf::AgentId, cross_sign::cross_sign, leaf::load_issuer, new_root,
+    vault_root,
+};
 
 const NOW: u64 = 1_800_000_000;
 const GATEWAY: &str = "spiffe://c1.consul/gateway/mesh/dc/dc1";
@@ -56,6 +59,26 @@ fn only_approved_names_under_the_active_root_are_accepted() {
     let csr = id.generate_csr(&["localhost".to_owned()], &[[127, 0, 0, 1].into()]).unwrap();
     accept(&csr, &[&id.requested_uri(), "localhost", "127.0.0.1"], &root.root).unwrap();
     assert!(accept(&csr, &["spiffe://c2.consul/agent/client/dc/dc1/id/n"], &root.root).is_err());
+}
+
+#[test]
+fn first_request_of_a_consul_agent_is_accepted_for_its_own_node_only() {
+    let [root, signer] = [(); 2].map(|()| authority());
+    let issuer = signed_by(&signer, &root);
+    let is_accepted = |requested: &str, certified: &str| {
+        let csr = generate_ingress_csr(requested, &["localhost".to_owned()]).unwrap();
+        let request = LeafCsr::from_pem(&csr.csr_pem).unwrap();
+        let request = request.approve(&root.root, "dc1", NOW).unwrap();
+        request.accept(&certify(&signer, &request, &[certified]), &issuer, &root.root, NOW).is_ok()
+    };
+    let uri = |host: &str, node: &str| format!("spiffe://{host}/agent/client/dc/dc1/id/{node}");
+    for own in [uri("unknown", "n"), uri("unknown", "n@1"), uri("c1.consul", "n~1")] {
+        assert!(is_accepted(&own, &own), "{own}");
+    }
+    for other in [uri("c2.consul", "n"), uri("unknown", "n?x")] {
+        assert!(!is_accepted(&other, &other), "{other}");
+    }
+    assert!(!is_accepted(&uri("unknown", "n"), &uri("unknown", "m")));
 }
 
 #[test]
