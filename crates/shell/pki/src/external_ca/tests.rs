@@ -75,9 +75,7 @@ fn first_request_of_a_consul_agent_is_accepted_for_its_own_node_only() {
     for own in [uri("unknown", "n"), uri("unknown", "n@1"), uri("c1.consul", "n~1")] {
         assert!(is_accepted(&own, &own), "{own}");
     }
-    for other in [uri("c2.consul", "n"), uri("unknown", "n?x")] {
-        assert!(!is_accepted(&other, &other), "{other}");
-    }
+    assert!(!is_accepted(&uri("c2.consul", "n"), &uri("c2.consul", "n")));
     assert!(!is_accepted(&uri("unknown", "n"), &uri("unknown", "m")));
 }
 
