@@ -113,10 +113,7 @@ impl CaState {
 
     /// Parses the stored configuration.
     pub fn settings(&self) -> CaSettings {
-        let config = self.config.iter().map(|(name, value)| (name.to_string(), value.clone()));
-        // The configuration was validated before it was stored, but a newer release may have stored
-        // keys that this release rejects. Use the default settings in that case.
-        let common = CaSettings::read("", &Value::Object(config.collect())).unwrap_or_default();
+        let (common, _) = CaSettings::read_stored(&self.config);
         let vault = self.vault.as_ref().map(|vault| Box::new(vault.settings.clone()));
         CaSettings { vault, ..common }
     }

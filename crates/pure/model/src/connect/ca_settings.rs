@@ -4,9 +4,9 @@
 use std::{collections::BTreeMap, str::FromStr};
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 use syntax::{
-    decoder::{Fields, Problem, read_object},
+    decoder::{Fields, Problem, is_spelling_of, read_object},
     duration::GoDuration,
 };
 
@@ -109,6 +109,30 @@ pub enum CaSettingsError {
     Vault(&'static str),
 }
 
+impl CaSettingsError {
+    /// Returns the key of `config` that causes this error.
+    fn culprit(&self, config: &Map<String, Value>) -> Option<String> {
+        let suspects: &[&str] = match self {
+            Self::Field(Problem::Conflict { second, .. }) => return Some(second.clone()),
+            Self::Field(_) => {
+                let found = config.iter().find(|(name, value)| {
+                    let alone = json!({ (name.as_str()): value });
+                    matches!(CaSettings::read("", &alone), Err(Self::Field(_)))
+                });
+                return found.map(|(name, _)| name.clone());
+            }
+            Self::RootWithoutKey => &["RootCert"],
+            Self::LeafTtl(_) => &["LeafCertTTL"],
+            Self::IntermediateTtl(..) => &["IntermediateCertTTL", "LeafCertTTL"],
+            Self::RootTtl(..) => &["RootCertTTL", "IntermediateCertTTL"],
+            Self::KeyKind(..) => &["PrivateKeyBits", "PrivateKeyType"],
+            Self::Vault(_) => &[],
+        };
+        let find = |suspect: &&str| config.keys().find(|name| is_spelling_of(name, suspect));
+        suspects.iter().find_map(find).cloned()
+    }
+}
+
 impl CaKeyKind {
     fn parse(kind: &Str, bits: u32) -> Result<Self, CaSettingsError> {
         let unsupported = |reason| Err(CaSettingsError::KeyKind(kind.clone(), bits, reason));
@@ -166,6 +190,24 @@ impl CaSettings {
         Self::read_for_provider(path, config, false)
     }
 
+    /// Decodes a stored configuration, which Consul or a newer release may have written. Each key
+    /// that this release rejects is left out, and returned by name, so that the others still apply.
+    pub fn read_stored(config: &BTreeMap<Str, Value>) -> (Self, Vec<Str>) {
+        let mut accepted: Map<String, Value> =
+            config.iter().map(|(name, value)| (name.to_string(), value.clone())).collect();
+        let settings = loop {
+            let error = match Self::read("", &Value::Object(accepted.clone())) {
+                Ok(settings) => break settings,
+                Err(error) => error,
+            };
+            if error.culprit(&accepted).and_then(|name| accepted.remove(&name)).is_none() {
+                accepted.clear();
+                break Self::default();
+            }
+        };
+        (settings, config.keys().filter(|name| !accepted.contains_key(&***name)).cloned().collect())
+    }
+
     /// Splits a Vault configuration that Consul has stored into [`Self::config`] and
     /// [`Self::vault`]. Nothing is validated, because a restore must keep the CA in any case.
     pub fn split_vault_config(config: &Value) -> (BTreeMap<Str, Value>, VaultSettings) {
@@ -185,8 +227,8 @@ impl CaSettings {
             // or in Proconsul.
             fields.ignore(&["RotationPeriod", "SkipValidate", PROVIDER_STATE_KEY]);
             // These two settings are read only for type checking. `signing_limit` reads their
-            // values from `config` later.
-            let _: (f64, u32) =
+            // values from `config` later, and takes a negative one for no limit, as Consul does.
+            let _: (f64, i64) =
                 (fields.number(MAX_PER_SECOND_KEY), fields.number(MAX_CONCURRENT_KEY));
             let Self { leaf_cert_ttl, intermediate_cert_ttl, root_cert_ttl, key_kind, .. } =
                 Self::default();

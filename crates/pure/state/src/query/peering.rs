@@ -291,7 +291,8 @@ impl Reader<'_> {
 
 fn read_ca_configuration(reader: &Reader<'_>) -> Option<CaConfiguration> {
     let ca = reader.ca()?;
-    let mut config = ca.config.clone();
+    // A configuration from Consul's snapshot may hold a private key, and keys that have no effect.
+    let mut config = ca.settings().config;
     config.extend(ca.vault.iter().flat_map(|vault| vault.settings.redacted()));
     Some(CaConfiguration {
         uses_vault: ca.vault.is_some(),

@@ -87,7 +87,7 @@ fn create_root_if_needed(
     now: u64,
 ) -> Result<Option<NewRoot>, RpcError> {
     let active = active_root(ca)?;
-    let has_custom_key = ca.config.get("PrivateKey").is_some_and(|key| key == KEY_PLACEHOLDER);
+    let has_custom_key = ca.settings().private_key.is_some();
     let mut settings = settings.clone();
     match settings.private_key.take() {
         None => {

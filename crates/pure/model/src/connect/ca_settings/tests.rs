@@ -64,6 +64,7 @@ fn rate_limit_takes_precedence_over_concurrency() {
         (json!({ "CSRMaxPerSecond": "0.5", "CSRMaxConcurrent": 3 }), SigningLimit::PerSecond(0.5)),
         (json!({ "csr_max_per_second": 0, "CSRMaxConcurrent": 3 }), SigningLimit::Concurrent(3)),
         (json!({ "CSRMaxPerSecond": 0 }), SigningLimit::None),
+        (json!({ "CSRMaxPerSecond": -1, "CSRMaxConcurrent": -1 }), SigningLimit::None),
     ] {
         assert_eq!(read_settings(input).unwrap().signing_limit(), limit);
     }
@@ -127,5 +128,22 @@ fn private_key_is_never_exposed() {
     for non_string in [json!(1), json!([both]), json!({"a": both})] {
         let returned = read_settings(json!({"PrivateKey": non_string, "RootCert": non_string}));
         assert!(!format!("{returned:?}").contains("hunter2"), "{returned:?}");
+    }
+}
+
+#[test]
+fn stored_configuration_loses_only_the_rejected_keys() {
+    for (name, value) in [
+        ("DisableCrossSigning", json!(true)),
+        ("CSRMaxPerSecond", json!("many")),
+        ("IntermediateCertTTL", json!("1h")),
+        ("root_cert_ttl", json!("1h")),
+        ("PrivateKeyBits", json!(224)),
+        ("RootCert", json!("x")),
+    ] {
+        let stored = BTreeMap::from([("LeafCertTTL".into(), json!("24h")), (name.into(), value)]);
+        let (settings, dropped) = CaSettings::read_stored(&stored);
+        assert_eq!(settings, read_settings(json!({"LeafCertTTL": "24h"})).unwrap(), "{name}");
+        assert_eq!(dropped, [Str::from(name)]);
     }
 }

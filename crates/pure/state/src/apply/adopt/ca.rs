@@ -92,12 +92,15 @@ format!("the archive does not contain the CA private key (provider \"{provider}\
             settings = serde_json::json!(common);
             vault = Some(Box::new(VaultState { settings: own, ..VaultState::default() }));
         }
-        if settings.is_object() && CaSettings::read("", &settings).is_err() {
-            self.warn(
-                "changed: the CA configuration is not valid in this release, so the defaults apply; review it with consul connect ca get-config",
-            );
-        }
         let settings: BTreeMap<Str, serde_json::Value> = decode_row(settings).unwrap_or_default();
+        let (_, dropped) = CaSettings::read_stored(&settings);
+        if !dropped.is_empty() {
+            self.warn(&format!(
+                "changed: the CA configuration is not valid in this release, so these keys have no \
+                 effect: {}; review it with consul connect ca get-config",
+                dropped.join(", ")
+            ));
+        }
         let number = |field| config.get(field).and_then(Value::number).unwrap_or_default();
         let ca = CaState {
             cluster_id: config.text("ClusterID").to_owned(),
