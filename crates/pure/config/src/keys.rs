@@ -19,7 +19,12 @@ mod telemetry;
 mod tls;
 mod ui;
 
+use syntax::decoder::is_spelling_of;
+
 use crate::key::Key;
+
+/// The section that Consul decodes like a body of its HTTP API, not like its other settings.
+pub(crate) const CA_CONFIG: &str = "connect.ca_config";
 
 /// A section of the reference page.
 #[derive(Debug)]
@@ -75,7 +80,7 @@ pub(crate) enum LookupResult {
 }
 
 /// Looks up `name` in the section `parent` (empty for the top level), ignoring case as Consul's
-/// decoder does.
+/// decoder does. [`CA_CONFIG`] also takes the API's names, which have no underscores.
 pub(crate) fn lookup_child(parent: &str, name: &str) -> LookupResult {
     let mut wildcard = None;
     for key in all() {
@@ -84,7 +89,9 @@ pub(crate) fn lookup_child(parent: &str, name: &str) -> LookupResult {
             rest.split_once('.').map_or((rest, false), |(first, _)| (first, true));
         if first == "*" {
             wildcard = Some(key);
-        } else if first.eq_ignore_ascii_case(name) {
+        } else if first.eq_ignore_ascii_case(name)
+            || (parent == CA_CONFIG && is_spelling_of(name, first))
+        {
             let path_length = key.path.len() - rest.len() + first.len();
             return match (is_section, key.path.get(..path_length)) {
                 (true, Some(section)) => LookupResult::Section(section),

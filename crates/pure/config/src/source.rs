@@ -126,7 +126,9 @@ impl Reader {
                     // Unwrap HCL block lists only in top-level definitions such as services and
                     // checks. Config entries have their own decoder, which does the unwrapping.
                     let unwrap = key.kind == Kind::Blocks && key.is_top_level();
-                    match value::decode(key.kind, value, unwrap) {
+                    let converted = value::convert_weakly(key.kind, value)
+                        .filter(|_| section == keys::CA_CONFIG);
+                    match value::decode(key.kind, converted.as_ref().unwrap_or(value), unwrap) {
                         Ok(value) => {
                             let nested = positions.child(name);
                             self.problems.extend(definition_keys::find_unknown_keys(

@@ -40,6 +40,20 @@ pub(crate) fn decode(kind: Kind, value: &Value, unwrap: bool) -> Result<Value, T
     }
 }
 
+/// Converts a scalar that only Consul's weakly typed decoder accepts for `kind`.
+pub(crate) fn convert_weakly(kind: Kind, value: &Value) -> Option<Value> {
+    Some(match (kind, value) {
+        (Kind::Duration, Value::Number(nanos)) => format!("{nanos}ns").into(),
+        (Kind::String | Kind::Secret, Value::Number(number)) => number.to_string().into(),
+        (Kind::Bool, Value::Number(number)) => (number.as_f64()? != 0.0).into(),
+        (Kind::Int, Value::Number(number)) if number.is_f64() => (number.as_f64()? as i64).into(),
+        (Kind::Bool | Kind::Int | Kind::Float, Value::String(text)) if text.is_empty() => {
+            "0".into()
+        }
+        _ => return None,
+    })
+}
+
 /// Describes the first element of `value` that has the wrong type, or else `value` itself.
 fn find_mismatch(kind: Kind, value: &Value) -> TypeMismatch {
     let require_string = |element: String, item: &Value| {

@@ -3,6 +3,7 @@
 mod agent_ca;
 mod auto_config;
 mod bootstrap;
+mod ca;
 mod effect;
 mod errors;
 mod gossip;

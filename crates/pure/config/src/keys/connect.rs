@@ -115,7 +115,7 @@ pub(super) const KEYS: &[Key] = &[
     key("connect.ca_config.tls_server_name", String, "Name to verify in Vault's certificate."),
     key("connect.ca_config.tls_skip_verify", Bool, "Accepts any certificate from Vault."),
     key("connect.ca_config.*", Any, "Settings for other CA providers.")
-        .unimplemented("other CA settings; use those of `consul` or `vault`, in snake_case"),
+        .unimplemented("other CA settings; use those of `consul` or `vault`"),
     key(
         "connect.enable_mesh_gateway_wan_federation",
         Bool,

@@ -70,7 +70,7 @@ fn lookup_is_case_insensitive() {
 #[test]
 fn wildcard_section_accepts_any_name() {
     assert!(
-        matches!(lookup_child("connect.ca_config", "LeafCertTTL"), LookupResult::Leaf(key) if key.path == "connect.ca_config.*")
+        matches!(lookup_child("connect.ca_config", "ExistingARN"), LookupResult::Leaf(key) if key.path == "connect.ca_config.*")
     );
     assert!(
         matches!(lookup_child("connect.ca_config", "cluster_id"), LookupResult::Leaf(key) if key.path != "connect.ca_config.*")
