@@ -123,6 +123,13 @@ fn read_rules(settings: &Settings, tls: &TlsConfig) -> Result<IntroTokenRules, S
     if let Some(name) = unknown.find_map(|it| it.path.strip_prefix(RULES_PREFIX)) {
         return Err(format!("authorization.static.{name} is not a setting; check its spelling"));
     }
+    for key in ["jwks_ca_cert", "oidc_discovery_ca_cert"] {
+        let text = settings.text(&format!("{RULES_PREFIX}{key}")).unwrap_or_default();
+        require(
+            text.is_empty() || text.contains("-----BEGIN CERTIFICATE-----"),
+            &format!("authorization.static.{key} is not PEM; set the certificate, not its path"),
+        )?;
+    }
     let fields = JWT_FIELDS.into_iter().filter_map(|(key, field)| {
         Some((field.to_owned(), settings.get(&format!("{RULES_PREFIX}{key}"))?.value.clone()))
     });

@@ -25,6 +25,8 @@ fn rejects_unsafe_or_incomplete_settings() {
         (server(""), "exactly one of 'jwt_validation_pub_keys', 'jwks_url'"),
         (server(r#"jwks_url = "u" claim_assertion = ["a"]"#), "claim_assertion is not a setting"),
         (server(r#"jwks_url = "u" claim_assertions = ["a =="]"#), "\"a ==\" is invalid"),
+        (server(r#"jwks_url = "u" jwks_ca_cert = "/ca""#), "jwks_ca_cert is not PEM"),
+        (server(r#"oidc_discovery_url = "u" oidc_discovery_ca_cert = "/ca""#), "not its path"),
         (server(r#"jwks_url = "u" clock_skew_leeway = "x""#), "clock_skew_leeway"),
     ] {
         let error = build(&[], &hcl).unwrap_err().to_string();

@@ -35,6 +35,10 @@ fn different_value(path: &str, kind: Kind, current: Option<&Value>) -> Value {
         "http_config.block_endpoints" => json!(["/other"]),
         "xds.allowed_cidrs" => json!(["10.0.0.0/8"]),
         "syslog_facility" => json!("daemon"),
+        "auto_config.authorization.static.jwks_ca_cert"
+        | "auto_config.authorization.static.oidc_discovery_ca_cert" => {
+            json!("-----BEGIN CERTIFICATE-----")
+        }
         "auto_config.authorization.static.jwt_supported_algs" => json!(["ES256"]),
         "auto_config.authorization.static.claim_assertions" => json!(["value.a == b"]),
         path if path.ends_with("_leeway") => json!("-1s"),
