@@ -1,5 +1,5 @@
-//! One HTTP request, with a new connection for each attempt. Redirects are not followed, so
-//! credentials reach only the configured endpoint.
+//! One HTTP request, with a new connection for each attempt. Redirects are left to the caller,
+//! so that credentials reach only the configured endpoint.
 
 use std::{
     hash::{BuildHasher, RandomState},
@@ -9,10 +9,13 @@ use std::{
 
 use bytes::Bytes;
 use connector::{
-    client::{FetchError, FetchPolicy, fetch},
+    client::{FetchError, FetchPolicy, fetch, fetch_unix},
     proxy,
 };
-use http::{HeaderValue, Method, Uri, header::RETRY_AFTER};
+use http::{
+    HeaderValue, Method, Uri,
+    header::{HeaderName, LOCATION, RETRY_AFTER},
+};
 use http_body_util::Full;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::ClientConfig;
@@ -43,12 +46,25 @@ pub(crate) struct Request<'r> {
     pub(crate) server_name: Option<&'r str>,
     /// Source of `HTTPS_PROXY` and `NO_PROXY`; `None` for endpoints that are local to the host.
     pub(crate) proxy: Option<&'r Environment>,
+    /// A way to the server that takes precedence over `proxy`.
+    pub(crate) route: Option<Route<'r>>,
     pub(crate) timeout: Duration,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Route<'r> {
+    /// The path of a Unix socket.
+    Socket(&'r str),
+    /// The URL of a forward proxy for every host.
+    Proxy(&'r str),
+    /// The source of the proxy variables, of which `HTTP_PROXY` applies too.
+    Variables(&'r Environment),
 }
 
 pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) body: String,
+    pub(crate) location: Option<String>,
     retry_after: Option<Duration>,
 }
 
@@ -102,6 +118,7 @@ impl Request<'_> {
             tls: None,
             server_name: None,
             proxy: None,
+            route: None,
             timeout: DEFAULT_TIMEOUT,
         }
     }
@@ -135,27 +152,47 @@ impl Request<'_> {
     }
 
     async fn exchange(&self, uri: &Uri) -> Result<Response, String> {
-        let proxies = self.proxy.filter(|_| uri.scheme_str() == Some("https"));
-        let proxies = proxies.map(|it| proxy::matcher(|name| it.variable(name).map(str::to_owned)));
+        let selected_by = |environment: &Environment| {
+            let proxies = proxy::matcher(|name| environment.variable(name).map(str::to_owned));
+            proxy::for_target(uri, &proxies)
+        };
+        let forward_proxy = match self.route {
+            None => self.proxy.filter(|_| uri.scheme_str() == Some("https")).and_then(selected_by),
+            Some(Route::Socket(_)) => None,
+            Some(Route::Proxy(url)) => {
+                let proxies =
+                    proxy::matcher(|name| name.starts_with("HTTP").then(|| url.to_owned()));
+                Some(proxies.intercept(uri).ok_or("the URL of the proxy is invalid")?)
+            }
+            Some(Route::Variables(environment)) => selected_by(environment),
+        };
         let tls = || match &self.tls {
             Some(config) => Ok(Arc::clone(config)),
             None => pki::https_client_config("", system_roots).map_err(|error| error.to_string()),
         };
         let policy = FetchPolicy {
-            proxy: proxies.and_then(|proxies| proxy::for_target(uri, &proxies)),
+            proxy: forward_proxy,
             tls: &tls,
             server_name: self.server_name,
             max_body_bytes: MAX_RESPONSE_BYTES,
         };
-        let response = fetch(self.build(uri)?, policy).await.map_err(|error| match error {
+        let request = self.build(uri)?;
+        let sent = match self.route {
+            Some(Route::Socket(path)) => fetch_unix(request, path, MAX_RESPONSE_BYTES),
+            _ => fetch(request, policy),
+        };
+        let response = sent.await.map_err(|error| match error {
             FetchError::ProxyUnreachable { cause, .. } => cause.to_string(),
             FetchError::Body(cause) => format!("failed to read the response: {cause}"),
             FetchError::Other(text) => text,
         })?;
-        let seconds = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
+        let header =
+            |name: HeaderName| response.headers().get(name).and_then(|it| it.to_str().ok());
+        let seconds = header(RETRY_AFTER);
         Ok(Response {
             status: response.status().as_u16(),
             body: String::from_utf8_lossy(response.body()).into_owned(),
+            location: header(LOCATION).map(str::to_owned),
             retry_after: seconds.and_then(|text| text.parse().ok()).map(Duration::from_secs),
         })
     }

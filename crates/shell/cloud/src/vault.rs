@@ -6,6 +6,8 @@
 mod client;
 mod login;
 mod mount;
+mod transport;
 
 pub use client::{TokenLease, VaultClient};
 pub use mount::{CaSubject, PkiMount};
+pub use transport::variables_in_use;

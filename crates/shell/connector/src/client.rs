@@ -18,7 +18,7 @@ use hyper_util::{
     },
     rt::TokioExecutor,
 };
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::{
     TlsConnector,
     rustls::{ClientConfig, pki_types::ServerName},
@@ -111,6 +111,20 @@ pub fn fetch(
             HttpStream::new(socket)
         };
         round_trip(stream, request, policy.max_body_bytes).await
+    })
+}
+
+/// Acts like [`fetch`], without TLS or a proxy, over the Unix socket at `path`.
+pub fn fetch_unix(
+    mut request: Request<Full<Bytes>>,
+    path: &str,
+    max_body_bytes: usize,
+) -> BoxFuture<'_, Result<Response<Bytes>, FetchError>> {
+    Box::pin(async move {
+        let uri = request.uri().clone();
+        set_target(&mut request, &uri, None).map_err(other)?;
+        let socket = UnixStream::connect(path).await.map_err(other)?;
+        round_trip(HttpStream::new(socket), request, max_body_bytes).await
     })
 }
 

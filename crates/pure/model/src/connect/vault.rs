@@ -13,9 +13,10 @@ use crate::{Secret, Str, Timestamp};
 pub const KEY_PLACEHOLDER: &str = "(kept)";
 
 /// Login parameters that the API reveals. Every other one is treated as a credential.
-const PUBLIC_PARAMS: [&str; 14] = [
+const PUBLIC_PARAMS: [&str; 16] = [
     "filename",
     "header_value",
+    "name",
     "path",
     "profile",
     "region",
@@ -27,8 +28,12 @@ const PUBLIC_PARAMS: [&str; 14] = [
     "sts_endpoint",
     "token_path",
     "type",
+    "username",
     "web_identity_token_file",
 ];
+
+/// Auth methods whose login path ends with the parameter `username`.
+const USERNAME_LOGINS: [&str; 4] = ["ldap", "okta", "radius", "userpass"];
 
 /// The address of Vault, the credentials for it, and the two PKI mounts. Unset values are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,6 +86,9 @@ pub struct VaultStatus {
     pub intermediate_expires: Option<Timestamp>,
     /// Expiry of a configured token that cannot be renewed any further.
     pub token_expires: Option<Timestamp>,
+    /// Cause and fix of a problem with the root, which does not stop signing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub root_problem: Option<String>,
 }
 
 impl VaultSettings {
@@ -130,13 +138,30 @@ impl VaultSettings {
         (!value.is_empty()).then_some(value)
     }
 
+    /// Returns the path of the Unix socket, if that is Vault's address.
+    pub fn socket_path(&self) -> Option<&str> {
+        self.address.strip_prefix("unix://").filter(|path| !path.is_empty())
+    }
+
+    /// Returns the API path of the login.
+    pub fn login_path(&self) -> String {
+        let kind = &*self.login_type;
+        let mount = self.login_mount.trim_matches('/');
+        let path = format!("auth/{}/login", if mount.is_empty() { kind } else { mount });
+        match self.param("username").filter(|_| USERNAME_LOGINS.contains(&kind)) {
+            Some(username) => format!("{path}/{username}"),
+            None => path,
+        }
+    }
+
     /// # Errors
     /// Returns the first problem. The message quotes no value, because the operator may have put a
     /// credential in the wrong setting.
     pub fn validate(&self) -> Result<(), &'static str> {
         let host = ["https://", "http://"].into_iter().find_map(|it| self.address.strip_prefix(it));
         let is_plain = |c: char| c.is_ascii_graphic() && !"@?#".contains(c);
-        if !host.is_some_and(|host| !host.is_empty() && host.chars().all(is_plain)) {
+        let is_url = host.is_some_and(|host| !host.is_empty() && host.chars().all(is_plain));
+        if !is_url && self.socket_path().is_none() {
             return Err("Address must be a URL without credentials, such as https://vault:8200");
         }
         if self.root_mount().1.is_empty() || self.intermediate_mount().1.is_empty() {
@@ -154,13 +179,30 @@ impl VaultSettings {
         }
         let lacks = |names: &[&str]| names.iter().all(|name| self.param(name).is_none());
         match &*self.login_type {
-            "kubernetes" | "jwt" if lacks(&["role"]) => Err("set role in AuthMethod.Params"),
+            "kubernetes" if lacks(&["role"]) => Err("set role in AuthMethod.Params"),
+            "jwt" if lacks(&["role", "jwt"]) => Err("set role in AuthMethod.Params"),
             "jwt" if lacks(&["path", "jwt"]) => Err("set path or jwt in AuthMethod.Params"),
             "approle" if lacks(&["role_id_file_path", "role_id"]) => {
                 Err("set role_id_file_path or role_id in AuthMethod.Params")
             }
-            "" | "kubernetes" | "jwt" | "approle" | "aws" => Ok(()),
-            _ => Err("this AuthMethod.Type is not supported; use kubernetes, jwt, approle or aws"),
+            "azure" | "gcp" if lacks(&["jwt"]) => Err(
+                "a login with the identity of an Azure or GCP host is not supported; set jwt in \
+                     AuthMethod.Params, or use another AuthMethod.Type",
+            ),
+            kind if USERNAME_LOGINS.contains(&kind) => {
+                if lacks(&["username"]) {
+                    Err("set username in AuthMethod.Params")
+                } else {
+                    Ok(())
+                }
+            }
+            "" | "approle" | "aws" | "azure" | "cert" | "gcp" | "github" | "jwt" | "kubernetes" => {
+                Ok(())
+            }
+            _ => {
+                Err("this AuthMethod.Type is not supported; use approle, aws, cert, github, jwt, \
+                      kubernetes, ldap, okta, radius or userpass")
+            }
         }
     }
 
@@ -267,6 +309,9 @@ mod tests {
             (json!({"AuthMethod": {"Type": "kubernetes"}}), "set role"),
             (json!({"AuthMethod": {"Type": "approle"}}), "role_id"),
             (json!({"AuthMethod": {"Type": "gcp"}}), "not supported"),
+            (json!({"AuthMethod": {"Type": "oci"}}), "not supported"),
+            (json!({"AuthMethod": {"Type": "ldap"}}), "set username"),
+            (json!({"Address": "unix://"}), "must be a URL"),
         ] {
             assert!(read(&changes).validate().unwrap_err().contains(expected), "{changes}");
         }

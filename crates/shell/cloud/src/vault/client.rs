@@ -2,17 +2,20 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use http::Method;
+use connector::redirect;
+use http::{Method, Uri};
 use model::{Secret, connect::VaultSettings};
 use rustls::ClientConfig;
 use serde_json::Value;
 use tokio::sync::Mutex;
 
-use super::login;
+use super::{
+    login,
+    transport::{load_tls, non_empty, tcp_route},
+};
 use crate::{
     environment::Environment,
-    request::{Request, Response, encode},
-    tls::tls_config,
+    request::{Request, Response, Route, encode},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -116,12 +119,11 @@ impl VaultClient {
     }
 
     fn auth_call(&self, method: Method, path: &str) -> Call<'_> {
-        Call {
-            method,
-            namespace: &self.settings.namespace,
-            path: path.to_owned(),
-            body: Value::Null,
-        }
+        // As in Consul, the variable does not apply to the mounts.
+        let namespace = non_empty(&self.settings.namespace)
+            .or_else(|| self.environment.variable("VAULT_NAMESPACE"))
+            .unwrap_or_default();
+        Call { method, namespace, path: path.to_owned(), body: Value::Null }
     }
 
     /// Sends a request that must succeed. An empty response is `null`.
@@ -169,8 +171,7 @@ impl VaultClient {
 
     async fn log_in(&self) -> Result<Secret<String>, String> {
         let kind = &*self.settings.login_type;
-        let mount = self.settings.login_mount.trim_matches('/');
-        let path = format!("auth/{}/login", if mount.is_empty() { kind } else { mount });
+        let path = self.settings.login_path();
         let body = Box::pin(login::body(&self.settings, &self.environment)).await;
         let body = body.map_err(|cause| format!("cannot log in to Vault by {kind}: {cause}"))?;
         let call = Call { body, ..self.auth_call(Method::POST, &path) };
@@ -193,10 +194,32 @@ impl VaultClient {
         }))
     }
 
+    /// Sends a request, and follows the redirect of a standby node to the active one.
     async fn exchange(&self, call: &Call<'_>, token: &str) -> Result<Response, String> {
         let path = call.path.split('/').map(encode).collect::<Vec<_>>().join("/");
-        let url = format!("{}/v1/{path}", self.settings.address.trim_end_matches('/'));
-        let tls = self.tls().await?;
+        let socket = self.settings.socket_path();
+        let base = if socket.is_some() { "http://localhost" } else { &*self.settings.address };
+        let url = format!("{}/v1/{path}", base.trim_end_matches('/'));
+        let response = Box::pin(self.exchange_at(&url, socket, call, token)).await?;
+        let Some(active) = redirect_target(&url, &response) else { return Ok(response) };
+        if url.starts_with("https:") && !active.starts_with("https:") {
+            return Err(self.error("redirects to a node without TLS; correct api_addr in Vault"));
+        }
+        Box::pin(self.exchange_at(&active, None, call, token)).await
+    }
+
+    async fn exchange_at(
+        &self,
+        url: &str,
+        socket: Option<&str>,
+        call: &Call<'_>,
+        token: &str,
+    ) -> Result<Response, String> {
+        let tls = if url.starts_with("https:") { Some(self.tls().await?) } else { None };
+        let route = match socket {
+            Some(path) => Route::Socket(path),
+            None => tcp_route(&self.environment)?,
+        };
         let request = Request::new(call.method.clone(), url)
             .header("x-vault-request", Some("true"))
             .header("x-vault-token", non_empty(token))
@@ -204,9 +227,10 @@ impl VaultClient {
         let request = Request {
             body: if call.body.is_null() { String::new() } else { call.body.to_string() },
             tls,
-            server_name: non_empty(&self.settings.tls_server_name),
-            proxy: Some(&self.environment),
-            timeout: if path.ends_with("/generate/internal") { GENERATE_TIMEOUT } else { TIMEOUT },
+            server_name: non_empty(&self.settings.tls_server_name)
+                .or_else(|| self.environment.variable("VAULT_TLS_SERVER_NAME")),
+            route: Some(route),
+            timeout: if url.ends_with("/generate/internal") { GENERATE_TIMEOUT } else { TIMEOUT },
             ..request
         };
         let sent = Box::pin(request.send_once()).await;
@@ -225,27 +249,15 @@ impl VaultClient {
         }
     }
 
-    async fn tls(&self) -> Result<Option<Arc<ClientConfig>>, String> {
+    async fn tls(&self) -> Result<Arc<ClientConfig>, String> {
         let mut tls = self.tls.lock().await;
-        if tls.is_none() && self.settings.address.starts_with("https:") {
-            let failed = |cause| format!("TLS for Vault: {cause}; every server needs these files");
-            *tls = Some(self.load_tls().map_err(failed)?);
+        if let Some(config) = tls.as_ref() {
+            return Ok(Arc::clone(config));
         }
-        Ok(tls.clone())
-    }
-
-    fn load_tls(&self) -> Result<Arc<ClientConfig>, String> {
-        let VaultSettings { ca_file, ca_path, cert_file, key_file, .. } = &self.settings;
-        let read = |path: &str| non_empty(path).map(|it| self.environment.read(it)).transpose();
-        let mut ca = read(ca_file)?;
-        if ca.is_none() && !ca_path.is_empty() {
-            let entries = std::fs::read_dir(&**ca_path);
-            let entries = entries.map_err(|error| format!("cannot read {ca_path}: {error}"))?;
-            let files = entries.flatten().map(|entry| entry.path()).filter(|path| path.is_file());
-            let pems: Result<Vec<_>, _> = files.map(|it| self.environment.read(it)).collect();
-            ca = Some(pems?.join("\n"));
-        }
-        tls_config(ca, read(cert_file)?.zip(read(key_file)?), self.settings.tls_skip_verify)
+        let failed = |cause| format!("TLS for Vault: {cause}; every server needs these files");
+        let config = load_tls(&self.settings, &self.environment).map_err(failed)?;
+        *tls = Some(Arc::clone(&config));
+        Ok(config)
     }
 
     pub(super) fn explain(&self, call: &Call<'_>, response: &Response) -> String {
@@ -268,7 +280,7 @@ impl VaultClient {
             503 if response.body.contains("sealed") => "is sealed; unseal it",
             502..=504 => "is unavailable; check that it has an active node",
             429 => "limits the request rate; raise its quota, or lower CSRMaxPerSecond",
-            300..=399 => "redirects requests; set Address to its active node",
+            300..=399 => "redirects to no active node; set Address to its active node",
             _ => return None,
         }))
     }
@@ -278,8 +290,11 @@ impl VaultClient {
     }
 }
 
-fn non_empty(text: &str) -> Option<&str> {
-    (!text.is_empty()).then_some(text)
+/// Returns the URL to which Vault redirects a request for `url`.
+fn redirect_target(url: &str, response: &Response) -> Option<String> {
+    let is_redirect = matches!(response.status, 301 | 302 | 307);
+    let location = response.location.as_deref().filter(|_| is_redirect)?;
+    Some(redirect::resolve(&url.parse::<Uri>().ok()?, location)?.to_string())
 }
 
 /// Returns the first message of an error response in parentheses, as printable ASCII.

@@ -34,13 +34,14 @@ pub(super) async fn body(
             file("web_identity_token_file")?;
             vault_login::login_body(settings, environment).await
         }
-        kind => {
+        kind @ ("jwt" | "kubernetes") => {
             let jwt = match file(if kind == "jwt" { "path" } else { "token_path" })? {
                 Some(jwt) => jwt,
                 None => read_credential(environment, &environment.service_account.join("token"))?,
             };
             Ok(json!({"role": settings.param("role"), "jwt": jwt}))
         }
+        _ => Ok(json!(settings.login_params.expose())),
     }
 }
 

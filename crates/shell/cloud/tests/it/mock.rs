@@ -90,7 +90,8 @@ impl Mock {
     }
 }
 
-async fn respond(
+/// Sends a response. The body of a redirect is also its `Location`.
+pub(crate) async fn respond(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     (status, body): (u16, &str),
     requests: &mut Vec<String>,
@@ -101,7 +102,10 @@ async fn respond(
     let length = length.map_or(0, |length| length.parse().unwrap());
     (&mut stream).take(length).read_to_string(&mut request).await.unwrap();
     requests.push(request);
-    let response = format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    let is_redirect = status == 307 && !body.is_empty();
+    let location = if is_redirect { format!("location: {body}\r\n") } else { String::new() };
+    let size = body.len();
+    let response = format!("HTTP/1.1 {status} X\r\n{location}content-length: {size}\r\n\r\n{body}");
     stream.write_all(response.as_bytes()).await.unwrap();
     stream.flush().await.unwrap();
 }

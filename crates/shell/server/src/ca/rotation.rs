@@ -28,11 +28,13 @@ pub struct SetVaultCa(pub SetCa);
 impl SetVaultCa {
     /// Requires `operator:write`, and also `acl:write` if the Vault login changes. A login sends
     /// one of the leader's files to the given address, and that file could hold the management
-    /// token.
+    /// token. A Unix socket counts as a login, because it admits the leader by its user.
     pub(crate) fn required_permissions(&self, ca: Option<&CaState>) -> Required {
         let write = |resource| Permission::unnamed(resource, Write, &Tenancy::default());
         let login = |it: &VaultSettings| {
-            Some((it.address.clone(), it.tls_skip_verify, it.redacted().remove("AuthMethod")?))
+            let method = it.redacted().remove("AuthMethod");
+            let uses_identity = method.is_some() || it.socket_path().is_some();
+            uses_identity.then(|| (it.address.clone(), it.tls_skip_verify, method))
         };
         let stored = ca.and_then(|ca| login(&ca.vault.as_ref()?.settings));
         let requested = self.0.settings.vault.as_deref().and_then(login);
@@ -169,8 +171,12 @@ mod tests {
 
     #[test]
     fn new_vault_login_requires_acl_write() {
-        let may_set = |login_type: &str, rules: &str| {
-            let vault = VaultSettings { login_type: login_type.into(), ..VaultSettings::default() };
+        let may_set = |address: &str, login_type: &str, rules: &str| {
+            let vault = VaultSettings {
+                address: address.into(),
+                login_type: login_type.into(),
+                ..VaultSettings::default()
+            };
             let settings = CaSettings { vault: Some(Box::new(vault)), ..CaSettings::default() };
             let request = SetVaultCa(SetCa { settings, without_cross_signing: false, index: None });
             let authorizer = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
@@ -178,9 +184,10 @@ mod tests {
             required.is_met(&Caller::ANONYMOUS, &|permission| authorizer.allows(permission))
         };
         let [operator, acl] = ["operator = \"write\"", "acl = \"write\""];
-        assert!(may_set("", operator) && !may_set("", acl));
-        assert!(!may_set("jwt", operator) && !may_set("jwt", acl));
-        assert!(may_set("jwt", &format!("{operator}\n{acl}")));
+        assert!(may_set("https://v", "", operator) && !may_set("https://v", "", acl));
+        assert!(!may_set("https://v", "jwt", operator) && !may_set("https://v", "jwt", acl));
+        assert!(!may_set("unix:///v", "", operator));
+        assert!(may_set("https://v", "jwt", &format!("{operator}\n{acl}")));
     }
 
     #[test]

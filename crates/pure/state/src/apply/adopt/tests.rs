@@ -75,7 +75,7 @@ fn keeps_a_vault_ca_even_if_its_login_is_unsupported() {
         "IntermediateCerts": ["signer"], "Active": true, "PrivateKeyType": "ec",
         "PrivateKeyBits": 256,
     });
-    for (login, warnings) in [("jwt", 0), ("gcp", 1)] {
+    for (login, warnings) in [("jwt", 0), ("oci", 1)] {
         let config = serde_json::json!({"ClusterID": "c", "Provider": "vault", "Config": {
             "Address": "https://v", "RootPKIPath": "r", "IntermediatePKIPath": "i", "Unknown": 1,
             "LeafCertTTL": "2h",
