@@ -144,6 +144,19 @@ pub fn signing_intermediate(root: &CaRoot) -> Option<CertificateInfo> {
         .find(|it| it.signing_key_id == root.signing_key_id)
 }
 
+/// Returns the reason why TLS peers cannot verify the signatures of a CA certificate, if any.
+pub fn unusable_key(certificate: &str) -> Option<String> {
+    let info = describe_certificate(certificate).ok()?;
+    let bits = info.private_key_bits;
+    match (info.private_key_type, bits) {
+        ("ec", 256 | 384 | 521) | ("rsa", 2048..) | ("", _) => None,
+        (kind, _) => Some(format!(
+            "proxies cannot verify its {kind} key of {bits} bits, and need P-256, P-384, P-521 or \
+             RSA with at least 2048 bits"
+        )),
+    }
+}
+
 /// Records `intermediate` as the signer of leaf certificates. Its predecessor is dropped, because
 /// each leaf certificate is sent with its own issuer.
 pub fn set_signing_intermediate(

@@ -17,6 +17,7 @@ use rustls::RootCertStore;
 use crate::{
     cert_info::{self, CertificateError, describe_certificate},
     cross_sign::cross_sign,
+    external_ca::unusable_key,
     fingerprint,
     leaf::SignError,
     name::{trust_domain, trust_domain_uri},
@@ -114,6 +115,9 @@ pub fn new_root(cluster_id: &str, settings: &CaSettings, now: u64) -> Result<New
 /// of the CAs above it, if any.
 pub fn vault_root(cluster_id: &str, chain: &str, now: u64) -> Result<CaRoot, RootError> {
     let mut certificates = import_root(chain, None, &trust_domain(cluster_id), now)?;
+    if let Some(reason) = unusable_key(chain) {
+        return Err(RootError::Unusable(reason));
+    }
     for block in pem::parse_blocks(chain).skip(1) {
         cert_info::parse(&block.contents)?;
         let certificate = pem::encode(pem::CERTIFICATE, block.contents);

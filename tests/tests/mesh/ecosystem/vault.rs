@@ -148,3 +148,37 @@ fn token_is_renewed_until_it_expires_and_is_replaced_without_a_restart() {
     east.request("PUT", CONFIGURATION, &built_in);
     sign(&east).unwrap();
 }
+
+#[test]
+#[ignore = "release: ecosystem"]
+fn new_default_issuer_of_the_root_mount_is_reported_and_blocks_no_update() {
+    let scratch = Scratch::new("vault-issuer").unwrap();
+    let vault = Vault::start(&scratch);
+    vault.create_mounts();
+    let token = vault.create_token("1h", "0");
+    let east = ClusterSpec::new("east").with_hcl(&vault.hcl(&token)).start(&scratch);
+    let root = active_root(&east);
+    vault.create_issuer("root", "corporate", "4000h", "1h");
+    let wait_until_reported = |expected: bool| {
+        mesh::wait("the finding follows the mount", || {
+            let report = format!("{:?}", cli(&east, &["doctor"]));
+            if report.contains("default issuer") == expected { Ok(()) } else { Err(report) }
+        });
+    };
+    wait_until_reported(true);
+
+    let settings = json!({"Token": vault.create_token("1h", "0"), "LeafCertTTL": "24h"});
+    let mut provider = vault.provider(&settings);
+    east.request("PUT", CONFIGURATION, &provider);
+    assert_eq!(east.get(CONFIGURATION)["Config"]["LeafCertTTL"], "24h");
+    assert_eq!(active_root(&east)["ID"], root["ID"]);
+    sign(&east).unwrap();
+    let reply = east.agent().request("PUT", CONFIGURATION, &provider.to_string()).unwrap();
+    assert!(reply.body.contains("ForceWithoutCrossSigning"), "{reply:?}");
+
+    provider["ForceWithoutCrossSigning"] = json!(true);
+    east.request("PUT", CONFIGURATION, &provider);
+    assert_ne!(active_root(&east)["ID"], root["ID"]);
+    sign(&east).unwrap();
+    wait_until_reported(false);
+}

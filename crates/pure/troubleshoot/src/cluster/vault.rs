@@ -25,6 +25,9 @@ pub fn finding(vault: &VaultStatus, now: Timestamp) -> Option<Finding> {
                 Finding::unknown("ca.unchecked", summary).detail("Run this again shortly."),
             );
         }
+        None if vault.root_problem.is_some() => {
+            Finding::warning(AT_RISK, "the mesh CA signs, but its root in Vault has a problem")
+        }
         None => {
             let finding = Finding::warning(AT_RISK, "the mesh CA's Vault token cannot be renewed");
             return Some(finding.detail(expiry("It", token?)).detail(
@@ -38,6 +41,9 @@ pub fn finding(vault: &VaultStatus, now: Timestamp) -> Option<Finding> {
             Finding::broken(CANNOT_SIGN, "the mesh CA cannot sign certificates").detail(error)
         }
     };
+    finding
+        .details
+        .extend(vault.root_problem.clone().filter(|it| Some(it) != vault.error.as_ref()));
     let Some(intermediate) = vault.intermediate_expires else {
         return Some(
             finding.detail("The CA is not initialized, so no proxy or peering can start."),
@@ -116,5 +122,7 @@ mod tests {
         assert_eq!(code(VaultStatus { token_expires: Some(hour(100)), ..working() }), AT_RISK);
         assert_eq!(code(VaultStatus { error: Some("denied".into()), ..working() }), AT_RISK);
         assert_eq!(code(VaultStatus::default()), "ca.unchecked");
+        let replaced = VaultStatus { root_problem: Some("new issuer".into()), ..working() };
+        assert_eq!(finding(&replaced, hour(0)).unwrap().details[0], "new issuer");
     }
 }

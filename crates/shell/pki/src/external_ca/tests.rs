@@ -110,6 +110,13 @@ fn root_under_a_corporate_root_holds_each_certificate_once() {
     assert_eq!((root.root_cert, root.id), (chain, describe_certificate(&own).unwrap().id));
 }
 
+#[test]
+fn root_with_a_p224_key_is_rejected() {
+    let root = include_str!("../../tests/data/p224_root.pem");
+    let error = vault_root("c1", root, 2_000_000_000).unwrap_err().to_string();
+    assert!(error.contains("ec key of 224 bits"), "{error}");
+}
+
 proptest! {
     #[test]
     fn arbitrary_responses_are_rejected(body in "[A-Za-z0-9+/=\n]{0,200}") {

@@ -35,7 +35,7 @@ use uuid::Uuid;
 
 use super::{
     rotation::{SetCa, activate_root, active_root, cross_sign_error, has_same_settings},
-    vault_issuer::{LeafError, VaultIssuer, is_due, now_secs, seconds},
+    vault_issuer::{LeafError, VaultIssuer, is_due, now_secs, root_problem, seconds},
 };
 use crate::{RpcError, error::invalid_request, replica::Replica};
 
@@ -187,6 +187,11 @@ impl VaultProvider {
                 Some(error) => tracing::error!("the CA cannot sign certificates: {error}"),
             }
         }
+        if let Some(problem) = &status.root_problem
+            && status.root_problem != previous.root_problem
+        {
+            tracing::warn!("{problem}");
+        }
         *self.status.lock() = status;
         true
     }
@@ -228,6 +233,10 @@ impl VaultProvider {
                 ca.vault = Some(state);
             }
         }
+        status.root_problem = match issuer.check_default_issuer(root).await {
+            Ok(()) => root_problem(root, issuer.settings.root_cert_ttl),
+            Err(error) => Some(error),
+        };
         // No retry is needed if the check-and-set fails, because the competing change triggers
         // another check.
         if ca != *stored
@@ -361,7 +370,14 @@ impl VaultProvider {
         } else if !request.without_cross_signing {
             // Cross-sign before replacing the intermediate, so that a failure leaves the mount
             // unchanged.
-            self.cross_sign(ca, &mut root).await?;
+            if let Err(error) = self.cross_sign(ca, &mut root).await {
+                // If only the mount's default issuer has changed, keep the root, so that a token
+                // can still be replaced. The status reports that issuer.
+                if has_same_settings(ca, settings) || !has_same_root_mount(ca, settings) {
+                    return Err(error);
+                }
+                root = active.clone();
+            }
         }
         let previous = ca.settings();
         if !issuer.adopt_intermediate(&mut root).await.map_err(failed)?
@@ -391,6 +407,12 @@ impl VaultProvider {
         let issuer = self.issuer(ca.settings()).map_err(cross_sign_error)?;
         issuer.cross_sign(old, new).await.map_err(cross_sign_error)
     }
+}
+
+fn has_same_root_mount(ca: &CaState, settings: &CaSettings) -> bool {
+    ca.vault.as_ref().zip(settings.vault.as_ref()).is_some_and(|(stored, new)| {
+        stored.settings.address == new.address && stored.settings.root_mount() == new.root_mount()
+    })
 }
 
 /// Returns the servers' certificate from Vault, if one is stored.

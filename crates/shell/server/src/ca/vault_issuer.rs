@@ -17,6 +17,8 @@ use syntax::duration::GoDuration;
 
 /// Time by which a certificate ends before its issuer. Vault rejects a later end, by its own clock.
 const ISSUER_MARGIN_SECS: u64 = 300;
+/// Vault's default `max_lease_ttl` of 32 days, with a margin for backdating.
+const DEFAULT_MAX_LEASE_SECS: u64 = 33 * 86_400;
 
 /// A client, and the settings of the certificates that it requests.
 pub(super) struct VaultIssuer {
@@ -74,23 +76,28 @@ impl VaultIssuer {
         };
         let now = now_secs();
         Ok(external_ca::set_signing_intermediate(root, &found, now).is_ok()
+            && external_ca::unusable_key(&found).is_none()
             && external_ca::signing_intermediate(root)
                 .is_some_and(|it| !is_due(it.not_before, it.not_after, root.not_after, now)))
+    }
+
+    /// Fails unless Vault would sign the next intermediate with `root`.
+    pub(super) async fn check_default_issuer(&self, root: &CaRoot) -> Result<(), String> {
+        let found = PkiMount::root(&self.client).certificate().await?.unwrap_or_default();
+        if pki::describe_certificate(&found).is_ok_and(|found| found.id == root.id) {
+            return Ok(());
+        }
+        Err("the intermediate cannot be renewed, because the default issuer at RootPKIPath in \
+             Vault is no longer the cluster's root; restore it, or adopt the new one with consul \
+             connect ca set-config -force-without-cross-signing"
+            .to_owned())
     }
 
     pub(super) async fn replace_intermediate(&self, root: &mut CaRoot) -> Result<(), String> {
         let signer = PkiMount::root(&self.client);
         // Check Vault's root first, because an intermediate of another root would displace the one
         // that still works.
-        let found = signer.certificate().await?.unwrap_or_default();
-        if !pki::describe_certificate(&found).is_ok_and(|found| found.id == root.id) {
-            return Err(
-                "the intermediate cannot be renewed, because RootPKIPath in Vault no longer \
-                        holds the cluster's root; restore it, or rotate the root with consul \
-                        connect ca set-config"
-                    .to_owned(),
-            );
-        }
+        self.check_default_issuer(root).await?;
         let ttl = lifetime(self.settings.intermediate_cert_ttl, root.not_after, now_secs())?;
         let subject = self.subject(&root.external_trust_domain, ttl);
         let mount = PkiMount::intermediate(&self.client);
@@ -138,6 +145,22 @@ impl VaultIssuer {
     }
 }
 
+/// Returns the cause and the fix of a problem with a root that signs nevertheless.
+pub(super) fn root_problem(root: &CaRoot, wanted_ttl: GoDuration) -> Option<String> {
+    const ROTATE: &str = "set a new RootPKIPath with consul connect ca set-config";
+    if let Some(reason) = external_ca::unusable_key(&root.root_cert) {
+        return Some(format!("the root in Vault is unusable: {reason}; {ROTATE}"));
+    }
+    let lifetime = unix_secs(root.not_after).saturating_sub(unix_secs(root.not_before));
+    (lifetime <= DEFAULT_MAX_LEASE_SECS && seconds(wanted_ttl) > DEFAULT_MAX_LEASE_SECS).then(|| {
+        format!(
+            "the root in Vault expires on {}, although RootCertTTL is {wanted_ttl}; create a mount \
+             with a higher max_lease_ttl, and {ROTATE}",
+            root.not_after
+        )
+    })
+}
+
 pub(super) fn now_secs() -> u64 {
     rt::unix_millis() / 1_000
 }
@@ -180,6 +203,17 @@ mod tests {
         let due = |issuer_end, now| is_due(at(0), at(10_000), at(issuer_end), now);
         assert!(!due(90_000, 5_000) && due(90_000, 5_001));
         assert!(!due(10_300, 9_000) && due(10_300, 10_000));
+    }
+
+    #[test]
+    fn root_that_the_default_lease_has_shortened_is_reported() {
+        let days = |count: i64| GoDuration::from_secs(count * 86_400);
+        let is_reported = |granted, wanted| {
+            let settings = CaSettings { root_cert_ttl: days(granted), ..CaSettings::default() };
+            root_problem(&pki::new_root("c1", &settings, 1_000).unwrap().root, days(wanted))
+                .is_some()
+        };
+        assert!(is_reported(32, 3_650) && !is_reported(32, 32) && !is_reported(365, 3_650));
     }
 
     #[test]
