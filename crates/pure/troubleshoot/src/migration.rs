@@ -10,10 +10,12 @@ mod mesh_rules;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod vault;
 
 use serde::Serialize;
 
 pub use facts::{ConsulMember, ConsulServer, Facts, RuntimeSettings};
+pub use vault::VaultTrial;
 
 use crate::report::{Finding, Status};
 
@@ -42,6 +44,7 @@ impl Readiness {
         findings.extend(settings::findings(facts));
         findings.extend(data::findings(facts, pause));
         findings.extend(mesh_rules::findings(facts));
+        findings.extend(vault::findings(&facts.vault));
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.status.severity()));
         Self {
             status: Status::of(&findings),

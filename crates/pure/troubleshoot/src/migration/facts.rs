@@ -8,6 +8,7 @@ use model::{Timestamp, catalog::SERF_HEALTH};
 use serde::Deserialize;
 use state::{Restored, table_view::Tables};
 
+use super::vault::VaultTrial;
 use crate::report::Finding;
 
 /// Everything that the check has read. An error is the reason why a part could not be read.
@@ -32,6 +33,7 @@ pub struct Facts {
     pub state_bytes: u64,
     /// `false` if the restored CA has a key with which this release cannot sign.
     pub is_ca_usable: bool,
+    pub vault: VaultTrial,
 }
 
 /// A server of `/v1/operator/raft/configuration`.

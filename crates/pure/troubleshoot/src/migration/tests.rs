@@ -46,6 +46,7 @@ fn cluster(records: &[Record]) -> Facts {
         restored: Archive::from_parts(meta.as_bytes(), state).unwrap().to_store().unwrap(),
         state_bytes: 100_000_000,
         is_ca_usable: true,
+        vault: VaultTrial::NotNeeded,
     };
     configure(&mut facts, "");
     facts

@@ -8,6 +8,7 @@ mod rollback_step;
 mod run;
 mod single;
 mod status;
+mod vault;
 mod view;
 
 pub(crate) use check::Check;

@@ -164,7 +164,7 @@ async fn proxy_variables_apply_to_a_vault_without_tls() {
         assert_eq!(signed.unwrap().0, "leaf");
         assert!(requests[0].starts_with("POST http://vault.invalid:8200/v1/"), "{requests:?}");
     }
-    set_variables(&mut mock, &[("VAULT_PROXY_ADDR", &proxy.replace("http", "socks5"))]);
+    set_variables(&mut mock, &[("VAULT_PROXY_ADDR", proxy.replace("http", "socks5").as_str())]);
     let error = sign(&mock, &client(&mock, config), &[]).await.0.unwrap_err();
     assert!(error.contains("VAULT_PROXY_ADDR is not supported"), "{error}");
 }

@@ -21,6 +21,15 @@ fn restored_snapshot_keeps_its_provider_roots_and_peering() {
     let west = ClusterSpec::new("west").start(&scratch);
     mesh::peer(&old, &west);
     let root = active_root(&old);
+    let file = scratch.write("check/server.hcl", "peering { enabled = true }").unwrap();
+    let directory = file.parent().unwrap().to_str().unwrap();
+    let check = || format!("{:?}", cli(&old, &["migrate", "check", "-config-dir", directory]));
+    let report = check();
+    assert!(report.contains("Blockers:") && !report.contains("Vault"), "{report}");
+    vault.seal();
+    let report = check();
+    assert!(report.contains("is sealed; unseal it"), "{report}");
+    vault.unseal();
     let archive = scratch.path("east.snap");
     let archive = archive.to_str().unwrap();
     cli(&old, &["snapshot", "save", archive]).unwrap();

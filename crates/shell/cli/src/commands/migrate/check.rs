@@ -1,5 +1,5 @@
-//! `consul migrate check`. It sends only `GET` requests. The snapshot is imported into a bare store
-//! in memory, so its peering secrets are never used or written.
+//! `consul migrate check`. It sends only `GET` requests to Consul. The snapshot is imported into a
+//! bare store in memory, so its peering secrets are never used or written.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +11,7 @@ use state::{Archive, MAX_ARCHIVE_BYTES};
 use troubleshoot::migration::{ConsulServer, Facts, Readiness, RuntimeSettings};
 use troubleshoot::report::{EXIT_COULD_NOT_RUN, Status};
 
+use super::vault::try_vault;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Client, ClientError};
 use crate::config_files::{self, ConfigFile};
@@ -143,6 +144,8 @@ pub(super) async fn inspect(
         ca.vault.is_some()
             || ca.active_root().is_some_and(|root| pki::is_key_of(&ca.private_key, root))
     });
+    let ca = restored.store.ca_state();
+    let vault = Box::pin(try_vault(ca.as_deref(), call.environment, !files.is_empty())).await;
     let files = (!files.is_empty()).then(|| build_config(&files));
     let mut data_dirs = files.iter().flatten().filter_map(|(config, _)| config.data_dir.as_deref());
     let is_raft_mounted = data_dirs.any(raft::recovery::is_mounted);
@@ -158,6 +161,7 @@ pub(super) async fn inspect(
         restored,
         state_bytes: archive.meta().size,
         is_ca_usable,
+        vault,
     }))
 }
 
