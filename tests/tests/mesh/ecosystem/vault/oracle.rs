@@ -21,9 +21,13 @@ fn restored_snapshot_keeps_its_provider_roots_and_peering() {
     let west = ClusterSpec::new("west").start(&scratch);
     mesh::peer(&old, &west);
     let root = active_root(&old);
-    let file = scratch.write("check/server.hcl", "peering { enabled = true }").unwrap();
-    let directory = file.parent().unwrap().to_str().unwrap();
-    let check = || format!("{:?}", cli(&old, &["migrate", "check", "-config-dir", directory]));
+    let file = scratch.write("checked.hcl", "peering { enabled = true }").unwrap();
+    let check = || {
+        let address = format!("127.0.0.1:{}", old.agent().spec.http_port);
+        let file = file.to_str().unwrap();
+        let args = ["migrate", "check", "-http-addr", &address, "-config-dir", file];
+        format!("{:?}", cli(&west, &args))
+    };
     let report = check();
     assert!(report.contains("Blockers:") && !report.contains("Vault"), "{report}");
     vault.seal();
