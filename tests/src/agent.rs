@@ -298,6 +298,8 @@ pub fn consul_command(binary: &Path) -> Command {
     {
         command.env_remove(name);
     }
+    // Otherwise Consul asks HashiCorp's server for updates, and tests must stay on loopback.
+    command.env("CHECKPOINT_DISABLE", "1");
     command
 }
 
