@@ -140,8 +140,8 @@ fn encode_service(writer: &mut Writer<'_>, original: &NodeService, peer: &str) -
     }
     // Report these fields only for local instances. Consul would not have received them from a peer
     // either, so an imported instance loses nothing.
-    if !std::mem::take(&mut service.ports).is_empty() && peer.is_empty() {
-        writer.omit_unless(&[], "Ports", &name);
+    if !service.ports.is_empty() && peer.is_empty() {
+        writer.omit_unless(&[(22, 0)], "Ports", &name);
     }
     if service.locality.is_some() && peer.is_empty() {
         writer.omit_unless(&[(16, 0)], "Locality", &name);

@@ -331,3 +331,20 @@ fn values_that_would_stop_consul_are_left_out() {
     assert_eq!((&record["ID"], &record["Service"]["Meta"]), (&Json::Null, &json!({"kept": "1"})));
     assert!(entries(&export, "file-system-certificate").is_empty());
 }
+
+#[test]
+fn named_ports_survive_a_restore_and_an_export() {
+    let ports = json!([{"Name": "http", "Port": 8080, "Default": true}]);
+    let node = crate::go! { "Node": "n" };
+    let service = json!({"ID": "shop", "Service": "shop", "Port": 0, "Ports": ports});
+    let parts = [crate::go! { "LastIndex": 1 }, node.clone(), node.with("Service", service)];
+    let state = parts.map(|part| part.to_bytes()).join(&kinds::REGISTER);
+    let mut packed = Vec::new();
+    state::write_consul_archive(String::new(), 1, &state, &mut packed).unwrap();
+    let cluster = Cluster::restore(&packed);
+    let export = cluster.export("1.22", false).unwrap();
+    let record = records(&export, kinds::REGISTER).pop().unwrap().json().unwrap();
+    assert_eq!((&record["Service"]["Port"], &record["Service"]["Ports"]), (&json!(8080), &ports));
+    let omitted = cluster.export("1.21", true).unwrap().omitted;
+    assert_eq!(omitted, [r#"Ports of the service "shop""#]);
+}

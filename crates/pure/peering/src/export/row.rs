@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use model::Str;
 use model::catalog::validate_meta;
 use wire::common::{EnterpriseMeta, Locality};
-use wire::service::{NamedPort, Node, NodeService, ServiceAddress, Weights};
+use wire::service::{LegacyPort, Node, NodeService, ServiceAddress, ServicePort, Weights};
 
 use crate::identity::wire_tenancy_name;
 
@@ -37,6 +37,7 @@ pub(super) fn service(service: &model::NodeService) -> NodeService {
         tags: service.tags.iter().map(ToString::to_string).collect(),
         meta: exportable_meta(&service.meta),
         ports: service.ports.iter().map(to_wire_port).collect(),
+        legacy_ports: service.ports.iter().map(to_legacy_port).collect(),
         enable_tag_override: service.enable_tag_override,
         locality: service.locality.as_ref().map(locality),
         enterprise_meta: Some(EnterpriseMeta {
@@ -72,8 +73,13 @@ pub(super) fn endpoint_fields(service: &model::NodeService) -> NodeService {
     }
 }
 
-fn to_wire_port(entry: &model::catalog::ServicePort) -> NamedPort {
-    NamedPort { name: entry.name.to_string(), port: entry.port.into(), default: entry.default }
+fn to_wire_port(entry: &model::catalog::ServicePort) -> ServicePort {
+    ServicePort { name: entry.name.to_string(), port: entry.port.into(), default: entry.default }
+}
+
+fn to_legacy_port(entry: &model::catalog::ServicePort) -> LegacyPort {
+    let ServicePort { name, port, default } = to_wire_port(entry);
+    LegacyPort { name, port, default }
 }
 
 fn locality(locality: &model::catalog::Locality) -> Locality {

@@ -320,7 +320,7 @@ fn encoding_is_independent_of_row_order() {
 }
 
 #[test]
-fn peer_ignoring_named_ports_gets_default_port() {
+fn named_ports_are_exported_in_the_form_of_each_release() {
     let body = serde_json::json!({"Name": "web", "Ports": [
         {"Name": "metrics", "Port": 9102}, {"Name": "http", "Port": 8080, "Default": true}]});
     let service = model::agent::ServiceDefinition::decode(&body).unwrap().instance();
@@ -328,6 +328,13 @@ fn peer_ignoring_named_ports_gets_default_port() {
         service_payload(&[instance_row("n", service, &[])]).nodes.remove(0).service.unwrap();
     assert_eq!(exported.port, 8080);
     let bytes = exported.encode_to_vec();
-    let numbers = wire::fields::fields(&bytes).map(|field| field.unwrap().0);
-    assert_eq!(numbers.filter(|number| *number > 19).collect::<Vec<_>>(), [20_000, 20_000]);
+    let fields = wire::fields::fields(&bytes).map(Result::unwrap);
+    let ports: Vec<_> = fields.filter(|(number, _)| *number > 19).collect();
+    let expected: [(u32, &[u8]); 4] = [
+        (20, b"\x08\x8e\x47\x12\x07metrics"),
+        (20, b"\x08\x90\x3f\x12\x04http\x18\x01"),
+        (20_000, b"\x0a\x07metrics\x10\x8e\x47"),
+        (20_000, b"\x0a\x04http\x10\x90\x3f\x18\x01"),
+    ];
+    assert_eq!(ports, expected);
 }

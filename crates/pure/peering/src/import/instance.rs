@@ -59,12 +59,18 @@ impl InstanceReader<'_> {
         let node = self.convert_node(self.require(node, "Node")?)?;
         let service = self.convert_service(self.require(service, "Service")?)?;
         let mut budget = self.charge_budget(budget, INSTANCE_BYTES)?;
-        let mut checks = BTreeMap::new();
+        let mut checks: BTreeMap<String, Arc<HealthCheck>> = BTreeMap::new();
         for field in fields(instance) {
             let (CHECKS_FIELD, bytes) = field? else { continue };
             budget = self.charge_budget(budget, CHECK_BYTES)?;
             let check = self.convert_check(pb::HealthCheck::decode(bytes)?, &node, &service)?;
-            checks.entry(check.check_id.clone()).or_insert_with(|| Arc::new(check));
+            // The store holds one check for each lowercase ID, so a repeated ID keeps its worst
+            // status.
+            let key = check.check_id.to_lowercase();
+            let status = check.status.or_critical();
+            if checks.get(&key).is_none_or(|first| first.status.or_critical() < status) {
+                checks.insert(key, Arc::new(check));
+            }
         }
         let checks = checks.into_values().collect();
         let row = CheckServiceNode { node: Arc::new(node), service: Arc::new(service), checks };
@@ -116,12 +122,22 @@ impl InstanceReader<'_> {
         row.tags = service.tags.into_iter().map(Str::from).collect();
         row.address = service.address.into();
         row.port = self.convert_port(service.port, "Service.Port")?;
-        for pb::NamedPort { name, port, default } in service.ports {
+        let mut ports = service.ports;
+        if ports.is_empty() {
+            let legacy = service.legacy_ports.into_iter();
+            ports.extend(legacy.map(|pb::LegacyPort { name, port, default }| pb::ServicePort {
+                name,
+                port,
+                default,
+            }));
+        }
+        for pb::ServicePort { name, port, default } in ports {
             let port = self.convert_port(port, "Service.Ports.Port")?;
             row.ports.push(ServicePort { name: name.into(), port, default });
         }
         validate_ports(row.port, &row.ports)
             .map_err(|cause| ImportError::InvalidPorts { entry: self.entry, cause })?;
+        row.fill_default_port();
         row.socket_path = service.socket_path.into();
         row.meta = into_str_map(service.meta).into();
         row.weights = weights(service.weights);
@@ -152,7 +168,14 @@ impl InstanceReader<'_> {
         let id = self.require_name(check.check_id, "Checks.CheckID")?;
         self.validate_check_owner(&check.node, &node.node, "Node")?;
         self.validate_check_owner(&check.service_id, &service.id, "ServiceID")?;
-        let mut row = HealthCheck::new(node.node.clone(), distinct_check_id(id, &service.id));
+        let mut id = distinct_check_id(id, &service.id);
+        // The store keys checks by node and ID. Without the prefix, another instance on the node
+        // could take over a failing check, and this one would look healthy.
+        let prefix = format!("{}:", service.id.to_lowercase());
+        if !check.service_id.is_empty() && !id.to_lowercase().starts_with(&prefix) {
+            id = format!("{prefix}{id}").into();
+        }
+        let mut row = HealthCheck::new(node.node.clone(), id);
         row.name = check.name.into();
         if !check.status.is_empty() {
             row.status = check.status.into();

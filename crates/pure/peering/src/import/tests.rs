@@ -375,8 +375,60 @@ proptest! {
 #[test]
 fn invalid_named_ports_are_rejected() {
     let mut sent = entry("n", "w");
-    let port = wire::service::NamedPort { name: "http".into(), port: 80, default: false };
+    let port = wire::service::ServicePort { name: "http".into(), port: 80, default: false };
     sent.service.as_mut().unwrap().ports.push(port);
     let error = import_entries(vec![sent]).unwrap_err().to_string();
     assert_eq!(error, "Nodes[0].Service: one of the Ports must be marked as Default");
+}
+
+#[test]
+fn named_ports_are_imported_from_consul_and_from_earlier_releases() {
+    use wire::service::{LegacyPort, ServicePort};
+
+    let current = vec![ServicePort { name: "http".into(), port: 8080, default: true }];
+    let legacy = vec![LegacyPort { name: "http".into(), port: 8080, default: true }];
+    for (port, ports, legacy_ports) in [
+        (0, current.clone(), Vec::new()),
+        (8080, Vec::new(), legacy.clone()),
+        (8080, current, legacy),
+    ] {
+        let mut sent = entry("n", "w");
+        sent.service = sent.service.map(|it| WireService { port, ports, legacy_ports, ..it });
+        let imported = import_entries(vec![sent]).unwrap();
+        let service = &imported.instances[0].service;
+        let named: Vec<_> = service.ports.iter().map(|it| (&*it.name, it.port)).collect();
+        assert_eq!((service.port, named), (8080, vec![("http", 8080)]));
+    }
+}
+
+#[test]
+fn repeated_check_id_keeps_the_worst_status() {
+    for checks in [
+        [("w:c", "passing"), ("w:c", "critical")],
+        [("w:c", "critical"), ("w:c", "passing")],
+        [("w:C", "critical"), ("w:c", "warning")],
+    ] {
+        let mut sent = entry("n", "w");
+        let check = sent.checks.remove(0);
+        sent.checks.extend(checks.map(|(id, status)| HealthCheck {
+            check_id: id.into(),
+            status: status.into(),
+            ..check.clone()
+        }));
+        let imported = import_entries(vec![sent]).unwrap();
+        let stored = imported.instances[0].checks.iter();
+        let statuses: Vec<_> = stored.map(|check| check.status.as_str()).collect();
+        assert_eq!(statuses, ["critical"], "{checks:?}");
+    }
+}
+
+#[test]
+fn instances_on_one_node_never_share_a_check_id() {
+    let mut sent = vec![entry("n", "a"), entry("n", "b"), entry("n", "C")];
+    for instance in &mut sent[..2] {
+        instance.checks[0].check_id = "http".into();
+    }
+    let imported = import_entries(sent).unwrap();
+    let ids: Vec<_> = imported.instances.iter().map(|row| &*row.checks[0].check_id).collect();
+    assert_eq!(ids, ["a:http", "b:http", "C:overall-check"]);
 }

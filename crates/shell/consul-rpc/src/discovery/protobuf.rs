@@ -36,7 +36,7 @@ fn node(row: &Node) -> pb::Node {
     }
 }
 
-fn service(row: &NodeService) -> pb::NodeService {
+pub(super) fn service(row: &NodeService) -> pb::NodeService {
     let tagged_addresses = row.tagged_addresses.iter().map(|(tag, tagged)| {
         (tag.to_string(), message! { ServiceAddress, tagged, [address], port: tagged.port.into() })
     });
@@ -46,6 +46,9 @@ fn service(row: &NodeService) -> pb::NodeService {
             spiffe_id: strings(&meta.spiffe_id),
         }
     });
+    let ports = row.ports.iter().map(|entry| {
+        message! { ServicePort, entry, [name], port: entry.port.into(), default: entry.default }
+    });
     let connect =
         pb::ServiceConnect { native: row.connect.native, sidecar_service: None, peer_meta };
     let weights =
@@ -54,8 +57,8 @@ fn service(row: &NodeService) -> pb::NodeService {
         tags: strings(&row.tags),
         meta: string_map(&row.meta),
         port: row.port.into(),
-        // Leave `ports` empty, because only Proconsul's peers know this field's number.
-        ports: Vec::new(),
+        ports: ports.collect(),
+        legacy_ports: Vec::new(),
         weights: Some(weights),
         enable_tag_override: row.enable_tag_override,
         tagged_addresses: tagged_addresses.collect(),

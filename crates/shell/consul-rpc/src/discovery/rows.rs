@@ -62,6 +62,10 @@ fn encode_service(service: &NodeService) -> GoValue {
     if service.tags.is_empty() {
         encoded = encoded.without("Tags");
     }
+    // Consul does not allow `Port` beside `Ports`, so its agent would never find the row in sync.
+    if !service.ports.is_empty() {
+        encoded = encoded.without("Port");
+    }
     if service.tagged_addresses.is_empty() {
         encoded.with("TaggedAddresses", GoValue::Map(Vec::new()))
     } else {

@@ -62,6 +62,19 @@ async fn anti_entropy_reads_rows_as_they_were_sent() {
 }
 
 #[test]
+fn named_ports_are_streamed_and_read_back_without_the_default_port() {
+    let ports = json!([{"Name": "http", "Port": 8080, "Default": true}]);
+    let sent = GoValue::from(json!({"ID": "a", "Service": "a", "Port": 0, "Ports": ports}));
+    let mut service = rows::service(&parse(&sent.to_bytes())).unwrap();
+    service.fill_default_port();
+    let returned = parse(&rows::service_as_sent(&service).to_bytes()).json().unwrap();
+    assert_eq!((&returned["Port"], &returned["Ports"]), (&Json::Null, &ports));
+    let streamed = super::protobuf::service(&service);
+    let http = wire::service::ServicePort { name: "http".into(), port: 8080, default: true };
+    assert_eq!((streamed.port, streamed.ports), (8080, vec![http]));
+}
+
+#[test]
 fn usual_rows_need_no_hints() {
     let sent = json!({"ID": "a", "Service": "a", "Tags": null, "TaggedAddresses": {}, "Meta": null,
         "Proxy": {"MutualTLSMode": "", "Upstreams": null, "TransparentProxy": {"DialedDirectly": false}}});
