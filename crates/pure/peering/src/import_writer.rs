@@ -111,6 +111,8 @@ pub struct ImportWriter {
     replans: usize,
     /// Number of requests at the front of the queue that must not share an entry.
     unbatched: usize,
+    /// `true` if the store has no capacity to stage the request at the front of the queue.
+    is_staging_full: bool,
     /// Sequence number of the last patch or staged part that was written.
     sequence: u64,
     pruning: Pruning,
@@ -136,6 +138,7 @@ impl ImportWriter {
             failures: 0,
             replans: 0,
             unbatched: 0,
+            is_staging_full: false,
             sequence: 0,
             pruning: Pruning::default(),
             quota: QuotaWatch::default(),
@@ -232,12 +235,15 @@ impl ImportWriter {
                     self.yield_to_small_updates();
                 }
             }
+            // Other peerings can hold the capacity for minutes. Publish the update in parts, so
+            // that its health changes and removals do not wait for them.
+            Err(WriteError::Rejected(ApplyError::ImportStagingFull { .. })) => {
+                self.is_staging_full = true;
+                self.replan();
+            }
             // The peer sends each resource only once, so retry transient failures before ending the
             // stream.
-            Err(
-                error @ (WriteError::Transient(_)
-                | WriteError::Rejected(ApplyError::ImportStagingFull { .. })),
-            ) => {
+            Err(error @ WriteError::Transient(_)) => {
                 if failures + 1 < RETRY_DELAYS_MS.len() {
                     self.failures = failures + 1;
                 } else {
@@ -396,7 +402,7 @@ impl ImportWriter {
             Some(planner.plan_update(request.upserts()?, removed))
         });
         self.batch = Some(if has_patches {
-            patches::plan(planned, &self.options)
+            patches::plan(planned, &self.options, self.is_staging_full)
         } else if first_delta == Some(0)
             && let Some(delta) = planned.next()
         {
@@ -438,6 +444,7 @@ impl ImportWriter {
     fn complete_batch(&mut self, result: &Result<(), String>, store: &Store) {
         let Some(batch) = self.batch.take() else { return };
         self.replans = 0;
+        self.is_staging_full = false;
         self.unbatched = self.unbatched.saturating_sub(1);
         for withheld in batch.withheld {
             let Some(QueuedRequest { ticket, request, .. }) = self.requests.pop_front() else {

@@ -107,6 +107,31 @@ fn staged_update_survives_the_loss_of_every_reply() {
 }
 
 #[test]
+fn deploy_is_published_in_parts_while_staging_is_full() {
+    let mut fixture = Fixture::new();
+    fixture.limit_instances(40);
+    fixture.import(db(0..40, 0));
+    fixture.writer.options.max_entry_bytes = 8 * 1024;
+    fixture.enqueue(ImportRequest::Service(db(40..80, 40)));
+    assert!(matches!(fixture.next_command(), Command::StageImported { .. }));
+    fixture.on_write_result(Err(ApplyError::ImportStagingFull { limit: 1 }.into()));
+    let last = loop {
+        let step = fixture.next_step();
+        let Some(ImportStep::Write(attempt)) = step else { break step };
+        assert!(attempt.wait.is_zero());
+        assert!(matches!(attempt.command, Command::PatchImported { staged_parts: 0, .. }));
+        fixture.commit(attempt.command);
+        assert!(fixture.stored("db").len() >= 30);
+    };
+    assert!(matches!(last, Some(ImportStep::Notify(Event::Imported { result: Ok(()), .. }))));
+    let stored = fixture.stored("db");
+    assert_eq!((stored.len(), stored[0].node.node.as_str()), (40, "node-00040"));
+
+    fixture.enqueue(ImportRequest::Service(db(0..40, 0)));
+    assert!(matches!(fixture.next_command(), Command::StageImported { .. }));
+}
+
+#[test]
 fn superseded_stream_does_not_acknowledge_an_equal_service() {
     let mut fixture = Fixture::new();
     fixture.import(db(0..1, 0));
