@@ -109,6 +109,15 @@ pub(crate) enum ProofKey {
     Singleton(Resource),
 }
 
+impl ProofKey {
+    pub(crate) const fn service(&self) -> Option<&QualifiedName> {
+        match self {
+            Self::Service(name) => Some(name),
+            Self::Singleton(_) => None,
+        }
+    }
+}
+
 /// Digests of the latest version of each resource imported on a stream.
 #[derive(Debug, Default)]
 pub(crate) struct ImportedDigests {

@@ -81,7 +81,9 @@ impl Query for ExecutionWatch {
         let Ok(query) = reader.resolve_prepared_query(&self.partition, &self.query) else { return };
         for target in query_targets(reader, &query, (!self.connect).then_some(&self.aliases)) {
             reader.is_disconnected(&target.scope);
-            reader.query_unfiltered(&target.lookup(&query.service, self.connect));
+            let lookup = target.lookup(&query.service, self.connect);
+            reader.is_outdated(&lookup);
+            reader.query_unfiltered(&lookup);
         }
     }
 
@@ -212,8 +214,11 @@ impl Reader<'_> {
         let query = self.resolve_prepared_query(&execution.partition, &execution.query)?;
         let aliases = (!execution.connect).then_some(&execution.aliases);
         let mut failover_targets = query_targets(self, &query, aliases);
-        failover_targets
-            .sort_by_key(|target| !target.scope.is_local() && !is_healthy(&target.scope));
+        failover_targets.sort_by_key(|target| {
+            !target.scope.is_local()
+                && (!is_healthy(&target.scope)
+                    || self.is_outdated(&target.lookup(&query.service, execution.connect)))
+        });
         let mut failovers = 0;
         let mut tried = None;
         for target in failover_targets {

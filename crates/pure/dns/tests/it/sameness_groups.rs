@@ -103,6 +103,18 @@ fn disconnected_peers_are_the_last_resort() {
 }
 
 #[test]
+fn outdated_service_of_a_connected_peer_is_the_last_resort() {
+    let mut fixture = regions();
+    fixture.register(&db("10.0.0.1").status("critical"));
+    for (outdated, first) in [("DB", "10.0.0.3"), ("web", "10.0.0.2")] {
+        let service = model::QualifiedName::in_default_namespace(outdated);
+        let ids = [state::peering_outages::service_id("id-of-west", &service)].into();
+        fixture.apply(Command::PeeringOutages { ids });
+        assert_eq!(fixture.query(FAILOVER, A).values(), [first], "{outdated}");
+    }
+}
+
+#[test]
 fn failures_state_their_cause() {
     let fixture = regions();
     let unknown = fixture.query("db.service.absent.sg.consul", A);

@@ -430,6 +430,10 @@ impl Importer {
             status.over_quota = self.over_quota.status();
             self.queue_ack(ack);
         }
+        let rejected = self.rejected.iter().filter_map(ProofKey::service);
+        if !rejected.clone().eq(&status.rejected_services) {
+            status.rejected_services = rejected.cloned().collect();
+        }
         status.importing = !self.pending.is_empty() || !self.open.is_empty();
         status.received_all = self.imported.is_complete() && self.over_quota.is_empty();
     }

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use imbl::OrdSet;
-use model::Str;
 use model::import_quota::{OverQuota, QuotaStatus};
+use model::{QualifiedName, Str};
 use serde::{Deserialize, Serialize};
 
 use crate::PeerList;
+use crate::import::imported_name;
 
 /// A NACK sent or received, with its timestamp.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +68,9 @@ pub struct LinkStatus {
     /// The last NACK sent to the peer, except for a quota. It is cleared once no rejected resource
     /// is outstanding.
     pub last_rejection: Option<NackRecord>,
+    /// The peer's services whose last update was rejected, except for a quota.
+    #[serde(skip)]
+    pub rejected_services: OrdSet<QualifiedName>,
     /// The peer's service list, as last imported.
     #[serde(skip)]
     pub imported: PeerList,
@@ -110,6 +114,13 @@ pub struct LinkStatus {
 impl LinkStatus {
     pub(super) fn new(now: u64) -> Self {
         Self { connected_at: now, ..Self::default() }
+    }
+
+    /// Returns the peer's services whose health no longer follows the peer, because their updates
+    /// are rejected or too large.
+    pub fn outdated_services(&self) -> impl Iterator<Item = QualifiedName> {
+        let too_large = self.too_large_at_peer.keys().map(|id| imported_name(id));
+        too_large.chain(self.rejected_services.iter().cloned())
     }
 
     /// Returns `true` if both statuses share their service lists. This takes constant time, and may

@@ -1,4 +1,4 @@
-//! Records the peerings whose stream is down.
+//! Records the peerings whose stream is down, and the services that a working stream cannot update.
 //!
 //! Stream status is otherwise not replicated. Lookups that fail over need this part of it in the
 //! store, because only a write raises their index and wakes their blocking queries.
@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use model::{
-    Str,
+    QualifiedName, Str,
     config_entry::{Entries, EntryKind, SamenessGroup},
 };
 
@@ -24,7 +24,13 @@ pub(super) fn replace(tx: &mut Transaction<'_>, ids: &BTreeSet<Str>) -> Reply {
     Reply::Done
 }
 
-/// Returns the IDs of the peerings that the last [`crate::Command::PeeringOutages`] recorded.
+/// Returns the ID of the outage of one service of a peering. An earlier release stores it like the
+/// ID of a peering and never reads it, so it needs no apply version.
+pub fn service_id(peering_id: &str, service: &QualifiedName) -> Str {
+    format!("{peering_id}/{}/{}", service.namespace, service.name.key()).into()
+}
+
+/// Returns the IDs that the last [`crate::Command::PeeringOutages`] recorded.
 pub fn recorded(store: &Store) -> BTreeSet<Str> {
     let keys = store.peering_outages.rows.keys().filter_map(Key::parts_exact::<1>);
     keys.map(|[id]| id.into()).collect()

@@ -7,14 +7,15 @@
 use std::sync::Arc;
 
 use model::{
-    NodeService, Scope, ServiceName, Str, Tenancy,
+    NodeService, QualifiedName, Scope, ServiceName, Str, Tenancy,
     acl::Required,
+    catalog::SIDECAR_SUFFIX,
     config_entry::{Entries, GroupMember},
 };
 use serde::{Deserialize, Serialize};
 
 use super::{AclFilter, Filter, KeyListPolicy, ServiceRows, StoreQuery};
-use crate::{Key, Reader, ServiceQuery, feed::InstanceSet};
+use crate::{Key, Reader, ServiceQuery, apply::peering_outages, feed::InstanceSet};
 
 /// Query for a service's instances at the members of a sameness group, in failover order. Returns
 /// `None` if the group does not exist. Members without a readable instance are omitted.
@@ -34,7 +35,8 @@ pub struct GroupInstances {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberInstances<I = InstanceSet> {
     pub scope: Scope,
-    /// `true` for a peer whose stream is down, so that the health of its instances may be outdated.
+    /// `true` for a peer whose stream is down or cannot update this service, so that the health of
+    /// its instances may be outdated.
     pub is_disconnected: bool,
     pub instances: I,
 }
@@ -105,11 +107,13 @@ impl GroupInstances {
         {
             return None;
         }
-        let instances = read(&self.member_query(&scope));
+        let query = self.member_query(&scope);
+        let instances = read(&query);
         // Read the outage even if ACLs hide all of the member's instances, so that the result's
         // index does not depend on the caller's permissions.
         let exists = !instances.is_empty() || instances.hidden_count() > 0;
-        let is_disconnected = exists && reader.is_disconnected(&scope);
+        let is_disconnected =
+            exists && (reader.is_disconnected(&scope) || reader.is_outdated(&query));
         (!instances.is_empty()).then_some(MemberInstances { scope, is_disconnected, instances })
     }
 
@@ -172,6 +176,19 @@ impl Reader<'_> {
             && self.peering(&scope.partition, &scope.peer).is_some_and(|row| {
                 let outage = self.get(&self.store.peering_outages, &Key::of(&[&row.peering.id]));
                 outage.is_some() || !row.peering.state.is_live()
+            })
+    }
+
+    /// Returns `true` if `query` reads an imported service that has a recorded outage of its own.
+    pub(crate) fn is_outdated(&self, query: &ServiceQuery) -> bool {
+        let ServiceQuery { scope, namespace, name, connect, .. } = query;
+        !scope.is_local()
+            && self.peering(&scope.partition, &scope.peer).is_some_and(|row| {
+                let suffix = if *connect { SIDECAR_SUFFIX } else { "" };
+                let name = format!("{name}{suffix}").into();
+                let service = QualifiedName { namespace: namespace.clone(), name };
+                let id = peering_outages::service_id(&row.peering.id, &service);
+                self.get(&self.store.peering_outages, &Key::of(&[&id])).is_some()
             })
     }
 }

@@ -1,4 +1,5 @@
-//! Leader task that commits the set of disconnected peers, for lookups that fail over.
+//! Leader task that commits the disconnected peers and the outdated services of connected ones, for
+//! lookups that fail over.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -14,6 +15,11 @@ use crate::{replica::Replica, tasks::Term};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time that peers have to connect to a new leader before they count as disconnected.
 const RECONNECT_GRACE: Duration = Duration::from_secs(10);
+/// Number of outdated services from which their whole peer counts as disconnected. A heartbeat
+/// names no more oversized services than this, so there may be others.
+const MAX_OUTDATED_SERVICES: usize = 16;
+/// Number of outages from which no further service is recorded singly. It bounds the log entry.
+const MAX_OUTAGES: usize = 256;
 /// Tables that [`peering_outages::affect_lookups`] reads.
 const WATCHED_TABLES: [TableId; 3] = [TableId::Peerings, TableId::Config, TableId::PreparedQueries];
 
@@ -64,14 +70,29 @@ fn disconnected(
         return BTreeSet::new();
     }
     let overlay = peerings.overlay();
-    let down = store.all_peerings().into_iter().filter(|row| {
+    let mut ids = BTreeSet::new();
+    for row in &store.all_peerings() {
         let id = &row.peering.id;
         let link = peerings.streams.record(id).and_then(|record| record.link);
-        let is_up = overlay.with_live_state(row).peering.state == PeeringState::Active
-            && link.is_some_and(|link| has_current_health(&link, recorded.contains(id)));
-        !is_up && state::peering::has_ever_connected(store, &row.peering)
-    });
-    down.map(|row| row.peering.id.clone()).collect()
+        let is_active = overlay.with_live_state(row).peering.state == PeeringState::Active;
+        if let Some(link) =
+            link.filter(|it| is_active && has_current_health(it, recorded.contains(id)))
+        {
+            add_outdated_services(&mut ids, id, &link);
+        } else if state::peering::has_ever_connected(store, &row.peering) {
+            ids.insert(id.clone());
+        }
+    }
+    ids
+}
+
+fn add_outdated_services(ids: &mut BTreeSet<Str>, peering_id: &Str, link: &LinkStatus) {
+    let outdated: Vec<_> = link.outdated_services().take(MAX_OUTDATED_SERVICES).collect();
+    if outdated.len() < MAX_OUTDATED_SERVICES && ids.len() < MAX_OUTAGES {
+        ids.extend(outdated.iter().map(|name| peering_outages::service_id(peering_id, name)));
+    } else if !outdated.is_empty() {
+        ids.insert(peering_id.clone());
+    }
 }
 
 /// Returns `true` if the health imported through an active stream is current. Being active is not
@@ -96,4 +117,15 @@ fn an_outage_lasts_until_the_stream_has_caught_up() {
     let partial = LinkStatus { too_large_at_peer: [("db".into(), 1)].into(), ..connected };
     assert!(has_current_health(&partial, true));
     assert!(!has_current_health(&LinkStatus { importing: true, ..partial }, true));
+}
+
+#[test]
+fn few_oversized_services_are_recorded_without_their_peer() {
+    for (count, expected) in [(0, None), (1, Some("id/default/db0")), (16, Some("id"))] {
+        let too_large_at_peer = (0..count).map(|it| (format!("DB{it}").into(), 1)).collect();
+        let link = LinkStatus { too_large_at_peer, ..LinkStatus::default() };
+        let mut ids = BTreeSet::new();
+        add_outdated_services(&mut ids, &"id".into(), &link);
+        assert_eq!(ids, expected.map(Str::from).into_iter().collect::<BTreeSet<_>>());
+    }
 }

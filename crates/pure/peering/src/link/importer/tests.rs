@@ -46,6 +46,22 @@ fn rejected_update_marks_import_incomplete() {
     assert!(!import_response(list(), Err("full".into())));
 }
 
+#[test]
+fn rejected_service_is_outdated_until_it_is_imported() {
+    let mut importer = importer();
+    let mut status = LinkStatus::default();
+    for (result, expected) in [(Err("full".to_owned()), &["web"][..]), (Ok(()), &[])] {
+        let web = response(Resource::ExportedService, "Web", &ExportedService::default());
+        for import in importer.on_response(web).unwrap() {
+            let Effect::Import(ticket, _) = import else { continue };
+            importer.on_import_result(ticket, result.clone(), 1, &mut status);
+        }
+        importer.ack_completed(1, &mut status);
+        let outdated: Vec<String> = status.outdated_services().map(|it| it.to_string()).collect();
+        assert_eq!(outdated, expected);
+    }
+}
+
 fn importer() -> Importer {
     let local = LocalNames { peer_name: "west".into(), partition: "default".into() };
     Importer::new(local, true)
