@@ -1,19 +1,13 @@
 //! Forward proxy support, configured by `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
 
-use std::{env, error::Error, net::IpAddr, sync::OnceLock};
+use std::{env, io, net::IpAddr, sync::OnceLock};
 
 use http::Uri;
-use hyper_util::{
-    client::{
-        legacy::connect::proxy::Tunnel,
-        proxy::matcher::{Intercept, Matcher},
-    },
-    rt::TokioIo,
-};
-use tokio::net::TcpStream;
-use tower::ServiceExt;
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::once::once;
+/// Maximum length of the proxy's response to `CONNECT`, in bytes.
+const MAX_RESPONSE_HEAD_BYTES: usize = 8 * 1024;
 
 /// Returns the proxy settings of this process, which are read from the environment on first use.
 pub fn from_env() -> &'static Matcher {
@@ -24,12 +18,38 @@ pub fn from_env() -> &'static Matcher {
 /// Builds a proxy matcher from environment variables as Go does: upper-case names take precedence,
 /// and `ALL_PROXY` is ignored.
 pub fn matcher(variable: impl Fn(&str) -> Option<String>) -> Matcher {
+    matcher_for_port(variable, None)
+}
+
+/// Like [`matcher`], but also applies the `host:port` entries of `NO_PROXY` that have this port.
+pub fn matcher_for_port(variable: impl Fn(&str) -> Option<String>, port: Option<u16>) -> Matcher {
     let non_empty = |name: &str| variable(name).filter(|value| !value.is_empty());
     let lookup = |name: &str| {
         non_empty(name).or_else(|| non_empty(&name.to_lowercase())).unwrap_or_default()
     };
+    let no_proxy = lookup("NO_PROXY");
+    let exceptions: Vec<&str> = no_proxy.split(',').map(|it| exception(it.trim(), port)).collect();
     let proxies = Matcher::builder().http(lookup("HTTP_PROXY")).https(lookup("HTTPS_PROXY"));
-    proxies.no(lookup("NO_PROXY")).build()
+    proxies.no(exceptions.join(",")).build()
+}
+
+/// Rewrites the entries of `NO_PROXY` that Go understands and [`Matcher`] does not.
+fn exception(entry: &str, port: Option<u16>) -> &str {
+    if entry == "*" {
+        return "*,0.0.0.0/0,::/0";
+    }
+    let host = match entry.rsplit_once(':') {
+        // A bare IPv6 address can also end in a colon and digits.
+        Some((host, suffix))
+            if port.is_some()
+                && suffix.parse::<u16>().ok() == port
+                && entry.parse::<IpAddr>().is_err() =>
+        {
+            host.trim_matches(['[', ']'])
+        }
+        _ => entry,
+    };
+    host.strip_prefix('*').filter(|domain| domain.starts_with('.')).unwrap_or(host)
 }
 
 /// Selects the proxy for `uri`. Loopback addresses are never proxied.
@@ -45,17 +65,36 @@ pub fn for_target(uri: &Uri, proxies: &Matcher) -> Option<Intercept> {
 ///
 /// # Errors
 ///
-/// Fails if the proxy rejects the tunnel or closes the connection.
-pub async fn tunnel(
-    stream: TcpStream,
+/// Fails if the proxy closes the connection or rejects the tunnel. The error has the status code of
+/// a rejection, but none of the proxy's text.
+pub async fn tunnel<S: AsyncRead + AsyncWrite + Unpin>(
+    mut stream: S,
     proxy: &Intercept,
     target: &Uri,
-) -> Result<TcpStream, Box<dyn Error + Send + Sync>> {
-    let mut tunnel = Tunnel::new(proxy.uri().clone(), once(stream));
-    if let Some(credentials) = proxy.basic_auth() {
-        tunnel = tunnel.with_auth(credentials.clone());
+) -> io::Result<S> {
+    let host = target.host().ok_or_else(|| io::Error::other("the URL has no host"))?;
+    let target = format!("{host}:{}", target.port_u16().unwrap_or(443));
+    let credentials = proxy.basic_auth().and_then(|value| value.to_str().ok());
+    let credentials = credentials.map(|value| format!("Proxy-Authorization: {value}\r\n"));
+    let credentials = credentials.unwrap_or_default();
+    let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{credentials}\r\n");
+    stream.write_all(request.as_bytes()).await?;
+    let failed = |cause: &str| io::Error::other(format!("{cause} for CONNECT {target}"));
+    // Read byte by byte, because everything after the headers belongs to the tunnel.
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        if head.len() == MAX_RESPONSE_HEAD_BYTES {
+            return Err(failed("oversized response"));
+        }
+        head.push(stream.read_u8().await.map_err(|_| failed("connection closed"))?);
     }
-    Ok(TokioIo::into_inner(tunnel.oneshot(target.clone()).await?))
+    let head = String::from_utf8_lossy(&head);
+    let status = head.strip_prefix("HTTP/1.").and_then(|rest| rest.split_whitespace().nth(1));
+    match status.and_then(|status| status.parse::<u16>().ok()) {
+        Some(200) => Ok(stream),
+        Some(status) => Err(failed(&format!("status {status}"))),
+        None => Err(failed("malformed response")),
+    }
 }
 
 #[cfg(test)]
@@ -79,6 +118,54 @@ mod tests {
             "https://a.example/",
         ] {
             assert!(!is_proxied(direct), "{direct}");
+        }
+    }
+
+    #[test]
+    fn reads_no_proxy_as_go_does() {
+        for (no_proxy, host, is_direct) in [
+            ("*", "192.0.2.1", true),
+            ("*", "[2001:db8::1]", true),
+            ("*", "a.example", true),
+            ("*.example", "a.example", true),
+            ("b, 192.0.2.1:8503", "192.0.2.1", true),
+            ("192.0.2.1:443", "192.0.2.1", false),
+            ("[2001:db8::1]:8503", "[2001:db8::1]", true),
+            ("2001:db8::1:8503", "[2001:db8::1]", false),
+            ("example:8503", "a.example", true),
+            ("", "a.example", false),
+        ] {
+            let variable = |name: &str| match name {
+                "HTTPS_PROXY" => Some("proxy.example:3128".to_owned()),
+                "no_proxy" => Some(no_proxy.to_owned()),
+                _ => None,
+            };
+            let uri: Uri = format!("https://{host}:8503").parse().unwrap();
+            let proxy = for_target(&uri, &matcher_for_port(variable, Some(8503)));
+            assert_eq!(proxy.is_none(), is_direct, "{no_proxy} {host}");
+        }
+    }
+
+    #[tokio::test]
+    async fn tunnel_sends_credentials_and_reports_the_status() {
+        let target = Uri::from_static("https://sts.example");
+        let proxies = Matcher::builder().https("http://u:p@proxy.example:1").build();
+        let proxy = for_target(&target, &proxies).unwrap();
+        for (line, error) in [
+            ("HTTP/1.1 200 x", None),
+            ("HTTP/1.0 407 x", Some("status 407 for CONNECT sts.example:443")),
+            ("SSH-2.0 200", Some("malformed response for CONNECT sts.example:443")),
+        ] {
+            let (mut client, mut server) = tokio::io::duplex(MAX_RESPONSE_HEAD_BYTES);
+            server.write_all(format!("{line}\r\n\r\nT").as_bytes()).await.unwrap();
+            let result = tunnel(&mut client, &proxy, &target).await;
+            assert_eq!(result.err().map(|error| error.to_string()).as_deref(), error);
+            assert_eq!(client.read_u8().await.unwrap(), b'T');
+            drop(client);
+            let mut request = String::new();
+            server.read_to_string(&mut request).await.unwrap();
+            assert!(request.starts_with("CONNECT sts.example:443 HTTP/1.1\r\n"), "{request}");
+            assert!(request.contains("Proxy-Authorization: Basic dTpw\r\n"), "{request}");
         }
     }
 }

@@ -42,8 +42,11 @@ pub(super) async fn dial(
         Endpoint::Tcp(host, port) => {
             if let Some(proxy) = &options.proxy {
                 let (proxy_host, proxy_port) = tunnel::proxy_address(proxy)?;
-                let mut stream = connect(proxy_host, proxy_port, " (HTTPS_PROXY)").await?;
-                tunnel::open(&mut stream, proxy, host, *port).await?;
+                let stream = connect(proxy_host, proxy_port, " (HTTPS_PROXY)").await?;
+                let target = options.address.base_url().parse::<http::Uri>();
+                let target = target.map_err(|error| error.to_string())?;
+                let stream = connector::proxy::tunnel(stream, proxy, &target).await;
+                let stream = stream.map_err(|error| format!("proxy: {error}"))?;
                 return maybe_wrap_tls(options, tls, host, stream).await;
             }
             let hint = if options.is_agent { NO_AGENT_HINT } else { "" };
