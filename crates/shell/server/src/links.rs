@@ -176,6 +176,11 @@ impl fmt::Debug for ClusterLinks {
 pub(crate) struct PeerDial(Option<Arc<dyn rpc::Dial>>);
 
 impl PeerDial {
+    /// Returns `true` unless connections are simulated.
+    pub(crate) const fn is_tcp(&self) -> bool {
+        self.0.is_none()
+    }
+
     pub(crate) async fn connect(&self, host: &str, port: u16) -> io::Result<Box<dyn rpc::Io>> {
         if let Some(dial) = &self.0 {
             let address = SocketAddr::new(host.parse().map_err(io::Error::other)?, port);

@@ -34,6 +34,8 @@ mod channel;
 mod dial_order;
 mod dialer;
 mod dispatcher;
+mod fallback;
+mod forward_proxy;
 mod gateways;
 pub(crate) mod grpc;
 mod import_driver;

@@ -112,6 +112,8 @@ pub enum Finding {
     NoAllowingIntention { services: Vec<Str> },
     /// The connection through the local mesh gateway at `address` failed.
     LocalGatewayFailed { address: Str, reason: String },
+    /// The forward proxy at `proxy`, from `HTTPS_PROXY`, opened no tunnel to `address`.
+    ProxyFailed { address: Str, proxy: Str, reason: String },
     /// `PeerThroughMeshGateways` has no effect, because no mesh gateway is registered.
     NoMeshGateway,
     /// `PeerThroughMeshGateways` is set, but the stream does not use a mesh gateway.

@@ -109,6 +109,7 @@ pub(super) fn render(verdict: Verdict, found: &Findings, context: &ReportContext
         }
         report.details.extend(connection::stale_data_notice(context));
         if context.is_dialer {
+            report.details.extend(connection::new_token_notice(findings, context));
             let command = context.local_command("retry");
             report = report.with_step("After fixing the cause:", command, "skips the backoff");
         }

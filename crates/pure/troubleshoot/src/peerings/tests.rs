@@ -197,6 +197,25 @@ fn distinguishes_connection_refused_from_timeout() {
 }
 
 #[test]
+fn names_a_refusing_proxy_and_suggests_a_token_only_if_the_peer_is_unreachable() {
+    let fixture = Fixture::new();
+    let suggests_token =
+        |diagnosis: &Diagnosis| diagnosis.details.iter().any(|line| line.contains("a new token"));
+    let refused = fixture.diagnose_dial_failure(Finding::ProxyFailed {
+        address: ADDRESS.into(),
+        proxy: "proxy:3128".into(),
+        reason: "status 403".into(),
+    });
+    assert_eq!(
+        refused.summary,
+        "the proxy proxy:3128 opens no tunnel to 10.9.0.1:8503 (status 403), for 2 min 31 s"
+    );
+    assert!(suggests_token(&refused));
+    let starting = fixture.diagnose_dial_failure(Finding::PeerStarting { address: ADDRESS.into() });
+    assert!(!suggests_token(&starting));
+}
+
+#[test]
 fn clock_skew_reports_both_times() {
     let begins = NOW_MS + 172_709_000;
     let here = NOW_MS;

@@ -21,7 +21,7 @@ use tonic::{
 use tower::util::{MapRequest, MapResponse};
 use wire_grpc::{MAX_MESSAGE_BYTES, PeerStreamServiceClient};
 
-use super::{outbound::attach_to_request, progress::observe_response};
+use super::{forward_proxy::ForwardProxy, outbound::attach_to_request, progress::observe_response};
 use crate::links::PeerDial;
 
 type Observer = fn(http::Response<Body>) -> http::Response<Body>;
@@ -51,7 +51,21 @@ pub(crate) struct DialTarget {
     /// PEM-encoded CA roots to trust; system roots are not used. If empty, as in tokens from Consul
     /// 1.13, the connection is plaintext.
     pub(crate) ca_pems: Vec<String>,
+    /// `true` if the address is that of a mesh gateway of this cluster.
+    pub(crate) is_local_gateway: bool,
     pub(crate) dial: PeerDial,
+}
+
+impl DialTarget {
+    /// Returns the forward proxy to connect through. It is the way out of the local network, so
+    /// the local gateways are dialed directly.
+    pub(super) fn proxy(&self) -> Option<ForwardProxy> {
+        if self.is_local_gateway || !self.dial.is_tcp() {
+            return None;
+        }
+        let (host, port) = split_host_port(&self.address).ok()?;
+        ForwardProxy::select(host, port, |name| std::env::var(name).ok())
+    }
 }
 
 /// A failure to connect to a peer.
@@ -69,6 +83,18 @@ pub(crate) struct ConnectError {
 impl ConnectError {
     fn new(finding: Finding, text: impl Into<String>) -> Self {
         Self { finding, is_deadline_exceeded: false, text: text.into() }
+    }
+
+    fn at_proxy(address: &str, proxy: &ForwardProxy, reason: String) -> Self {
+        let proxy = proxy.address();
+        let text = format!(
+            "the proxy {proxy} in HTTPS_PROXY opened no tunnel ({reason}); allow the address \
+             there, or add it to NO_PROXY"
+        );
+        Self::new(
+            Finding::ProxyFailed { address: address.into(), proxy: proxy.into(), reason },
+            text,
+        )
     }
 }
 
@@ -119,11 +145,15 @@ pub(crate) async fn connect_transport(target: &DialTarget) -> Result<PeerTranspo
         is_deadline_exceeded: true,
         ..ConnectError::new(Finding::ConnectTimeout { address: address.clone() }, TIMEOUT_MESSAGE)
     };
-    let connecting = target.dial.connect(host, port);
-    let tcp = rt::timeout_at(rt::now() + TCP_CONNECT_TIMEOUT, connecting)
-        .await
-        .map_err(|_| timed_out())?;
-    let tcp = tcp.map_err(|error| tcp_error(&address, &error))?;
+    let deadline = rt::now() + TCP_CONNECT_TIMEOUT;
+    let tcp = if let Some(proxy) = target.proxy() {
+        let tunnel = rt::timeout_at(deadline, Box::pin(proxy.connect())).await;
+        let tunnel = tunnel.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()));
+        tunnel.map_err(|error| ConnectError::at_proxy(&address, &proxy, error.to_string()))?
+    } else {
+        let tcp = rt::timeout_at(deadline, target.dial.connect(host, port)).await;
+        tcp.map_err(|_| timed_out())?.map_err(|error| tcp_error(&address, &error))?
+    };
     if target.ca_pems.is_empty() {
         return Ok(PeerTransport { stream: tcp, is_tls: false });
     }

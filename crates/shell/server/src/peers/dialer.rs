@@ -21,6 +21,7 @@ use super::{
     PeeringManager,
     channel::{self, DialTarget, PeerClient},
     dial_order::{DialAddress, DialCursor, dial_order},
+    fallback::{self, WorkingAddresses},
     gateways::through_gateway,
     outbound::{self, EncodedFrames, Outbound},
     probe::{wait_for_gateway, wait_until_unresponsive},
@@ -72,6 +73,16 @@ impl DialConfig {
     /// Returns `true` if the peering was established again since `earlier`.
     pub(super) fn has_new_secret(&self, earlier: &Self) -> bool {
         self.secret != earlier.secret
+    }
+
+    /// Returns the addresses to dial. The last that worked follow those of the peering if
+    /// `with_former` is set and TLS would reveal that another host has taken them over.
+    fn candidates(&self, peerings: &PeeringManager, with_former: bool) -> Vec<Str> {
+        let mut all = self.addresses.clone();
+        if with_former && !self.ca_pems.is_empty() {
+            all.extend(peerings.streams.working(&self.id).former(&self.remote_id, &self.addresses));
+        }
+        all
     }
 
     fn from_row(store: &Store, row: &StoredPeering) -> Option<Self> {
@@ -154,6 +165,9 @@ pub(super) async fn dial_loop(
     // Most recent error for each address.
     let mut last_errors: BTreeMap<Str, String> = BTreeMap::new();
     let mut cursor = DialCursor::default();
+    // Set once every address has failed, until a stream opens.
+    let mut tries_former = false;
+    let mut former_route = None;
     loop {
         let is_requested = match wait_to_dial(peerings, &dial.id, wait, stop).await {
             Wakeup::Elapsed => false,
@@ -164,7 +178,8 @@ pub(super) async fn dial_loop(
         // roots and addresses (`peering/T-14` in `tests/inventory/peering.md`).
         let Some(latest) = DialConfig::load(&peerings.replica.store(), &dial.id) else { return };
         dial = latest;
-        let order = dial_order(&peerings.replica.store(), dial.is_routable, &dial.addresses);
+        let candidates = dial.candidates(peerings, tries_former);
+        let order = dial_order(&peerings.replica.store(), dial.is_routable, &candidates);
         if is_requested {
             backoff.on_success();
             immediate_attempts = order.len();
@@ -174,15 +189,22 @@ pub(super) async fn dial_loop(
         }
         let Some(target) = cursor.current(&order) else { return };
         let address = target.address.clone();
+        if target.is_local_gateway && former_route.is_none() && candidates != dial.addresses {
+            former_route =
+                Box::pin(fallback::route(peerings, &dial.server_name, &candidates)).await;
+        }
         // Only opening the stream is cancellable. Once the import epoch is proposed, the proposal
         // can commit even if its caller is dropped, and it would then make a newer stream's epoch
         // stale.
-        let Some(open_result) = open_with_timeout(peerings, &dial, &address, stop).await else {
+        let Some(open_result) = open_with_timeout(peerings, &dial, &target, stop).await else {
             return;
         };
         let (started, is_open) = (rt::now(), open_result.is_ok());
         let end = match open_result {
             Ok(open_result) => {
+                let working = WorkingAddresses::new(&dial.remote_id, &target, &candidates);
+                peerings.streams.set_working(&dial.id, working);
+                (tries_former, former_route) = (false, None);
                 let end = if dial.is_deleted {
                     Box::pin(send_termination(peerings, &dial, open_result)).await
                 } else {
@@ -220,36 +242,51 @@ pub(super) async fn dial_loop(
             NEXT_ADDRESS_DELAY
         } else {
             unreachable = 0;
+            tries_former = !is_open;
             with_jitter(next_delay(&mut backoff, failed.status.code(), is_open, dial.is_deleted))
         };
         immediate_attempts = immediate_attempts.saturating_sub(1);
         wait = if immediate_attempts > 0 { Duration::ZERO } else { pause };
-        let text = failed.status.message().to_owned();
-        if dial.is_deleted {
-            tracing::info!(
-                peer_name = %dial.peer_name, %address, error = text, retry_in = ?wait,
-                "failed to notify the peer that the peering was deleted; retrying"
-            );
-            continue;
-        }
-        // Warn only about new errors. The pump has already logged a broken stream.
-        let previous = last_errors.insert(address.clone(), text.clone());
-        if !is_open && previous.as_ref() != Some(&text) {
-            tracing::warn!(
-                peer_name = %dial.peer_name, %address, error = text, retry_in = ?wait,
-                "failed to connect to peer"
-            );
-        } else {
-            tracing::debug!(
-                peer_name = %dial.peer_name, %address, error = text, retry_in = ?wait,
-                "still unable to connect to peer"
-            );
-        }
-        let finding = if target.is_local_gateway {
-            through_gateway(failed.finding, &text)
-        } else {
-            failed.finding
-        };
+        let is_new = last_errors.insert(address, failed.status.message().to_owned()).as_deref()
+            != Some(failed.status.message());
+        // The pump has already logged a broken stream.
+        report_failure(peerings, &dial, target, failed, is_new && !is_open, wait);
+    }
+}
+
+/// Logs a failed attempt, as a warning if `is_new`, and records it for the diagnosis.
+fn report_failure(
+    peerings: &PeeringManager,
+    dial: &DialConfig,
+    target: DialAddress,
+    failed: AttemptError,
+    is_new: bool,
+    wait: Duration,
+) {
+    let DialAddress { address, is_local_gateway } = target;
+    let text = failed.status.message().to_owned();
+    if dial.is_deleted {
+        return tracing::info!(
+            peer_name = %dial.peer_name, %address, error = text, retry_in = ?wait,
+            "failed to notify the peer that the peering was deleted; retrying"
+        );
+    }
+    // A former address is expected to fail, and its error would distract from the others.
+    let is_former = !is_local_gateway && !dial.addresses.contains(&address);
+    if is_new && !is_former {
+        tracing::warn!(
+            peer_name = %dial.peer_name, %address, error = text, retry_in = ?wait,
+            "failed to connect to peer"
+        );
+    } else {
+        tracing::debug!(
+            peer_name = %dial.peer_name, %address, error = text, retry_in = ?wait,
+            "still unable to connect to peer"
+        );
+    }
+    if !is_former {
+        let finding =
+            if is_local_gateway { through_gateway(failed.finding, &text) } else { failed.finding };
         let failure = DialFailure { address, text, finding };
         peerings.streams.record_dial_failure(&dial.id, failure, peerings.replica.clock().millis());
     }
@@ -280,11 +317,11 @@ async fn wait_to_dial(
 async fn open_with_timeout(
     peerings: &PeeringManager,
     dial: &DialConfig,
-    address: &str,
+    target: &DialAddress,
     stop: &CancellationToken,
 ) -> Option<Result<OpenStream, AttemptError>> {
     // Boxed, so that the handshake's state is freed once the stream runs.
-    let opening = Box::pin(open_stream(peerings, dial, address));
+    let opening = Box::pin(open_stream(peerings, dial, target));
     let opening = rt::timeout_at(rt::now() + OPEN_TIMEOUT, opening);
     let open_result = tokio::select! {
         open_result = opening => open_result,
@@ -294,7 +331,7 @@ async fn open_with_timeout(
     Some(open_result.unwrap_or_else(|_| {
         Err(AttemptError {
             status: Status::deadline_exceeded("timed out waiting for the peer"),
-            finding: Finding::ConnectTimeout { address: address.into() },
+            finding: Finding::ConnectTimeout { address: target.address.clone() },
         })
     }))
 }
@@ -331,12 +368,13 @@ async fn on_stream_done(peerings: &PeeringManager, dial: &DialConfig, peer_notif
 async fn open_stream(
     peerings: &PeeringManager,
     dial: &DialConfig,
-    address: &str,
+    DialAddress { address, is_local_gateway }: &DialAddress,
 ) -> Result<OpenStream, AttemptError> {
     let target = DialTarget {
-        address: address.to_owned(),
+        address: address.to_string(),
         server_name: dial.server_name.to_string(),
         ca_pems: dial.ca_pems.clone(),
+        is_local_gateway: *is_local_gateway,
         dial: peerings.replica.options().links.peer_dial.clone(),
     };
     let client = channel::connect(&target).await.map_err(|error| AttemptError {

@@ -1,7 +1,8 @@
-//! Mesh gateway routes for the secret exchanges that are in progress.
+//! Mesh gateway routes for the secret exchanges that are in progress, and for dials of a peer's
+//! former addresses.
 //!
 //! Gateways learn routes from the store, and a dialer writes its peering only after the exchange.
-//! It therefore stores a route first. The reconciler removes every stored route that no exchange on
+//! It therefore stores a route first. The reconciler removes every stored route that no task on
 //! this leader holds, which also covers cancelled requests and earlier leaders.
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -33,7 +34,27 @@ impl PendingRoutes {
         streams: &Arc<StreamRegistry>,
         route: PeerRoute,
     ) -> Result<Option<PendingRoute>, RpcError> {
-        let id = Str::from(Uuid::new_v4().to_string());
+        self.add_as(Uuid::new_v4().to_string().into(), replica, streams, route).await
+    }
+
+    /// Like [`Self::add`], but the route yields to that of a secret exchange with the same cluster,
+    /// whose token may have new addresses. Of two routes, the one with the greater ID applies.
+    pub(super) async fn add_fallback(
+        &self,
+        replica: &Replica,
+        streams: &Arc<StreamRegistry>,
+        route: PeerRoute,
+    ) -> Result<Option<PendingRoute>, RpcError> {
+        self.add_as(format!("-{}", Uuid::new_v4()).into(), replica, streams, route).await
+    }
+
+    async fn add_as(
+        &self,
+        id: Str,
+        replica: &Replica,
+        streams: &Arc<StreamRegistry>,
+        route: PeerRoute,
+    ) -> Result<Option<PendingRoute>, RpcError> {
         let command = Command::PeeringRoute { id: id.clone(), route: Some(route) };
         if command.since() > replica.store().apply_version() {
             tracing::warn!(

@@ -138,6 +138,7 @@ async fn probe(
         address: dialed.address.to_string(),
         server_name: peering.peer_server_name.to_string(),
         ca_pems: peering.peer_ca_pems.clone(),
+        is_local_gateway: dialed.is_local_gateway,
         dial: peerings.replica.options().links.peer_dial.clone(),
     };
     let targets: Vec<DialTarget> = addresses.iter().map(target).collect();

@@ -18,7 +18,7 @@ use raft::rt::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::dial_order::DialAddress;
+use super::{dial_order::DialAddress, fallback::WorkingAddresses};
 
 /// A control message for a running stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +54,7 @@ struct StreamEntry {
     dial_failures: Vec<DialFailure>,
     /// Address of the most recent stream that this cluster dialed.
     dialed: Option<DialAddress>,
+    working: WorkingAddresses,
     /// Total number of failed dial attempts.
     failed_dials: u64,
     /// Wakes the dial loop from its backoff.
@@ -288,6 +289,14 @@ impl StreamRegistry {
 
     pub(super) fn set_dialed(&self, id: &Str, address: DialAddress) {
         self.entries().entry(id.clone()).or_default().dialed = Some(address);
+    }
+
+    pub(super) fn set_working(&self, id: &Str, addresses: WorkingAddresses) {
+        self.entries().entry(id.clone()).or_default().working = addresses;
+    }
+
+    pub(super) fn working(&self, id: &str) -> WorkingAddresses {
+        self.entries().get(id).map(|entry| entry.working.clone()).unwrap_or_default()
     }
 
     /// Returns the address of the running stream, if this cluster dialed it.

@@ -144,6 +144,7 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
             Report::default().with_detail(format!("Unless external addresses were given, {reason}."))
         }
         Finding::LocalGatewayFailed { address, reason } => render_gateway_failure(address, reason, context),
+        Finding::ProxyFailed { address, proxy, reason } => render_proxy_failure(address, proxy, reason),
         Finding::NoMeshGateway => Report::default().with_detail(format!("Warning: {NO_GATEWAY_WARNING}.")),
         Finding::GatewayBypassed { reason } => {
             Report::new("the stream does not pass through a mesh gateway".to_owned())
@@ -163,6 +164,40 @@ fn render_gateway_failure(address: &str, reason: &str, context: &ReportContext<'
         .with_detail(format!("The gateway is not running, or it cannot reach {peer}."))
         .with_step("Here:", "consul catalog services", "shows the gateway; its log names the cause")
         .with_step(&format!("On {peer}:"), "consul members", "checks that the server is running")
+}
+
+fn render_proxy_failure(address: &str, proxy: &str, reason: &str) -> Report {
+    Report::new(format!("the proxy {proxy} opens no tunnel to {address} ({reason})"))
+        .with_detail("HTTPS_PROXY names this proxy in the leader's environment. Status 407 means wrong or missing credentials,")
+        .with_detail("403 that the proxy forbids the address or port, and 502 to 504 that it cannot reach the peer.")
+        .with_detail("To connect directly, add the address to NO_PROXY on the servers and restart them.")
+}
+
+/// Returns a notice about new addresses if no address leads to the peer, which then has no way to
+/// announce a correction.
+pub(super) fn new_token_notice(
+    findings: &[Finding],
+    context: &ReportContext<'_>,
+) -> Option<String> {
+    let is_unreachable = |finding: &Finding| {
+        matches!(
+            finding,
+            Finding::ConnectionRefused { .. }
+                | Finding::ConnectTimeout { .. }
+                | Finding::Unreachable { .. }
+                | Finding::NoSuchHost { .. }
+                | Finding::PeeringUnsupported { .. }
+                | Finding::LocalGatewayFailed { .. }
+                | Finding::ProxyFailed { .. }
+        )
+    };
+    findings.iter().all(is_unreachable).then(|| {
+        format!(
+            "If {} has other addresses now, generate a new token there and run `{} -peering-token @token` here.",
+            context.peer,
+            context.local_command("establish")
+        )
+    })
 }
 
 fn render_connection_refused(address: &str, on_peer: &str) -> Report {

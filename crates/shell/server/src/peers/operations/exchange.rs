@@ -43,11 +43,25 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(150);
 enum ExchangeError {
     #[error("{TIMEOUT_MESSAGE}")]
     Timeout,
+    /// A timeout behind a forward proxy, with the message that names it.
+    #[error("{0}")]
+    ProxyTimeout(String),
     /// The peer rejected the establishment secret, so other addresses need not be tried.
     #[error("{0}")]
     Denied(String),
     #[error("{0}")]
     Other(String),
+}
+
+impl ExchangeError {
+    fn connect_timeout(target: &DialTarget) -> Self {
+        let Some(proxy) = target.proxy() else { return Self::Timeout };
+        Self::ProxyTimeout(format!(
+            "timed out; check that the proxy {} in HTTPS_PROXY can reach the address, or add it to \
+             NO_PROXY",
+            proxy.address()
+        ))
+    }
 }
 
 impl From<ConnectError> for ExchangeError {
@@ -111,10 +125,11 @@ async fn exchange_at_any<'a>(
             address: address.to_owned(),
             server_name: token.server_name.clone(),
             ca_pems: token.ca.clone(),
+            is_local_gateway: is_gateway,
             dial: peerings.replica.options().links.peer_dial.clone(),
         };
         let until = deadline.min(rt::now() + per_address);
-        let failure = match exchange_at_address(&target, token, until, is_gateway).await {
+        let failure = match exchange_at_address(&target, token, until).await {
             Ok(secret) => return Ok(Some(secret)),
             Err(_) if is_local_address(peerings.replica.options(), address) => {
                 ExchangeError::Other(SELF_DIAL_MESSAGE.to_owned())
@@ -129,7 +144,8 @@ async fn exchange_at_any<'a>(
         // Keep only the latest error for each address. A timeout does not replace an earlier error,
         // because the earlier error is more informative.
         let is_known = failures.iter().any(|(failed, ..)| *failed == address);
-        if failure != ExchangeError::Timeout || !is_known {
+        let is_timeout = matches!(failure, ExchangeError::Timeout | ExchangeError::ProxyTimeout(_));
+        if !is_timeout || !is_known {
             failures.retain(|(failed, ..)| *failed != address);
             failures.push((address, is_gateway, failure));
         }
@@ -148,12 +164,13 @@ async fn exchange_at_address(
     target: &DialTarget,
     token: &PeeringToken,
     until: Instant,
-    is_gateway: bool,
 ) -> Result<Secret<String>, ExchangeError> {
     let connected = rt::timeout_at(until, channel::connect(target)).await;
-    let mut client = match connected.map_err(|_| ExchangeError::Timeout)? {
+    let mut client = match connected.map_err(|_| ExchangeError::connect_timeout(target))? {
         Ok(client) => client,
-        Err(error) if is_gateway => return Err(ExchangeError::Other(error.to_string())),
+        Err(error) if target.is_local_gateway => {
+            return Err(ExchangeError::Other(error.to_string()));
+        }
         Err(error) => return Err(error.into()),
     };
     let request = ExchangeSecretRequest {
