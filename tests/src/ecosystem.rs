@@ -7,9 +7,12 @@ use std::process::Command;
 use crate::programs::{install_as_root, is_at_least_as_new, is_installed, run};
 use crate::project;
 
+/// Environment variable with the path of `consul-dataplane`.
+pub const DATAPLANE_ENV: &str = "CONSUL_DATAPLANE";
+
 /// The paths of HashiCorp's chart and programs, which this project neither ships nor builds.
 pub const CHART_VARIABLES: [&str; 3] =
-    ["CONSUL_K8S_CHART", "CONSUL_K8S_CONTROL_PLANE", "CONSUL_DATAPLANE"];
+    ["CONSUL_K8S_CHART", "CONSUL_K8S_CONTROL_PLANE", DATAPLANE_ENV];
 
 /// Environment variable with the path of the `.deb` that the package test installs.
 pub const PACKAGE_ENV: &str = "CONSUL_PACKAGE";

@@ -1,6 +1,6 @@
 //! Proxies without an agent, through the client library of `consul-dataplane` and real Envoy.
 
-mod issuer;
+pub(crate) mod issuer;
 mod pod;
 mod servers;
 

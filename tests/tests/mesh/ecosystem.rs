@@ -3,4 +3,4 @@
 
 mod image;
 mod kubernetes;
-mod vault;
+pub(crate) mod vault;

@@ -22,7 +22,7 @@ mod network;
 mod outbound;
 mod peering;
 mod remedies;
-mod report;
+pub(crate) mod report;
 mod system;
 
 use product_tests::mesh::Proxy;

@@ -32,6 +32,7 @@ mod intentions;
 mod jwt;
 mod locality;
 mod namespaces;
+mod pairwise;
 mod proxy_status;
 mod reasons;
 mod renderings;

@@ -40,6 +40,7 @@ pub(super) enum Part {
     Fleet,
     Ecosystem,
     ConsulVault,
+    Pairwise,
     Chart,
     Changes,
     Repetitions,
@@ -49,7 +50,7 @@ pub(super) enum Part {
 }
 
 /// The parts with their names, in the order in which they run.
-const PARTS: [(Part, &str); 14] = [
+const PARTS: [(Part, &str); 15] = [
     (Part::Linters, "linters"),
     (Part::Gate, "gate"),
     (Part::Consul, "consul"),
@@ -58,6 +59,7 @@ const PARTS: [(Part, &str); 14] = [
     (Part::Fleet, "fleet"),
     (Part::Ecosystem, "ecosystem"),
     (Part::ConsulVault, "consul-vault"),
+    (Part::Pairwise, "pairwise"),
     (Part::Chart, "chart"),
     (Part::Changes, "changes"),
     (Part::Repetitions, "repetitions"),

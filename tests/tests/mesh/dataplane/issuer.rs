@@ -6,19 +6,19 @@ use serde_json::{Value, json};
 
 pub(super) const AUTH_METHOD: &str = "pods";
 
-pub(super) struct Issuer(KeyPair);
+pub(crate) struct Issuer(KeyPair);
 
 /// Returns claims that the auth method accepts until the year 2100.
-pub(super) fn claims(service: &str) -> Value {
+pub(crate) fn claims(service: &str) -> Value {
     json!({"sub": service, "aud": "consul", "nbf": 1, "iat": 1, "exp": 4_102_444_800_u64})
 }
 
 impl Issuer {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(KeyPair::generate_for(&PKCS_ED25519).unwrap())
     }
 
-    pub(super) fn auth_method(&self) -> Value {
+    pub(crate) fn auth_method(&self) -> Value {
         json!({"Name": AUTH_METHOD, "Type": "jwt", "Config": {
             "JWTValidationPubKeys": [self.0.public_key_pem()],
             "BoundAudiences": ["consul"],
@@ -31,7 +31,7 @@ impl Issuer {
         json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": x}]}).to_string()
     }
 
-    pub(super) fn sign(&self, claims: &Value) -> String {
+    pub(crate) fn sign(&self, claims: &Value) -> String {
         self.sign_as("EdDSA", claims)
     }
 

@@ -153,7 +153,7 @@ pub(super) fn wait_for(agent: &Agent, command: &str, expected: &Expected) -> Res
 
 /// Waits until a command has no finding. `disk.low` is ignored, because the data directories are
 /// on the file system of the machine that runs the tests.
-pub(super) fn wait_until_healthy(agent: &Agent, command: &str) -> Result<(), String> {
+pub(crate) fn wait_until_healthy(agent: &Agent, command: &str) -> Result<(), String> {
     wait_until_healthy_except(agent, command, &[])
 }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use product_tests::binary::{
     self, BINARY_ENV, FAILPOINTS_BINARY_ENV, LAST_RELEASE_ENV, ORACLE_ENV,
 };
-use product_tests::ecosystem::{self, CHART_VARIABLES, PACKAGE_ENV};
-use product_tests::{browser, clients, dig, mesh, namespace};
+use product_tests::ecosystem::{self, CHART_VARIABLES, DATAPLANE_ENV, PACKAGE_ENV};
+use product_tests::{browser, clients, dig, mesh, namespace, openssl};
 
 use super::Candidate;
 use crate::gate::options::Options;
@@ -21,6 +21,7 @@ const TEST_TIMEOUT: Duration = Duration::from_hours(1);
 const fn required_variables(part: Part) -> &'static [&'static str] {
     match part {
         Part::Consul | Part::Fleet | Part::ConsulVault => &[ORACLE_ENV],
+        Part::Pairwise => &[ORACLE_ENV, DATAPLANE_ENV],
         Part::Chart => &CHART_VARIABLES,
         _ => &[],
     }
@@ -31,8 +32,8 @@ const fn max_jobs(part: Part) -> Option<usize> {
     match part {
         // Each scenario runs a Kubernetes control plane and several clusters.
         Part::Chart => Some(1),
-        // Each test runs eight or more agents, or Vault with short leases.
-        Part::Upgrade | Part::Ecosystem => Some(3),
+        // Each test runs eight or more agents and proxies, or Vault with short leases.
+        Part::Upgrade | Part::Ecosystem | Part::Pairwise => Some(3),
         _ => None,
     }
 }
@@ -92,6 +93,11 @@ pub(super) fn prepare(
         }
         Part::Ecosystem | Part::ConsulVault | Part::Chart => {
             ecosystem::prepare_image_root()?;
+            variables.insert("PATH", ecosystem::prepare_programs()?);
+        }
+        Part::Pairwise => {
+            openssl::require()?;
+            variables.insert(LAST_RELEASE_ENV, upgrade::last_release()?.into());
             variables.insert("PATH", ecosystem::prepare_programs()?);
         }
         Part::Package => {

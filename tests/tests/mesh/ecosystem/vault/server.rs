@@ -14,8 +14,8 @@ const POLICY: &str = r#"
     path "root/root/sign-self-issued" { capabilities = ["update", "sudo"] }
     path "leaves/*" { capabilities = ["create", "read", "update", "delete"] }"#;
 
-pub(super) struct Vault {
-    pub(super) root_token: String,
+pub(crate) struct Vault {
+    pub(crate) root_token: String,
     unseal_key: String,
     port: u16,
     tls_port: u16,
@@ -37,7 +37,7 @@ fn post(port: u16, token: &str, path: &str, body: &Value) -> Result<Value, Strin
 }
 
 impl Vault {
-    pub(super) fn start(scratch: &Scratch) -> Self {
+    pub(crate) fn start(scratch: &Scratch) -> Self {
         let [port, tls_port] = [(); 2].map(|()| ports::free_port());
         let identity = rcgen::generate_simple_self_signed(["vault.test".to_owned()]).unwrap();
         let ca_file = scratch.write("vault.pem", &identity.cert.pem()).unwrap();
@@ -122,7 +122,7 @@ impl Vault {
     }
 
     /// Returns a body for `/v1/connect/ca/configuration`, with `settings` added to its `Config`.
-    pub(super) fn provider(&self, settings: &Value) -> Value {
+    pub(crate) fn provider(&self, settings: &Value) -> Value {
         let mut config = json!({
             "Address": format!("https://127.0.0.1:{}", self.tls_port), "CAFile": self.ca_file,
             "TLSServerName": "vault.test", "RootPKIPath": "root", "IntermediatePKIPath": "leaves/",
@@ -132,7 +132,7 @@ impl Vault {
     }
 
     /// Returns the equivalent of [`Self::provider`] for an agent's configuration.
-    pub(super) fn hcl(&self, token: &str) -> String {
+    pub(crate) fn hcl(&self, token: &str) -> String {
         format!(
             r#"connect {{ ca_provider = "vault"  ca_config {{
               address = "https://127.0.0.1:{}"  ca_file = {:?}  tls_server_name = "vault.test"

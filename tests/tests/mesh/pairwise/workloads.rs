@@ -1,0 +1,376 @@
+//! The services of a case, their proxies, and the checks of calls and health.
+//!
+//! `db` and `web` in `east` call each other, and `shop` in `west` calls both. The intentions admit
+//! the callers of only one of the two at a time. Exchanging them shows that each denied call was
+//! stopped by its intention, and not by a broken path.
+
+use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use product_tests::ecosystem::DATAPLANE_ENV;
+use product_tests::mesh::{
+    self, GatewaySpec, MeshCluster, Proxy, RunningProxy, ServiceSpec, Token, envoy,
+};
+use product_tests::{binary, ports};
+use serde_json::{Value, json};
+
+use super::case::{AgentKind, Case, Peer, Route, Sidecar};
+use super::hosts::{CA_FILE, ours};
+use crate::backend::TcpBackend;
+use crate::call;
+use crate::control_plane::peer_through_gateways;
+
+/// The node, without an agent, on which the services of dataplanes are registered.
+const POD_NODE: &str = "pods";
+
+/// The way in which a proxy is registered and started.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Launcher {
+    Agent(Proxy),
+    Dataplane,
+}
+
+/// Repeats a write, because Consul's agent fails the first one after its server has restarted.
+fn put(cluster: &MeshCluster, path: &str, body: &str) {
+    mesh::wait(&format!("PUT {path} succeeds"), || cluster.agent().request_json("PUT", path, body));
+}
+
+/// Reports the health of a dataplane's service, as the controller in Kubernetes does.
+fn set_pod_check(cluster: &MeshCluster, id: &str, status: &str) {
+    let check = json!({"CheckID": id, "Name": "Ready", "ServiceID": id, "Status": status});
+    let row = json!({"Node": POD_NODE, "SkipNodeUpdate": true, "Check": check});
+    put(cluster, "/v1/catalog/register", &row.to_string());
+}
+
+fn register_pod(cluster: &MeshCluster, id: &str, mut service: Value) {
+    service["Service"] = json!(id);
+    service["Address"] = json!("127.0.0.1");
+    let row = json!({"Node": POD_NODE, "Address": "127.0.0.1", "Service": service});
+    put(cluster, "/v1/catalog/register", &row.to_string());
+    set_pod_check(cluster, id, "passing");
+}
+
+/// Returns a script that runs Envoy until its parent dies. A dataplane starts Envoy in another
+/// process group, which the harness does not kill.
+fn write_envoy_script(cluster: &MeshCluster, id: &str) -> PathBuf {
+    let script = format!("#!/bin/sh\nexec setpriv --pdeathsig KILL {:?} \"$@\"\n", envoy::binary());
+    let file = cluster.scratch.write(&format!("{id}-envoy"), &script).unwrap();
+    fs::set_permissions(&file, Permissions::from_mode(0o755)).unwrap();
+    file
+}
+
+fn start_dataplane(cluster: &MeshCluster, id: &str, port: u16, token: Token) -> RunningProxy {
+    // A server accepts only its share of the streams. These servers differ in their ports, so a
+    // dataplane cannot move to another one, and each needs its own.
+    let servers: Vec<_> = cluster.datacenter.servers().collect();
+    let index = ["db", "web"].iter().position(|name| id.starts_with(name)).unwrap_or(2);
+    let server = servers[index % servers.len()];
+    let admin_port = ports::free_port();
+    let mut command = Command::new(binary::required_path(DATAPLANE_ENV));
+    command.current_dir(cluster.scratch.dir()).env("DP_CREDENTIAL_STATIC_TOKEN", &token.secret);
+    command.args(["-addresses=127.0.0.1", "-credential-type=static", "-ca-certs", CA_FILE]);
+    command.args(["-tls-server-name=server.east.consul", "-telemetry-use-central-config=false"]);
+    command.args(["-service-node-name", POD_NODE, "-proxy-service-id", id]);
+    command.arg(format!("-grpc-port={}", server.spec.grpc_tls_port));
+    command.arg(format!("-graceful-port={}", ports::free_port()));
+    command.arg(format!("-envoy-admin-bind-port={admin_port}"));
+    command.args(["-envoy-concurrency=1", "-envoy-executable-path"]);
+    command.arg(write_envoy_script(cluster, id));
+    RunningProxy {
+        id: id.to_owned(),
+        proxy: Proxy::Envoy,
+        port,
+        admin_port: Some(admin_port),
+        token: Some(token),
+        process: cluster.scratch.spawn(&format!("{}-{id}", cluster.name), command).unwrap(),
+    }
+}
+
+impl Launcher {
+    fn start_sidecar(
+        self,
+        cluster: &MeshCluster,
+        name: &str,
+        port: u16,
+        token: Option<Token>,
+    ) -> RunningProxy {
+        let id = format!("{name}-sidecar-proxy");
+        match self {
+            Self::Agent(proxy) => {
+                cluster.start_proxy(&id, port, proxy, &["-sidecar-for", name], token)
+            }
+            Self::Dataplane => start_dataplane(cluster, &id, port, token.unwrap()),
+        }
+    }
+
+    fn start_gateway(self, cluster: &MeshCluster) -> RunningProxy {
+        let spec = GatewaySpec::mesh();
+        let gateway = match self {
+            Self::Agent(proxy) => cluster.start_gateway(&spec, proxy),
+            Self::Dataplane => {
+                register_pod(cluster, &spec.id, json!({"Kind": "mesh-gateway", "Port": spec.port}));
+                let token = cluster.create_token(&[spec.service.as_str()], &spec.rules);
+                start_dataplane(cluster, &spec.id, spec.port, token)
+            }
+        };
+        cluster.wait_for_passing(&spec.service, 1);
+        gateway
+    }
+}
+
+/// `destination` is `SERVICE` or `PEER/SERVICE`.
+fn define_upstream(destination: &str, port: u16, route: Route) -> Value {
+    let Some((peer, name)) = destination.split_once('/') else {
+        return json!({"DestinationName": destination, "LocalBindPort": port});
+    };
+    let mut upstream =
+        json!({"DestinationName": name, "DestinationPeer": peer, "LocalBindPort": port});
+    if route == Route::Gateways {
+        upstream["MeshGateway"] = json!({"Mode": "local"});
+    }
+    upstream
+}
+
+/// Waits until the only instance of a service, given with its query string, has this health.
+fn wait_for_health(cluster: &MeshCluster, service: &str, is_passing: bool) {
+    let path = format!("/v1/health/service/{service}");
+    let description = format!("{} reports whether {service} is passing", cluster.name);
+    mesh::wait_eq(&description, [is_passing], || {
+        let rows = cluster.agent().request_json("GET", &path, "")?;
+        let passes = |row: &Value| {
+            row["Checks"].as_array().into_iter().flatten().all(|check| check["Status"] == "passing")
+        };
+        Ok(rows.as_array().into_iter().flatten().map(passes).collect::<Vec<bool>>())
+    });
+}
+
+struct Workload {
+    name: &'static str,
+    launcher: Launcher,
+    backend: TcpBackend,
+    /// The local port of each destination.
+    upstreams: BTreeMap<String, u16>,
+    sidecar: RunningProxy,
+}
+
+impl Workload {
+    fn start(
+        cluster: &MeshCluster,
+        launcher: Launcher,
+        route: Route,
+        name: &'static str,
+        destinations: &[&str],
+    ) -> Self {
+        let backend = TcpBackend::start(name);
+        let upstreams: BTreeMap<String, u16> =
+            destinations.iter().map(|it| ((*it).to_owned(), ports::free_port())).collect();
+        let definitions = upstreams.iter().map(|(to, port)| define_upstream(to, *port, route));
+        let port = if launcher == Launcher::Dataplane {
+            let port = ports::free_port();
+            let proxy = json!({
+                "DestinationServiceName": name, "DestinationServiceID": name,
+                "LocalServicePort": backend.port, "Upstreams": definitions.collect::<Value>(),
+            });
+            register_pod(cluster, name, json!({"Port": backend.port}));
+            let sidecar = json!({"Kind": "connect-proxy", "Port": port, "Proxy": proxy});
+            register_pod(cluster, &format!("{name}-sidecar-proxy"), sidecar);
+            port
+        } else {
+            let spec = ServiceSpec::new(name, backend.port);
+            let spec = definitions.fold(spec, |spec, upstream| spec.upstream_with("", upstream));
+            let service = cluster.register(spec);
+            // Consul saves the status of a TTL check only when it is updated.
+            cluster.set_check(&service, "pass");
+            service.public_port
+        };
+        let token = cluster.has_acls.then(|| cluster.create_token(&[name], ""));
+        let sidecar = launcher.start_sidecar(cluster, name, port, token);
+        Self { name, launcher, backend, upstreams, sidecar }
+    }
+
+    fn set_health(&self, cluster: &MeshCluster, is_passing: bool) {
+        let (status, verb) = if is_passing { ("passing", "pass") } else { ("critical", "fail") };
+        if self.launcher == Launcher::Dataplane {
+            set_pod_check(cluster, self.name, status);
+        } else {
+            put(cluster, &format!("/v1/agent/check/{verb}/service:{}", self.name), "");
+        }
+    }
+
+    /// Returns the leaf certificate that the sidecar presents to its callers.
+    fn presented_certificate(&self) -> Result<String, String> {
+        let mut command = Command::new("openssl");
+        command.args(["s_client", "-connect", &format!("127.0.0.1:{}", self.sidecar.port)]);
+        let output = command.stdin(Stdio::null()).output().map_err(|e| format!("openssl: {e}"))?;
+        let printed = String::from_utf8_lossy(&output.stdout);
+        let certificate = printed.split("CERTIFICATE-----").nth(1);
+        certificate.map(without_layout).ok_or_else(|| format!("no certificate in {printed}"))
+    }
+
+    fn wait_for_renewal(&self, cluster: &MeshCluster, previous: &str) {
+        // A renewal can take 30 s, and polling the agent costs less than repeating handshakes.
+        if self.launcher != Launcher::Dataplane {
+            let path = format!("/v1/agent/connect/ca/leaf/{}", self.name);
+            cluster.wait_for(&path, |leaf| {
+                leaf["CertPEM"].as_str().is_some_and(|pem| !without_layout(pem).contains(previous))
+            });
+        }
+        mesh::wait_eq(&format!("{} presents a new certificate", self.name), true, || {
+            Ok(self.presented_certificate()? != previous)
+        });
+    }
+}
+
+fn without_layout(pem: &str) -> String {
+    pem.replace(['\r', '\n'], "")
+}
+
+/// The service of `east` whose callers the intentions admit.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Open {
+    Db,
+    Web,
+}
+
+pub(super) struct Workloads {
+    db: Workload,
+    web: Workload,
+    shop: Workload,
+    gateways: Vec<RunningProxy>,
+}
+
+impl Workloads {
+    /// Starts the services and gateways, peers the clusters, and exports the services.
+    pub(super) fn start(case: Case, east: &MeshCluster, west: &MeshCluster) -> Self {
+        let envoy = Launcher::Agent(Proxy::Envoy);
+        let of_agents =
+            if case.sidecar == Sidecar::Envoy { envoy } else { Launcher::Agent(Proxy::BuiltIn) };
+        let in_east =
+            if case.agent == AgentKind::Dataplane { Launcher::Dataplane } else { of_agents };
+        // Consul's built-in proxy can neither call a peer nor be a gateway.
+        let in_west = if case.peer == Peer::Consul { envoy } else { of_agents };
+        let has_consul_agent = case.agent == AgentKind::Consul
+            || (case.agent == AgentKind::Ours && case.has_consul_servers());
+        let east_gateway = if has_consul_agent { envoy } else { in_east };
+
+        let through_gateways = case.route == Route::Gateways;
+        if through_gateways {
+            [east, west].into_iter().for_each(peer_through_gateways);
+        }
+        let db = Workload::start(east, in_east, case.route, "db", &["web"]);
+        let web = Workload::start(east, in_east, case.route, "web", &["db", "west/shop"]);
+        let shop = Workload::start(west, in_west, case.route, "shop", &["east/db", "east/web"]);
+        let mut gateways = Vec::new();
+        if through_gateways || case.has_consul_servers() {
+            gateways.push(east_gateway.start_gateway(east));
+        }
+        if through_gateways || case.peer == Peer::Consul {
+            gateways.push(in_west.start_gateway(west));
+        }
+        mesh::peer(east, west);
+        if through_gateways {
+            let addresses = west.get("/v1/peering/east")["PeerServerAddresses"].take();
+            assert_eq!(addresses, json!([format!("127.0.0.1:{}", gateways[0].port)]));
+        }
+        east.export(&["db", "web"], "west");
+        west.export(&["shop"], "east");
+        west.allow("shop", &["east/web"]);
+        Self { db, web, shop, gateways }
+    }
+
+    /// Returns the service that admits its callers, and the one that denies them.
+    fn by_access(&self, open: Open) -> [&Workload; 2] {
+        match open {
+            Open::Db => [&self.db, &self.web],
+            Open::Web => [&self.web, &self.db],
+        }
+    }
+
+    pub(super) fn set_intentions(&self, east: &MeshCluster, open: Open) {
+        let [open, closed] = self.by_access(open);
+        for (destination, source, action) in [(open, closed, "allow"), (closed, open, "deny")] {
+            let sources = json!([
+                {"Name": source.name, "Action": action},
+                {"Name": self.shop.name, "Peer": "west", "Action": action},
+            ]);
+            let name = destination.name;
+            let entry = json!({"Kind": "service-intentions", "Name": name, "Sources": sources});
+            put(east, "/v1/config", &entry.to_string());
+        }
+    }
+
+    /// Waits until each allowed call arrives, and then until each other call is denied.
+    pub(super) fn wait_for_calls(&self, east: &MeshCluster, open: Open) {
+        let [open, closed] = self.by_access(open);
+        let from_peer = |to: &Workload| self.shop.upstreams[&format!("east/{}", to.name)];
+        let reach = |caller: &Workload, port: u16, to: &Workload| {
+            let description = format!("{} reaches {}", caller.name, to.name);
+            mesh::wait_eq(&description, to.name, || call::tcp(port));
+        };
+        reach(closed, closed.upstreams[open.name], open);
+        call::wait_for_tcp_denial(open.upstreams[closed.name], &closed.backend);
+        // Consul's built-in proxy carries no calls between peers.
+        if self.db.sidecar.proxy == Proxy::Envoy || east.agent().spec.binary == ours() {
+            reach(&self.shop, from_peer(open), open);
+            reach(&self.web, self.web.upstreams["west/shop"], &self.shop);
+            call::wait_for_tcp_denial(from_peer(closed), &closed.backend);
+        }
+    }
+
+    /// Asserts that the denied calls fail at the first attempt.
+    pub(super) fn assert_still_denied(&self, open: Open) {
+        let [open, closed] = self.by_access(open);
+        let from_peer = format!("east/{}", closed.name);
+        for (caller, destination) in [(open, closed.name), (&self.shop, from_peer.as_str())] {
+            let reply = call::tcp(caller.upstreams[destination]);
+            assert!(reply.is_err(), "{} has reached {destination}", caller.name);
+        }
+    }
+
+    /// Fails and restores a service of each cluster, and waits until both report each change.
+    pub(super) fn check_health(&self, east: &MeshCluster, west: &MeshCluster) {
+        for is_passing in [false, true] {
+            self.db.set_health(east, is_passing);
+            self.shop.set_health(west, is_passing);
+            wait_for_health(east, "db", is_passing);
+            wait_for_health(west, "db?peer=east", is_passing);
+            wait_for_health(east, "shop?peer=west", is_passing);
+        }
+    }
+
+    /// Runs `rotate`, and waits until the sidecars of `east` present new certificates.
+    pub(super) fn renew_after(&self, east: &MeshCluster, rotate: impl FnOnce()) {
+        let previous = [&self.db, &self.web].map(|it| (it, it.presented_certificate().unwrap()));
+        rotate();
+        for (workload, certificate) in previous {
+            workload.wait_for_renewal(east, &certificate);
+        }
+    }
+
+    /// Restarts the built-in sidecars of `east` with the program that their agent now runs.
+    pub(super) fn replace_built_in_proxies(&mut self, east: &MeshCluster) {
+        for Workload { name, launcher, sidecar, .. } in [&mut self.db, &mut self.web] {
+            if sidecar.proxy == Proxy::BuiltIn {
+                sidecar.process.kill().unwrap();
+                *sidecar = launcher.start_sidecar(east, name, sidecar.port, sidecar.token.take());
+            }
+        }
+    }
+
+    pub(super) fn assert_no_rejections(&self) {
+        let sidecars = [&self.db.sidecar, &self.web.sidecar, &self.shop.sidecar];
+        sidecars.into_iter().chain(&self.gateways).for_each(RunningProxy::assert_no_rejections);
+    }
+
+    /// Kills a sidecar, and waits until its agent reports that. A dataplane has no agent to do so.
+    pub(super) fn check_dead_sidecar(&mut self, east: &MeshCluster) {
+        if self.web.launcher != Launcher::Dataplane {
+            wait_for_health(east, &self.web.sidecar.id, true);
+            self.web.sidecar.process.kill().unwrap();
+            wait_for_health(east, &self.web.sidecar.id, false);
+        }
+    }
+}
