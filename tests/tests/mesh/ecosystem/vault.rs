@@ -3,7 +3,7 @@
 mod logins;
 mod oracle;
 mod pair;
-mod server;
+pub(crate) mod server;
 
 use product_tests::mesh::{self, ClusterSpec};
 use product_tests::scratch::Scratch;
