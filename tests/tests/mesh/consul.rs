@@ -102,15 +102,36 @@ fn assert_diagnosis_advises_consul(ours: &Side, theirs: &Side) {
     call::wait_for_tcp(ours.web.upstream("db"), "theirs-db");
 }
 
+/// Consul dials without its own gateway if that has not yet learned of the new peering. It tries
+/// the gateway again only when the stream ends.
+fn redial_through_consuls_gateway(ours: &mut Side, theirs: &Side) {
+    const CHAIN: &str = "mesh_gateway_remote_peering_servers";
+    mesh::wait_eq("Consul's gateway knows the peering", true, || {
+        Ok(theirs.gateway.stats()?.keys().any(|name| name.contains(CHAIN)))
+    });
+    let is_active = |row: &Value| row["State"] == "ACTIVE";
+    ours.cluster.wait_for("/v1/peering/theirs", is_active);
+    if theirs.gateway.stat(&format!("tcp.{CHAIN}"), "downstream_cx_total") == Ok(0) {
+        ours.cluster.datacenter.kill("ours-s1");
+        ours.cluster.datacenter.launch("ours-s1");
+        ours.cluster.wait_for("/v1/peering/theirs", is_active);
+    }
+}
+
 fn peer_and_call(name: &str, proxy: Proxy, consul_dials: bool) {
     let oracle = product_tests::binary::oracle();
     let scratch = Scratch::new(name).unwrap();
     let spec = ClusterSpec::new("theirs").with_binary(&oracle);
     let theirs = spec.with_hcl("disable_update_check = true").start(&scratch);
     let theirs = Side::start(theirs, "ours", Proxy::Envoy);
-    let ours = Side::start(ClusterSpec::new("ours").start(&scratch), "theirs", proxy);
+    let mut ours = Side::start(ClusterSpec::new("ours").start(&scratch), "theirs", proxy);
+    if consul_dials {
+        mesh::peer(&ours.cluster, &theirs.cluster);
+        redial_through_consuls_gateway(&mut ours, &theirs);
+    } else {
+        mesh::peer(&theirs.cluster, &ours.cluster);
+    }
     let (acceptor, dialer) = if consul_dials { (&ours, &theirs) } else { (&theirs, &ours) };
-    mesh::peer(&acceptor.cluster, &dialer.cluster);
     let path = format!("/v1/peering/{}", acceptor.cluster.name);
     let gateway = format!("127.0.0.1:{}", acceptor.gateway.port);
     assert_eq!(dialer.cluster.get(&path)["PeerServerAddresses"], json!([gateway]));
