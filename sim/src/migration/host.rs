@@ -288,6 +288,8 @@ impl World {
             import_index: None,
             export: server.export.as_ref().map(|(id, _)| id.to_string().into()),
             problem: None,
+            foreign_settings: None,
+            began_rollback: false,
         }
     }
 }

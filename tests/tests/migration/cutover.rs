@@ -43,6 +43,7 @@ impl MockLeader {
         match method {
             "Status.Leader" => json!(if self.has_stepped_down { "" } else { &self.peers[2] }),
             "Status.Peers" => json!(self.peers),
+            "KVS.Get" => json!({"Entries": [{"Key": request["Token"]}]}),
             "Status.RaftStats" => json!({"LastTerm": 2}),
             "Operator.RaftGetConfiguration" => {
                 let voter = |(address, id)| json!({"Address": address, "ID": id, "Voter": true});
@@ -189,6 +190,11 @@ fn standbys_commit_only_with_an_authorized_token_and_after_the_leader_steps_down
         (mock.lock().unwrap().snapshots > 2).then_some(()).ok_or_else(String::new)
     });
     assert!(cluster.data_dir(first).join("raft/peers.info").exists());
+    // The fenced standby holds other calls, but relays a stale read with the caller's own token.
+    let stale = json!({"Datacenter": "amber", "Key": "k", "Token": "own", "AllowStale": true});
+    let mut consul = crate::rpc::client::Session::new(cluster.agent(first));
+    let relayed = cluster.wait("a stale read is relayed", || consul.call("KVS.Get", &stale));
+    assert_eq!(relayed["Entries"][0]["Key"], "own");
     mock.lock().unwrap().has_revoked_token = true;
     mock.lock().unwrap().has_stepped_down = true;
     cluster.wait("the second standby refuses, and the first forgets the token", || {

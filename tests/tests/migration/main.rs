@@ -8,6 +8,7 @@ mod client_swap;
 mod consul_agent_mesh;
 mod cutover;
 mod export;
+mod foreign_keys;
 mod rpc;
 mod settings;
 mod standby;

@@ -228,7 +228,7 @@ fn rollback_is_cancelled_resumed_after_a_crash_and_followed_by_another_import() 
     let request = json!({"Datacenter": "amber"});
     assert_eq!(consul.call("Status.Peers", &request).unwrap().as_array().map(Vec::len), Some(3));
     assert!(consul.call("Status.Leader", &request).unwrap_err().contains("No cluster leader"));
-    expect(cluster.agent(leader), "GET /v1/kv/lock?stale", 500, "No cluster leader");
+    expect(cluster.agent(leader), "GET /v1/kv/lock", 500, "No cluster leader");
     let exports = SERVERS.map(|node| {
         let mut snapshots = fs::read_dir(cluster.data_dir(node).join("raft/snapshots")).unwrap();
         let snapshot = snapshots.next().unwrap().unwrap().path();
@@ -236,6 +236,50 @@ fn rollback_is_cancelled_resumed_after_a_crash_and_followed_by_another_import() 
     });
     assert!(exports.iter().all(|export| *export == exports[0]), "the exports differ");
     migrate_again(cluster, &scratch.path("frozen.snap"), session);
+}
+
+#[test]
+fn rollback_names_foreign_settings_and_keeps_stale_reads_on_the_last_server() {
+    let scratch = Scratch::new("rollback-reads").unwrap();
+    let mut cluster = define(&scratch, 3, true);
+    let [last, other, third] = SERVERS;
+    let portable = cluster.specs[third].extra_hcl.clone();
+    cluster.specs.get_mut(third).unwrap().extra_hcl +=
+        "\nbackup { retain = 3 }\ndefault_intention_policy = \"deny\"\n";
+    cluster.launch_all();
+    cluster.wait_for_voters(3);
+    let dry_run = &format!("GET {ROLLBACK}?dry-run");
+    let (begin, older) = (&format!("PUT {ROLLBACK}"), &format!("{dry_run}&consul-version=1.17"));
+    expect(cluster.agent(last), dry_run, 409, "with backup.retain on");
+    expect(cluster.agent(last), older, 409, "with backup.retain and default_intention_policy on");
+    expect(cluster.agent(last), begin, 409, third);
+    cluster.kill(third);
+    cluster.specs.get_mut(third).unwrap().extra_hcl = portable;
+    cluster.launch(third);
+    let dry_run = format!("{ROLLBACK}?dry-run");
+    cluster.wait("the dry run passes", || cluster.agent(last).request_json("GET", &dry_run, ""));
+    let anonymous = |path: &str| {
+        http::request_with_token(None, cluster.specs[last].http_port, "GET", path, "").unwrap()
+    };
+    assert_eq!(anonymous(&dry_run).status, 403);
+    cluster.wait("writes continue", || cluster.agent(last).request_json("PUT", "/v1/kv/key", "1"));
+
+    cluster.wait("the rollback begins", || cluster.agent(last).request_json("PUT", ROLLBACK, ""));
+    wait_for_phase(&cluster, last, "Exported", 3);
+    expect(cluster.agent(last), "GET /v1/kv/key?stale&raw", 200, "1");
+    assert_eq!(anonymous("/v1/kv/key?stale").status, 403);
+    let read = |cluster: &Datacenter, node: &str| {
+        let request =
+            json!({"Datacenter": "amber", "Key": "key", "Token": TOKEN, "AllowStale": true});
+        crate::rpc::client::Session::new(cluster.agent(node)).call("KVS.Get", &request)
+    };
+    assert_eq!(read(&cluster, last).unwrap()["Entries"][0]["Value"], "1");
+    cluster.wait("the other servers send Consul's agents away", || match read(&cluster, other) {
+        Err(error) if error.contains("No cluster leader") => Ok(()),
+        outcome => Err(format!("{outcome:?}")),
+    });
+    cluster.kill(last);
+    cluster.wait("they serve again without the last server", || read(&cluster, other));
 }
 
 /// Forms the cluster from a majority. The last server has no credential, so it needs approval.

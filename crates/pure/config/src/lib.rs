@@ -51,6 +51,7 @@ mod read;
 mod support;
 
 mod agent_config;
+mod consul_releases;
 mod file_definitions;
 mod reload;
 

@@ -1,5 +1,6 @@
 //! Generates the configuration reference page from the key table.
 
+use crate::consul_releases::ConsulReleases;
 use crate::key::{Key, Kind, Support};
 use crate::keys::SECTIONS;
 
@@ -42,6 +43,9 @@ The **Support** column has the following values:
 | Enterprise | The setting is specific to Consul Enterprise and is ignored with a warning. |
 | deprecated | The key is a deprecated name for another setting and is still accepted. |
 | no effect | The setting is ignored with a warning, as it is in Consul. |
+
+Consul does not start with a key that is marked **Not in Consul**, so remove such keys before a
+[rollback](../start/migrating.md#roll-back).
 ";
 
 /// Renders the reference page as Markdown, with one table per section and one row per key.
@@ -62,7 +66,7 @@ pub fn reference() -> String {
 
 fn format_row(key: &Key) -> String {
     format!(
-        "| `{}` | {} | {} | {} | {} | {} | {}{} |\n",
+        "| `{}` | {} | {} | {} | {} | {} | {}{}{} |\n",
         key.path,
         kind_label(key.kind),
         format_default(key),
@@ -74,6 +78,11 @@ fn format_row(key: &Key) -> String {
             String::new()
         } else {
             format!(" Sets `{}`.", key.forwards_to)
+        },
+        match ConsulReleases::of(key.path) {
+            ConsulReleases::All => String::new(),
+            ConsulReleases::Since(release) => format!(" **Not in Consul** before {release}."),
+            ConsulReleases::None => " **Not in Consul**.".to_owned(),
         },
     )
 }

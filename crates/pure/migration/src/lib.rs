@@ -12,7 +12,7 @@ pub mod seal;
 mod status;
 
 pub use cutover::{Action, ConsulServer, Cutover, Event, Observation, Voter};
-pub use progress::{Phase, Progress, Step, progress};
+pub use progress::{Phase, Progress, Step, harm, progress};
 pub use rollback::RollbackStep;
 pub use status::{PREPARE_PATH, STATUS_PATH, ServerStatus, Standby, State, Status};
 

@@ -6,6 +6,8 @@ use serde::Serialize;
 
 use crate::status::{ServerStatus, Standby, State, names};
 
+const RESUME: &str = ", then run `consul migrate run`";
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
     pub phase: Phase,
@@ -18,11 +20,12 @@ pub enum Phase {
     NotStarted,
     /// A minority of the servers are standbys.
     Standby,
-    /// Consul has lost its majority. Starting Consul on a standby still aborts without loss.
+    /// Consul has lost its majority to standbys or to stopped servers. Starting Consul on a standby still aborts without loss.
     Fenced,
     Committing,
     /// Proconsul has the data, and some servers have yet to join.
     Committed,
+    /// All servers have joined, although one may be down now.
     Complete,
     RollingBack,
 }
@@ -59,25 +62,69 @@ pub fn progress(servers: &[ServerStatus]) -> Progress {
         let fix = "a rollback is in progress; finish it with `consul migrate rollback`";
         (Phase::RollingBack, Step::Blocked(fix.into()))
     } else if any(|state| matches!(state, State::Active { is_voter: true, .. })) {
-        let next = after_commit(servers);
-        (if next == Step::Done { Phase::Complete } else { Phase::Committed }, next)
+        let has_joined = |server: &ServerStatus| {
+            server.was_active || matches!(server.state, State::Active { is_voter: true, .. })
+        };
+        if servers.iter().all(has_joined) {
+            (Phase::Complete, unreachable(servers, "").unwrap_or_else(|| after_commit(servers)))
+        } else {
+            (Phase::Committed, after_commit(servers))
+        }
     } else if any(|state| matches!(state, State::Pledged { .. })) {
-        (Phase::Committing, unreachable(servers).unwrap_or_else(|| while_committing(servers)))
+        (
+            Phase::Committing,
+            unreachable(servers, RESUME).unwrap_or_else(|| while_committing(servers)),
+        )
     } else if standbys.len() > servers.len() / 2 {
         (Phase::Fenced, while_fenced(&standbys))
+    } else if standbys.is_empty() {
+        (Phase::NotStarted, unreachable(servers, "").unwrap_or_else(|| before_fence(servers, &[])))
     } else {
-        let phase = if standbys.is_empty() { Phase::NotStarted } else { Phase::Standby };
-        (phase, unreachable(servers).unwrap_or_else(|| before_fence(servers, &standbys)))
+        let phase = if has_consul_majority(servers) { Phase::Standby } else { Phase::Fenced };
+        (phase, unreachable(servers, RESUME).unwrap_or_else(|| before_fence(servers, &standbys)))
     };
     Progress { phase, next }
 }
 
-fn unreachable(servers: &[ServerStatus]) -> Option<Step> {
+/// Describes the damage that the cluster's clients suffer in this state, if any.
+pub fn harm(servers: &[ServerStatus]) -> Option<String> {
+    let any = |test: fn(&State) -> bool| servers.iter().any(|server| test(&server.state));
+    let phase = progress(servers).phase;
+    let accepts_writes = match phase {
+        Phase::Fenced | Phase::Committing => false,
+        Phase::Committed | Phase::Complete => {
+            any(|state| matches!(state, State::Active { has_leader: true, .. }))
+        }
+        Phase::NotStarted | Phase::Standby | Phase::RollingBack => {
+            has_consul_majority(servers) && any(|it| *it == State::Consul { is_leader: true })
+        }
+    };
+    let outdated = consul_servers(servers);
+    let outdated = (phase == Phase::Committed && !outdated.is_empty()).then(|| {
+        format!(
+            "Consul on {} answers stale reads and DNS with outdated data, and accepts deleted \
+             tokens",
+            names(&outdated)
+        )
+    });
+    let stopped = (!accepts_writes).then(|| "writes have stopped".to_owned());
+    stopped.into_iter().chain(outdated).reduce(|first, second| format!("{first}; {second}"))
+}
+
+fn consul_servers(servers: &[ServerStatus]) -> Vec<ServerStatus> {
+    servers.iter().filter(|it| matches!(it.state, State::Consul { .. })).cloned().collect()
+}
+
+fn has_consul_majority(servers: &[ServerStatus]) -> bool {
+    consul_servers(servers).len() > servers.len() / 2
+}
+
+/// Returns a blocked step for the first unreachable server. `sequel` is appended to the fix.
+fn unreachable(servers: &[ServerStatus], sequel: &str) -> Option<Step> {
     let ServerStatus { node, address, .. } =
         servers.iter().find(|server| server.state == State::Unreachable)?;
     Some(Step::Blocked(format!(
-        "server {node} does not respond at {address}; start it or restore the network, then run \
-         `consul migrate run`"
+        "server {node} does not respond at {address}; start it or restore the network{sequel}"
     )))
 }
 
@@ -158,7 +205,7 @@ fn abort(standbys: &[(&ServerStatus, &Standby)]) -> Option<Step> {
 fn after_commit(servers: &[ServerStatus]) -> Step {
     let find = |test: fn(&State) -> bool| servers.iter().find(|server| test(&server.state));
     if find(|state| matches!(state, State::Active { has_leader: true, .. })).is_none() {
-        return unreachable(servers)
+        return unreachable(servers, RESUME)
             .unwrap_or_else(|| Step::Wait("Proconsul to elect a leader".into()));
     }
     if let Some(leader) = find(|state| *state == State::Consul { is_leader: true }) {
@@ -168,14 +215,13 @@ fn after_commit(servers: &[ServerStatus]) -> Step {
             leader.node
         ));
     }
-    let remaining = servers.iter().filter(|server| matches!(server.state, State::Consul { .. }));
-    let remaining: Vec<_> = remaining.cloned().collect();
+    let remaining = consul_servers(servers);
     if !remaining.is_empty() {
         return Step::Restart(remaining);
     }
     let pending = find(|state| *state != State::Active { has_leader: true, is_voter: true });
     let Some(server) = pending else { return Step::Done };
-    unreachable(servers).unwrap_or_else(|| match &server.state {
+    unreachable(servers, RESUME).unwrap_or_else(|| match &server.state {
         State::Active { has_leader: false, is_voter: false } => Step::Admit(server.clone()),
         State::Standby(Standby { problem: Some(problem), .. }) => {
             Step::Blocked(format!("{} joins once this is fixed: {problem}", server.node))
@@ -231,8 +277,8 @@ impl fmt::Display for Step {
 mod tests {
     use super::*;
 
-    /// Describes the progress of servers that are given as one letter each.
-    fn describe(states: &str) -> String {
+    /// Returns servers that are given as one letter each.
+    fn servers(states: &str) -> Vec<ServerStatus> {
         let address =
             |position: usize| std::net::SocketAddr::from(([10, 0, 0, 1], position as u16));
         let source = Some(address(0));
@@ -251,10 +297,34 @@ mod tests {
                 'z' => State::Frozen,
                 _ => State::Unreachable,
             };
-            ServerStatus { node: format!("s{position}"), address: address(position), state }
+            let node = format!("s{position}");
+            ServerStatus { node, address: address(position), state, was_active: letter == '!' }
         });
-        let Progress { phase, next } = progress(&servers.collect::<Vec<_>>());
+        servers.collect()
+    }
+
+    fn describe(states: &str) -> String {
+        let Progress { phase, next } = progress(&servers(states));
         format!("{phase}: {next}")
+    }
+
+    #[test]
+    fn states_the_present_harm() {
+        for states in ["Lff", "Lf?", "LPf", "LP?ff", "?AA", "!AA", "AAA", "Lfz"] {
+            assert_eq!(harm(&servers(states)), None, "{states}");
+        }
+        for states in ["f??", "LP?", "fPf", "LPP??", "fPn", "fcc", "zzz", "ffz"] {
+            assert_eq!(harm(&servers(states)).as_deref(), Some("writes have stopped"), "{states}");
+        }
+        let outdated = harm(&servers("fAAAf")).unwrap();
+        assert!(outdated.starts_with("Consul on s0 and s4 answers stale reads"), "{outdated}");
+    }
+
+    #[test]
+    fn advises_resuming_only_during_a_migration() {
+        for (states, is_advised) in [("Lf?", false), ("LP?", true), ("?AA", true), ("!AA", false)] {
+            assert_eq!(describe(states).contains("migrate run"), is_advised, "{states}");
+        }
     }
 
     #[test]
@@ -271,6 +341,8 @@ mod tests {
             ("fPf", "standby: wait for Consul to elect"),
             ("LsPff", "standby: restart s3 "),
             ("LPxff", "standby: s2: the disk is full"),
+            ("LP?ff", "standby: server s2 does not respond"),
+            ("LP?", "fenced: server s2 does not respond"),
             ("fsn", "fenced: prepare s1"),
             ("fPn", "fenced: wait for s1 to copy"),
             ("nnn", "fenced: no standby knows"),
@@ -281,6 +353,7 @@ mod tests {
             ("eAA", "committed: wait for s0 to join"),
             ("nAA", "committed: s0 is still a standby"),
             ("?AA", "committed: server s0 does not respond"),
+            ("!AA", "complete: server s0 does not respond"),
             ("AAA", "complete: none"),
             ("AzA", "rolling back"),
         ] {

@@ -36,7 +36,9 @@ impl RollbackStep {
             (Phase::Fenced | Phase::Committing, step) => {
                 Self::Blocked(format!("the cutover has to end first: {step}"))
             }
-            (Phase::NotStarted, _) if !down.is_empty() => Self::Blocked(format!("start {down}")),
+            (Phase::NotStarted, _) if !down.is_empty() => {
+                Self::Blocked(format!("start {down} with Consul"))
+            }
             (Phase::NotStarted, _) => {
                 let empty = select(servers, |state| !matches!(state, State::Consul { .. }));
                 if !empty.is_empty() {

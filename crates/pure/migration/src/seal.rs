@@ -2,6 +2,12 @@
 
 use model::standby::{ServerPhase, ServerReport};
 
+/// Returns the server that a rollback restarts last, and that serves Consul's agents meanwhile.
+/// If two operators have begun the rollback, all servers and commands choose the same one.
+pub fn last_server(reports: &[ServerReport]) -> Option<&ServerReport> {
+    reports.iter().filter(|report| report.began_rollback).min_by_key(|report| report.address)
+}
+
 #[derive(Clone, Copy, Debug)]
 pub struct StagedExport<'a> {
     /// ID of the rollback.

@@ -29,6 +29,9 @@ pub struct ServerStatus {
     /// The server RPC address.
     pub address: SocketAddr,
     pub state: State,
+    /// Set for an unreachable server that gossip last saw as a Proconsul server with data.
+    #[serde(default)]
+    pub was_active: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,7 +87,7 @@ impl Status {
                 (None, Some(server)) => State::Consul { is_leader: server.is_leader },
                 (None, None) => State::Unreachable,
             };
-            ServerStatus { node, address, state }
+            ServerStatus { node, address, state, was_active: false }
         });
         Self { node: node.into(), servers: servers.collect() }
     }

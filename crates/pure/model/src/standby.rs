@@ -58,6 +58,21 @@ pub struct ServerReport {
     pub export: Option<Str>,
     /// The reason why the server does not advance, with the remedy.
     pub problem: Option<String>,
+    /// `None` if the server does not report its settings, as in 0.4.0.
+    #[serde(default)]
+    pub foreign_settings: Option<Vec<ForeignSetting>>,
+    /// Set if an operator has begun the current rollback through this server.
+    #[serde(default)]
+    pub began_rollback: bool,
+}
+
+/// A configured key with which at least one release of Consul does not start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ForeignSetting {
+    pub key: String,
+    /// The first series of Consul that may know the key, such as `1.18`; `None` if none does.
+    pub since: Option<String>,
 }
 
 /// A standby's progress towards a cutover.

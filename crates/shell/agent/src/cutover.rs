@@ -7,4 +7,4 @@ mod connection;
 mod consul_servers;
 pub(crate) mod coordinator;
 pub(crate) mod driver;
-pub(crate) mod successor;
+pub(crate) mod relay;

@@ -58,7 +58,7 @@ pub use call_trace::troubleshoot_call;
 pub use config::AgentTokenKind;
 pub use configuration::load::{LoadError, load};
 pub use cutover::coordinator::Coordinator;
-pub use cutover::successor::Successor;
+pub use cutover::relay::ConsulRelay;
 pub use dataplane::framing::strip_prefix as strip_grpc_prefix;
 pub use dataplane::{log_in, log_out, reject_anonymous};
 pub use error::StartError;

@@ -4,10 +4,13 @@ use std::{
     collections::HashMap,
     fmt::Display,
     net::SocketAddr,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
-use agent::{Agent, RateLimited, Rpc, Successor};
+use agent::{Agent, ConsulRelay, RateLimited, Rpc};
 use bytes::Bytes;
 use consul_format::{GoValue, Message, Value};
 use futures_util::{FutureExt, future::BoxFuture};
@@ -25,9 +28,9 @@ use crate::{
     error::Error,
     keyring,
     method::{GrpcMethod, Kind, Method},
-    operator, redirect,
+    operator, out_of_service, redirect,
     reply::{GrpcReply, Reply},
-    rollback, service_mesh, status,
+    service_mesh, status,
 };
 
 /// Maximum number of msgpack values in a request, at any depth.
@@ -77,14 +80,14 @@ pub(crate) struct Dispatcher {
     pub(crate) agent: Agent,
     pub(crate) standby: Standby,
     methods: HashMap<&'static str, &'static Method>,
-    successor: Successor,
+    relay: Arc<ConsulRelay>,
     warnings: KeyedLogThrottle,
 }
 
 impl Dispatcher {
-    pub(crate) fn new(agent: Agent, standby: Standby, successor: Successor) -> Self {
+    pub(crate) fn new(agent: Agent, standby: Standby, relay: Arc<ConsulRelay>) -> Self {
         let methods = METHODS.iter().copied().flatten().map(|it| (it.name, it)).collect();
-        Self { agent, standby, methods, successor, warnings: KeyedLogThrottle::default() }
+        Self { agent, standby, methods, relay, warnings: KeyedLogThrottle::default() }
     }
 
     pub(crate) fn needs_no_token(&self) -> bool {
@@ -112,8 +115,11 @@ impl Dispatcher {
             );
         };
         self.check_rate(method.name, method.kind).map_err(|error| error.to_string())?;
-        if self.is_held(method) {
-            return Ok((method, self.decode(origin, name, &body)?));
+        if !self.standby.is_serving() && !name.starts_with("Status.") {
+            let call = self.decode(origin, name, &body)?;
+            if self.is_retired() || out_of_service::is_stale_read(method, &call) {
+                return Ok((method, call));
+            }
         }
         Ok((method, self.admit(origin, name, body).await?))
     }
@@ -124,16 +130,13 @@ impl Dispatcher {
         method: &Method,
         call: &'c Call,
     ) -> BoxFuture<'c, Result<Reply, Error>> {
-        if self.is_held(method) {
-            return Box::pin(rollback::hold(&self.successor, method.name, call));
+        if self.standby.is_serving() || method.name.starts_with("Status.") {
+            (method.handler)(call)
+        } else if self.is_retired() {
+            out_of_service::after_export(&self.standby, &self.relay, method, call)
+        } else {
+            Box::pin(out_of_service::on_standby(&self.relay, method.name, call))
         }
-        (method.handler)(call)
-    }
-
-    /// Returns `true` if calls of `method` go to `rollback::hold` instead of their handler, because
-    /// a rollback has retired this server. That lasts until the process ends.
-    fn is_held(&self, method: &Method) -> bool {
-        !self.standby.is_serving() && !method.name.starts_with("Status.") && self.is_retired()
     }
 
     pub(crate) fn is_retired(&self) -> bool {
@@ -201,8 +204,9 @@ impl Dispatcher {
             RateLimited::Write => Status::unavailable(error.to_string()),
         })?;
         // Redirect a subscription instead of holding it, because the agent would meanwhile report
-        // that the service has no instances.
-        if path == SUBSCRIBE && !self.standby.is_serving() {
+        // that the service has no instances. Another server can also answer a stale read at once.
+        let is_stale = head.headers.get("allow-stale").is_some_and(|value| value == "true");
+        if (path == SUBSCRIBE || is_stale) && !self.standby.is_serving() {
             return Err(redirect::retry_elsewhere());
         }
         self.standby.admit().await.map_err(|_| redirect::retry_elsewhere())?;

@@ -9,13 +9,14 @@
 //!
 //! - The crate has no rules of its own: validation, defaults and authorization happen below it.
 //! - A certificate admits a connection and grants no permission. Only the token does.
-//! - A server that is not active answers no call from its store.
+//! - A server that is not active answers no call from its store, except stale reads between a
+//!   rollback's export and the election of Consul's leader.
 
 #![recursion_limit = "256"]
 
 mod dispatch;
+mod out_of_service;
 mod redirect;
-mod rollback;
 mod transport;
 
 // The interface of handlers.

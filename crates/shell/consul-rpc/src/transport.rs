@@ -35,7 +35,7 @@ pub fn handler(agent: &Agent) -> Option<Arc<dyn ConsulHandler>> {
     Some(Arc::new(Transport(Dispatcher::new(
         agent.clone(),
         standby,
-        agent.coordinator()?.successor(),
+        Arc::clone(agent.coordinator()?.relay()),
     ))))
 }
 

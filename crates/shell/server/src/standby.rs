@@ -6,6 +6,7 @@
 //!
 //! - `form` sets Consul's data aside, and forms or joins a cluster with an imported state.
 //! - `import` decodes that state, and finds the voters if no cutover names them.
+//! - `rehearsal` checks the preconditions of a rollback.
 //! - `rollback` freezes the cluster and replaces each server's log with an export.
 //! - `directory` makes each step on the disk survive a crash.
 //!
@@ -16,6 +17,7 @@ mod authority;
 mod directory;
 mod form;
 mod import;
+mod rehearsal;
 mod rollback;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
@@ -23,7 +25,7 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use futures_util::{StreamExt, future::BoxFuture, stream};
 use model::{
     member::{Member, Members},
-    standby::{Readiness, ServerPhase, ServerReport},
+    standby::{ForeignSetting, Readiness, ServerPhase, ServerReport},
 };
 use parking_lot::Mutex;
 use raft::{
@@ -85,6 +87,10 @@ struct Facts {
     readiness: Readiness,
     authority: Option<Arc<dyn ConsulAuthority>>,
     problem: Option<String>,
+    foreign_settings: Option<Vec<ForeignSetting>>,
+    began_rollback: bool,
+    /// Set on a retired server while another one serves Consul's agents until the end.
+    is_draining: bool,
 }
 
 impl Standby {
@@ -147,6 +153,18 @@ impl Standby {
         self.0.replica.gate().is_open()
     }
 
+    /// Returns `true` if this server can answer stale reads, as it also does between a rollback's
+    /// export and the election of Consul's leader.
+    pub fn is_readable(&self) -> bool {
+        self.0.replica.gate().is_readable()
+    }
+
+    /// Returns `true` if a rollback is about to restart this server, and Consul's agents should
+    /// move to the server that is restarted last.
+    pub fn is_draining(&self) -> bool {
+        self.0.facts.lock().is_draining
+    }
+
     pub async fn serving(&self) {
         self.0.replica.gate().wait_for(|state| state == GateState::Open).await;
     }
@@ -189,6 +207,10 @@ impl Standby {
 
     pub fn set_readiness(&self, readiness: Readiness) {
         self.0.facts.lock().readiness = readiness;
+    }
+
+    pub fn set_foreign_settings(&self, settings: Vec<ForeignSetting>) {
+        self.0.facts.lock().foreign_settings = Some(settings);
     }
 
     pub(crate) fn reported_leader(&self) -> Option<String> {
@@ -242,6 +264,7 @@ impl Shared {
                 Err(_) => rt::sleep(RETRY_INTERVAL).await,
             }
         }
+        self.serve_until_consul_leads().await;
     }
 
     fn phase(&self) -> ServerPhase {
@@ -282,6 +305,8 @@ impl Shared {
             import_index: facts.import_index,
             export: facts.layout.export.as_ref().map(|export| export.rollback.id.clone()),
             problem: facts.problem.clone(),
+            foreign_settings: facts.foreign_settings.clone(),
+            began_rollback: facts.began_rollback,
         }
     }
 

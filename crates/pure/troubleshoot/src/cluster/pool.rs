@@ -99,9 +99,11 @@ pub(super) fn findings(
     if !pool.consul_servers.is_empty() {
         let names = list_names(&pool.consul_servers);
         findings.push(
-            Finding::warning("version.consul-server", format!("Consul servers are alive: {names}"))
-                .detail("They share the gossip pool with Proconsul's servers, but not their data.")
-                .detail("Finish the migration, then stop them."),
+            Finding::broken("version.consul-server", format!("Consul servers are alive: {names}"))
+                .detail(
+                    "They answer Consul's agents with outdated data, and accept deleted tokens.",
+                )
+                .detail("Stop them now, unless `consul migrate status` says that they are needed."),
         );
     }
     if !pool.consul_clients.is_empty() {

@@ -197,7 +197,7 @@ fn commands_of_other_agents_are_not_offered() {
 fn consul_agents_in_the_pool_are_reported() {
     let mut facts = cluster(1);
     (facts.pool.consul_servers, facts.pool.consul_clients) = (vec!["a".into()], vec!["b".into()]);
-    assert_eq!(outline(&facts), ["WARNING version.consul-server", "WARNING version.consul-client"]);
+    assert_eq!(outline(&facts), ["BROKEN version.consul-server", "WARNING version.consul-client"]);
 }
 
 #[test]

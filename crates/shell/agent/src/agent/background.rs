@@ -221,7 +221,7 @@ pub(super) fn spawn_backups(agent: &Agent) {
 pub(super) fn spawn_cutover(agent: &Agent) {
     spawn(agent, |agent| async move {
         let Some(coordinator) = agent.coordinator() else { return };
-        let run = Box::pin(crate::cutover::driver::run(coordinator));
+        let run = Box::pin(crate::cutover::driver::run(coordinator, agent.subscribe_config()));
         agent.stopping().run_until_cancelled(run).await;
     });
 }

@@ -3,24 +3,25 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use futures_util::future::BoxFuture;
-use migration::Status;
+use migration::{State, Status};
 use model::{
     Secret,
     member::{MemberStatus, tag},
-    standby::ServerPhase,
+    standby::{ServerPhase, ServerReport},
 };
 use parking_lot::Mutex;
 use server::{ClusterLinks, ConsulAuthority, RpcError, Server, Standby};
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::consul_servers::{Connections, ConsulServers, rpc_address};
-use super::successor::Successor;
+use super::relay::ConsulRelay;
 
 /// A server's part in the cutover. Clones share state.
 #[derive(Clone, Debug)]
 pub struct Coordinator {
     pub(super) standby: Standby,
     pub(super) consul: ConsulServers,
+    relay: Arc<ConsulRelay>,
     shared: Arc<Shared>,
 }
 
@@ -51,12 +52,12 @@ impl Coordinator {
         };
         let standby = server.standby().clone();
         standby.set_authority(Arc::new(consul.clone()));
-        Self { standby, consul, shared: Arc::default() }
+        let relay = Arc::new(ConsulRelay::new(consul.clone()));
+        Self { standby, consul, relay, shared: Arc::default() }
     }
 
-    /// Creates a client of the cluster that follows a rollback.
-    pub fn successor(&self) -> Successor {
-        Successor::new(self.consul.clone())
+    pub const fn relay(&self) -> &Arc<ConsulRelay> {
+        &self.relay
     }
 
     /// Returns `true` if this server has a state in which to look up tokens.
@@ -79,7 +80,13 @@ impl Coordinator {
             let servers = members.values().filter_map(|it| {
                 Some((rpc_address(it)?, &*it.name, it.status == MemberStatus::Left))
             });
-            Status::new(&self.consul.rpc.hello().node_name, servers, &reports, &consul)
+            let node = &self.consul.rpc.hello().node_name;
+            let mut status = Status::new(node, servers, &reports, &consul);
+            for server in status.servers.iter_mut().filter(|it| it.state == State::Unreachable) {
+                let member = members.values().find(|it| *it.name == *server.node);
+                server.was_active = member.is_some_and(|it| it.is_proconsul() && !it.is_standby());
+            }
+            status
         })
     }
 
@@ -97,7 +104,8 @@ impl Coordinator {
             self.consul.authorize(&token).await?;
             let source = self.shared.session.lock().source;
             let source = source.ok_or_else(|| conflict("Consul's leader is not confirmed"))?;
-            self.consul.voters(source, &token).await.map_err(RpcError::Conflict)?;
+            let local = [self.standby.report()];
+            self.check_voters(source, &token, &local).await.map_err(RpcError::Conflict)?;
             let (index, imported) =
                 self.copy(source, &token, None).await.map_err(RpcError::Conflict)?;
             if let Some(imported) = imported {
@@ -107,6 +115,22 @@ impl Coordinator {
             self.update(|session| session.token = Some(token));
             Ok(())
         })
+    }
+
+    /// Checks that Consul has only voters, and that each of `standbys` has replaced one of them.
+    pub(super) async fn check_voters(
+        &self,
+        source: SocketAddr,
+        token: &Secret<String>,
+        standbys: &[ServerReport],
+    ) -> Result<(), String> {
+        let node_ids = self.consul.voters(source, token).await?;
+        for ServerReport { name, address, node_id, .. } in standbys {
+            if node_ids.get(address).is_none_or(|id| **id != **node_id) {
+                return Err(format!("{name} has another node ID than Consul's voter at {address}"));
+            }
+        }
+        Ok(())
     }
 
     /// Takes a snapshot, and imports it in memory unless its index is `known`.

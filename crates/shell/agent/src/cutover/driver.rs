@@ -1,10 +1,14 @@
 //! Performs the actions of [`migration::Cutover`] on a standby.
 
-use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
-use migration::{Action, Cutover, Event, Observation, Voter};
+use config::AgentConfig;
+use migration::{Action, ConsulServer, Cutover, Event, Observation, Voter};
 use model::standby::{ServerPhase, ServerReport};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 use super::{
     consul_servers::Connections,
@@ -18,12 +22,27 @@ const PREPARED_INTERVAL: Duration = Duration::from_millis(50);
 const MIN_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(3);
 const ROOTS_INTERVAL: Duration = Duration::from_secs(5);
-/// Time after the fence for which requests are held. If the cutover takes longer, rejecting them
-/// lets client agents send their stale reads to Consul's remaining servers.
+/// Time after the fence for which requests are held. Stale reads are never held.
 const MAX_HOLD: Duration = Duration::from_secs(30);
 
+/// Runs for the life of the server.
+pub(crate) async fn run(coordinator: &Coordinator, config: watch::Receiver<Arc<AgentConfig>>) {
+    tokio::join!(cut_over(coordinator), report_settings(coordinator, config));
+}
+
+/// Keeps the settings that would fail a rollback in this server's report.
+async fn report_settings(coordinator: &Coordinator, mut config: watch::Receiver<Arc<AgentConfig>>) {
+    loop {
+        let settings = config.borrow_and_update().settings.foreign_to_consul();
+        coordinator.standby.set_foreign_settings(settings);
+        if config.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
 /// Runs until the server is no longer a standby.
-pub(crate) async fn run(coordinator: &Coordinator) {
+async fn cut_over(coordinator: &Coordinator) {
     let driver = Driver {
         coordinator,
         machine: Cutover::new(coordinator.standby.report().address),
@@ -38,6 +57,7 @@ pub(crate) async fn run(coordinator: &Coordinator) {
         () = follow_roots(coordinator) => {}
     }
     coordinator.update(|session| *session = Session::default());
+    coordinator.relay().set_stale_source(None);
     coordinator.standby.hold_requests(false);
     coordinator.standby.set_reported_leader(None);
 }
@@ -111,11 +131,23 @@ impl Driver<'_> {
         let (reports, servers) =
             tokio::join!(standby.survey(), consul.probe(&mut self.connections));
         self.reports = reports;
-        let is_leaderless = !servers.iter().any(|server| server.is_leader);
+        self.coordinator.relay().set_stale_source(self.stale_source(&servers));
+        // Count a leader without a majority as lost, although it takes seconds to step down.
+        let is_leaderless =
+            !servers.iter().any(|it| it.is_leader && servers.len() > it.peers.len() / 2);
         self.leaderless_since =
             is_leaderless.then(|| self.leaderless_since.unwrap_or_else(Instant::now));
         let is_prepared = self.coordinator.token().is_some();
         Ok(Event::Observed(Observation::new(is_prepared, &self.reports, servers)))
+    }
+
+    /// Returns the Consul server with the latest state, unless Proconsul's state has replaced it.
+    fn stale_source(&self, servers: &[ConsulServer]) -> Option<SocketAddr> {
+        let source = self.machine.source();
+        let latest =
+            servers.iter().max_by_key(|it| (it.term, it.is_leader, Some(it.address) == source));
+        let is_outdated = self.reports.iter().any(|it| it.phase.is_serving() && it.has_log);
+        latest.filter(|_| !is_outdated).map(|server| server.address)
     }
 
     async fn commit(&mut self, source: SocketAddr, voters: &BTreeSet<Voter>) -> Result<(), String> {
@@ -123,12 +155,7 @@ impl Driver<'_> {
         let mut imported = self.imported.take().ok_or("no snapshot has been imported")?;
         let mut reports = self.reports.clone();
         reports.retain(|report| voters.contains(&Voter::of(report)));
-        let node_ids = self.coordinator.consul.voters(source, &token).await?;
-        for ServerReport { name, address, node_id, .. } in &reports {
-            if node_ids.get(address).is_none_or(|id| **id != **node_id) {
-                return Err(format!("{name} has another node ID than Consul's voter at {address}"));
-            }
-        }
+        self.coordinator.check_voters(source, &token, &reports).await?;
         imported.token = token;
         let formed = self.coordinator.standby.form(imported, reports).await;
         formed.map_err(|error| format!("failed to form the cluster: {error}"))

@@ -71,7 +71,7 @@ impl AclResolver {
             return Err(RpcError::InvalidRequest("Cannot resolve root ACL".into()));
         }
         let key = fingerprint(secret.unwrap_or(ANONYMOUS_SECRET));
-        if !self.replica.gate().is_open() {
+        if !self.replica.gate().is_readable() {
             // A standby has no ACL data, not even the anonymous token's rules, so it accepts only
             // the configured management token.
             let management = self.replica.options().acl.initial_management.as_ref();

@@ -66,6 +66,10 @@ impl ReadBarrier {
     pub(crate) async fn pass(&self, consistency: Consistency) -> Result<Passed, RpcError> {
         match self.check(consistency) {
             Some(passed) => Ok(passed),
+            // Never hold a stale read at the gate, because another server may answer it at once.
+            None if consistency == Consistency::Stale && !self.replica.gate().is_open() => {
+                Err(RpcError::NoLeader)
+            }
             // Boxed so that this future's memory is freed before a blocking query's long wait.
             None => match Box::pin(self.confirm(consistency == Consistency::Consistent)).await {
                 Err(error) if consistency == Consistency::Stale => {
@@ -80,7 +84,8 @@ impl ReadBarrier {
     pub(crate) fn check(&self, consistency: Consistency) -> Option<Passed> {
         let replica = &self.replica;
         if !replica.gate().is_open() {
-            return None;
+            let is_served = consistency == Consistency::Stale && replica.gate().is_readable();
+            return is_served.then_some(Passed::Stale);
         }
         match consistency {
             Consistency::Stale => {

@@ -260,7 +260,9 @@ impl QueryEngine {
                 return has_waited;
             }
             has_waited = true;
-            if !self.replica.gate().is_open() {
+            let gate = self.replica.gate();
+            if !(gate.is_open() || options.consistency == Consistency::Stale && gate.is_readable())
+            {
                 return true;
             }
             let _blocked = BlockedReaderGuard::new(&self.blocked_readers);

@@ -26,16 +26,31 @@ pub(crate) struct Gate {
     state: watch::Sender<GateState>,
     /// A copy of `state == Open`, so that every request can check the gate without a lock.
     is_open: AtomicBool,
+    /// Set while the store of a retired server is still the cluster's latest state.
+    has_final_state: AtomicBool,
 }
 
 impl Gate {
     pub(super) fn new(is_open: bool) -> Self {
         let state = if is_open { GateState::Open } else { GateState::Refusing };
-        Self { state: watch::Sender::new(state), is_open: is_open.into() }
+        Self {
+            state: watch::Sender::new(state),
+            is_open: is_open.into(),
+            has_final_state: false.into(),
+        }
     }
 
     pub(crate) fn is_open(&self) -> bool {
         self.is_open.load(Ordering::Acquire)
+    }
+
+    /// Returns `true` if the store may answer stale reads and resolve tokens.
+    pub(crate) fn is_readable(&self) -> bool {
+        self.is_open() || self.has_final_state.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_has_final_state(&self, has_final_state: bool) {
+        self.has_final_state.store(has_final_state, Ordering::Release);
     }
 
     pub(crate) fn is_retired(&self) -> bool {

@@ -3,29 +3,29 @@
 //! The leader commits a freeze, and each server stages an export of that state. Once all have, the
 //! leader seals the freeze, which can then no longer be cancelled. A server that learns of the
 //! seal, from the log or from a server that has acted on it, stops Raft and installs its export.
+//! It keeps answering stale reads from the frozen state until Consul has a leader.
 
-use consul_format::export::{ConsulVersion, Export, ExportOptions};
 use futures_util::future::BoxFuture;
-use migration::seal::{SealStep, StagedExport};
+use migration::seal::{SealStep, StagedExport, last_server};
 use model::{
-    Str, Timestamp,
-    member::{MemberStatus, tag},
-    standby::{Rollback, RollbackServer, RollbackStatus, ServerReport},
+    Str,
+    member::MemberStatus,
+    standby::{Rollback, RollbackStatus, ServerPhase},
 };
 use raft::rt;
 use serde::{Deserialize, Serialize};
 use state::{
     Command, FreezeStep, RequestId, Store,
-    migration::{former_servers, frozen, frozen_store},
+    migration::{frozen, frozen_store},
 };
 
 use super::{
-    Shared, Standby,
+    ROUND_INTERVAL, Shared, Standby,
     directory::{Directories, ExportRecord},
+    rehearsal::report_of,
 };
 use crate::{
     RpcError,
-    error::invalid_request,
     replica::{gate::GateState, uuid_from_request},
 };
 
@@ -52,6 +52,26 @@ impl Standby {
         })
     }
 
+    /// Checks everything that [`BeginRollback`] checks, and returns its warnings. It changes
+    /// nothing, and the caller must be authorized.
+    pub fn rehearse_rollback(
+        &self,
+        params: BeginRollback,
+    ) -> BoxFuture<'_, Result<Vec<String>, RpcError>> {
+        Box::pin(async move {
+            if self.phase() != ServerPhase::Active {
+                let cause = "this server is not active; see `consul migrate status`";
+                return Err(RpcError::Conflict(cause.into()));
+            }
+            Ok(self.0.rehearse(Str::default(), params).await?.1)
+        })
+    }
+
+    /// Records that an operator has begun the rollback here, and so restarts this server last.
+    pub fn set_began_rollback(&self) {
+        self.0.facts.lock().began_rollback = true;
+    }
+
     pub(crate) async fn begin_rollback(
         &self,
         request: RequestId,
@@ -64,24 +84,13 @@ impl Standby {
             let cause = "a rollback with other options is in progress; cancel it first";
             return if is_covered { Ok(Vec::new()) } else { Err(RpcError::Conflict(cause.into())) };
         }
-        let default_version = || ConsulVersion::default().to_string().into();
-        let rollback = Rollback {
-            id: uuid_from_request(request),
-            servers: self.0.participants(),
-            consul_version: params.consul_version.unwrap_or_else(default_version),
-            omits_unsupported: params.omits_unsupported,
-        };
-        self.0.on_disk(Directories::check_movable).await?;
-        let trial = self.0.export(Store::clone(&replica.store()), &rollback).await?;
-        self.0.check_members(&rollback).await?;
-        let absent = absent_servers_warning(former_servers(&replica.store()), &rollback.servers);
+        let (rollback, warnings) = self.0.rehearse(uuid_from_request(request), params).await?;
         let begun = replica.commit(request, Command::Freeze(FreezeStep::Begin(rollback))).await?;
         if !begun.is_success() {
             return Err(RpcError::Conflict("another rollback has just begun".into()));
         }
         tracing::warn!("writes are frozen for a rollback to Consul");
-        let omitted = trial.omitted.iter().map(|name| format!("omitted: {name}"));
-        Ok(omitted.chain(trial.warnings).chain(absent).collect())
+        Ok(warnings)
     }
 
     pub(crate) async fn cancel_rollback(&self, request: RequestId) -> Result<(), RpcError> {
@@ -102,64 +111,6 @@ impl Standby {
 }
 
 impl Shared {
-    fn participants(&self) -> Vec<RollbackServer> {
-        let members = self.members();
-        let servers = self.replica.consensus().configuration().into_iter();
-        let servers = servers.map(|(server, _)| RollbackServer {
-            // Every server but a read replica becomes a voter. One that still waits for its
-            // promotion gets the same data as the voters.
-            is_voter: members
-                .get(&server.name)
-                .is_none_or(|it| it.tag(tag::READ_REPLICA).is_none()),
-            name: server.name,
-            node_id: server.node_id,
-            address: server.address,
-        });
-        servers.collect()
-    }
-
-    async fn check_members(&self, rollback: &Rollback) -> Result<(), RpcError> {
-        let conflict = |cause| Err(RpcError::Conflict(format!("cannot roll back: {cause}")));
-        for member in self.members().values().filter(|it| it.status != MemberStatus::Left) {
-            let name = &member.name;
-            let is_server = member.is_consul_server() || member.server_address().is_some();
-            // Reject a server that gets no export, because its old Consul log has a higher term
-            // than the export and would win the election.
-            if is_server && rollback.servers.iter().all(|server| server.name != *name) {
-                return conflict(format!(
-                    "server {name:?} is not in the Raft configuration and may have outdated data; \
-                     let it join as Proconsul, or stop it, delete its raft/ and use force-leave"
-                ));
-            }
-            if !is_server && member.is_proconsul() && member.status == MemberStatus::Alive {
-                return conflict(format!(
-                    "client agent {name:?} runs Proconsul, which cannot use Consul's servers; \
-                     return all client agents to Consul first"
-                ));
-            }
-        }
-        let reports = self.survey().await;
-        let is_serving =
-            |server| report_of(server, &reports).is_some_and(|it| it.phase.is_serving());
-        match rollback.servers.iter().find(|server| !is_serving(*server)) {
-            Some(RollbackServer { name, .. }) => {
-                conflict(format!("server {name:?} does not respond; start, upgrade or remove it"))
-            }
-            None => Ok(()),
-        }
-    }
-
-    async fn export(&self, store: Store, rollback: &Rollback) -> Result<Export, RpcError> {
-        let options = ExportOptions {
-            version: rollback.consul_version.parse().map_err(invalid_request)?,
-            omit_unsupported: rollback.omits_unsupported,
-            datacenter: self.replica.options().datacenter.clone(),
-            now: Timestamp::from_millis(store.now()),
-        };
-        let export = rt::run_blocking(move || Export::new(&store, &options)).await;
-        export.map_err(|error| RpcError::internal(&error))?.map_err(invalid_request)
-    }
-
     /// Takes the next step. Returns `false` if no rollback is in progress.
     pub(super) async fn advance_rollback(&self) -> Result<bool, RpcError> {
         let store = self.replica.store();
@@ -184,13 +135,15 @@ impl Shared {
             None => {}
             Some(SealStep::Discard) => {
                 self.on_disk(Directories::discard_export).await?;
-                self.facts.lock().layout.export = None;
+                let mut facts = self.facts.lock();
+                facts.layout.export = None;
+                facts.began_rollback = false;
                 tracing::info!("the rollback was cancelled; deleted its export");
             }
             Some(SealStep::Seal) => {
                 self.replica.command(Command::Freeze(FreezeStep::Seal(rollback.id))).await?;
             }
-            Some(SealStep::Install) => self.retire().await?,
+            Some(SealStep::Install) => self.retire(freeze.is_some()).await?,
         }
         Ok(true)
     }
@@ -223,10 +176,13 @@ impl Shared {
         Ok(())
     }
 
-    async fn retire(&self) -> Result<(), RpcError> {
+    /// Stops Raft and installs the export. `has_final_state` is unset on a server that has
+    /// restarted and not yet replayed its log up to the freeze.
+    async fn retire(&self, has_final_state: bool) -> Result<(), RpcError> {
         let (gate, consensus) = (self.replica.gate(), self.replica.consensus());
         if !gate.is_retired() {
             self.on_disk(Directories::seal_export).await?;
+            gate.set_has_final_state(has_final_state);
             gate.set(GateState::Retired);
             self.replica.options().links.gossip.set_standby(true);
             consensus.watchers().fire_all();
@@ -235,28 +191,36 @@ impl Shared {
         }
         let layout = self.on_disk(|it| it.install_export().and_then(|()| it.layout())).await?;
         self.facts.lock().layout = layout;
-        tracing::warn!("the data directory is ready for Consul; this server serves nothing more");
+        tracing::warn!("the data directory is ready for Consul; restart this server as Consul");
         Ok(())
     }
-}
 
-/// Names the servers from before the cutover that get no export. Gossip may have forgotten them.
-fn absent_servers_warning(former: &[Str], servers: &[RollbackServer]) -> Option<String> {
-    let absent = former.iter().filter(|id| servers.iter().all(|server| server.node_id != **id));
-    let absent: Vec<&str> = absent.map(|id| &**id).collect();
-    (!absent.is_empty()).then(|| {
-        format!(
-            "delete raft/ on the former servers with these node IDs before they start again, or \
-             their data from before the migration can replace the cluster's: {}",
-            absent.join(", ")
-        )
-    })
-}
-
-/// Finds a server's report by node ID and address, because any member can claim a node ID in
-/// gossip.
-fn report_of<'r>(server: &RollbackServer, reports: &'r [ServerReport]) -> Option<&'r ServerReport> {
-    reports.iter().find(|report| {
-        report.node_id == server.node_id && report.address.to_string() == server.address
-    })
+    /// Ends a retired server's stale reads once Consul can accept writes, which outdate the store.
+    pub(super) async fn serve_until_consul_leads(&self) {
+        let gate = self.replica.gate();
+        if !gate.is_retired() {
+            return;
+        }
+        let follow_last_server = async {
+            loop {
+                let reports = self.survey().await;
+                let local = &self.replica.options().node_id;
+                let is_draining = last_server(&reports).is_some_and(|it| it.node_id != *local);
+                self.facts.lock().is_draining = is_draining;
+                rt::sleep(ROUND_INTERVAL).await;
+            }
+        };
+        let follow_consul = async {
+            while self.require_no_consul_leader().await.is_ok() {
+                rt::sleep(ROUND_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = follow_consul => {}
+            () = follow_last_server => {}
+        }
+        gate.set_has_final_state(false);
+        self.replica.consensus().watchers().fire_all();
+    }
 }
