@@ -8,6 +8,8 @@ use crate::server::{MockResponse, MockServer};
 const STATUS: &str = "/v1/operator/migration";
 const PREPARE: &str = "/v1/operator/migration/prepare";
 const ROLLBACK: &str = "/v1/operator/migration/rollback";
+const LOCK: &str = "/v1/kv/consul-migrate/lock";
+const INSTALL: &str = "-install=echo install >> restarts";
 const HOOK: &str = "-exec=echo $CONSUL_MIGRATE_NODE@$CONSUL_MIGRATE_ADDRESS >> restarts";
 
 /// Three servers, of which `s1` responds and `s3` is Consul's leader.
@@ -37,6 +39,7 @@ impl Cluster {
             });
             MockResponse::get(STATUS, json!({"Node": "s1", "Servers": servers.collect::<Value>()}))
         }));
+        responses.push(MockResponse::new("GET", LOCK, 404, ""));
         let directory = ScratchDir::new(&format!("migrate-steps-{port}"));
         Self { server: MockServer::start(responses), directory }
     }
@@ -85,6 +88,88 @@ fn failed_or_ineffective_hook_ends_the_run_with_the_next_step() {
     let cluster = Cluster::new(5, "pfl", vec![]);
     cluster.expect(&["run", HOOK, "-timeout=1ms"], 1, &["s2 to respond as Proconsul"]);
     assert_eq!(cluster.restarts().len(), 1);
+}
+
+#[test]
+fn run_installs_everywhere_before_the_first_restart() {
+    let cluster = Cluster::new(17, "pfl pfl pfl aaa", vec![]);
+    cluster.expect(&["run", INSTALL, HOOK], 0, &["Installing Proconsul on s1 and s2 and s3"]);
+    assert_eq!(cluster.restarts(), ["install", "install", "install", "s2@127.0.0.2"]);
+    let cluster = Cluster::new(18, "pfl", vec![]);
+    cluster.expect(&["run", "-install=false", HOOK], 1, &["The -install command failed for s1"]);
+    assert!(cluster.restarts().is_empty());
+}
+
+#[test]
+fn max_pause_stops_before_the_fence() {
+    let prepare = || vec![MockResponse::put(PREPARE, json!({}))];
+    // The mock has five servers, so that the command can time a restart after it has resumed.
+    let states = "sflff sflff pflff pslff aaaaa";
+    let cluster = Cluster::new(19, states, prepare());
+    cluster.expect(&["run", HOOK, "-max-pause=1s"], 1, &["-max-pause", "because a restart took"]);
+    assert_eq!(cluster.restarts(), ["s2@127.0.0.2"]);
+    let cluster = Cluster::new(20, states, prepare());
+    cluster.expect(&["run", HOOK, "-max-pause=1h"], 0, &["Writes will pause for about"]);
+    assert_eq!(cluster.restarts(), ["s2@127.0.0.2", "s4@127.0.0.4"]);
+    let cluster = Cluster::new(21, "pfl", vec![]);
+    cluster.expect(&["run", HOOK, "-max-pause=1h"], 1, &["has not timed"]);
+    assert!(cluster.restarts().is_empty());
+}
+
+#[test]
+fn complete_migration_deletes_the_lock() {
+    let lock = MockResponse::new("GET", LOCK, 200, "s1").index(7);
+    let cluster = Cluster::new(22, "aaa", vec![lock, MockResponse::delete(LOCK, true)]);
+    assert_eq!(cluster.expect(&["run"], 0, &[]).stderr, "");
+    assert!(cluster.server.request_lines().contains(&format!("DELETE {LOCK}?cas=7")));
+}
+
+#[test]
+fn failures_and_status_state_the_harm_before_the_next_step() {
+    let cluster = Cluster::new(23, "aaf", vec![]);
+    let advice = ["Harm:  Consul on s3 answers stale reads", "Next:  stop Consul on s3 now"];
+    cluster.expect(&["run", "-exec=false"], 1, &advice);
+    cluster.expect(&["status"], 0, &advice);
+    let stopped = "Phase: fenced\nHarm:  writes have stopped\nNext:  server s2 does not respond";
+    Cluster::new(24, "p-l", vec![]).expect(&["status"], 0, &[stopped]);
+}
+
+#[test]
+fn abort_names_the_stopped_server_and_does_not_advise_the_migration() {
+    let cluster = Cluster::new(25, "f-l", vec![]);
+    let outcome =
+        cluster.expect(&["rollback", "-timeout=1ms"], 1, &["Next:  start s2 with Consul"]);
+    assert!(!outcome.stderr.contains("migrate run"), "{outcome:?}");
+}
+
+#[test]
+fn stopped_agent_is_not_replaced_by_a_development_agent() {
+    // A socket that is bound but does not listen reserves a port that refuses connections.
+    let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+    socket.bind(&std::net::SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+    let address = socket.local_addr().unwrap().as_socket().unwrap().to_string();
+    let runner = CliRunner::default().variable("CONSUL_HTTP_ADDR", &address);
+    for line in ["check", "run", "status", "rollback", "rollback -cancel", "rollback -dry-run"] {
+        let line: Vec<&str> = ["migrate"].into_iter().chain(line.split(' ')).collect();
+        let error = runner.consul(&line).stderr;
+        assert!(error.contains("start this host's agent") && !error.contains("-dev"), "{error}");
+    }
+}
+
+#[test]
+fn dry_run_only_reads_and_a_rejected_rollback_installs_nothing() {
+    let flags = ["rollback", "-consul-version=1.22"];
+    let warnings = MockResponse::get(ROLLBACK, json!({"Warnings": ["omitted x"]}));
+    let cluster = Cluster::new(26, "aaa", vec![warnings]);
+    let outcome = cluster.expect(&[&flags[..], &["-dry-run"]].concat(), 0, &["Nothing prevents"]);
+    assert_eq!(outcome.stderr, "Warning: omitted x\n");
+    assert!(cluster.server.request_lines().iter().all(|line| line.starts_with("GET ")));
+    let cluster =
+        Cluster::new(27, "aaa", vec![MockResponse::get(ROLLBACK, json!({"Servers": []}))]);
+    cluster.expect(&[&flags[..], &["-dry-run"]].concat(), 1, &["has no dry run"]);
+    let cluster = Cluster::new(28, "aaa", vec![MockResponse::new("GET", ROLLBACK, 409, "backup")]);
+    cluster.expect(&[&flags[..], &[INSTALL, HOOK]].concat(), 1, &["backup"]);
+    assert!(cluster.restarts().is_empty());
 }
 
 #[test]

@@ -146,8 +146,12 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("members", "CP", "detailed wan status segment filter"),
     ("migrate check", "C", "config-dir server-http-addr format"),
     ("migrate import", "", "data-dir"),
-    ("migrate rollback", "C", "exec timeout consul-version omit-unsupported cancel"),
-    ("migrate run", "C", "exec timeout config-dir server-http-addr"),
+    (
+        "migrate rollback",
+        "C",
+        "exec install timeout consul-version omit-unsupported cancel dry-run",
+    ),
+    ("migrate run", "C", "exec install timeout config-dir server-http-addr max-pause"),
     ("migrate status", "C", "format"),
     ("monitor", "C", "log-level log-json"),
     // The namespace flags follow the Consul 1.22 documentation, except that the ACL flags are

@@ -1,8 +1,8 @@
 //! The parts that `migrate run` and `migrate rollback` share: polling, progress and restarts.
 //!
-//! Both derive each step from the servers' current states and store nothing, so running a command
-//! again resumes it. The safety of the data does not depend on these commands: the servers enforce
-//! it, in whichever order they are restarted.
+//! Both derive each step from the servers' current states and store no progress, so running a
+//! command again resumes it. The safety of the data does not depend on these commands: the
+//! servers enforce it, in whichever order they are restarted.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -10,7 +10,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use migration::ServerStatus;
+use migration::{ServerStatus, State};
 use syntax::duration::GoDuration;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep};
@@ -31,7 +31,8 @@ const PROBLEM_DELAY: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(super) struct DriverFlags {
     pub(super) http: ClientFlags,
-    pub(super) exec: Option<String>,
+    exec: Option<String>,
+    install: Option<String>,
     timeout: Option<GoDuration>,
 }
 
@@ -42,11 +43,19 @@ impl DriverFlags {
             &mut self.exec,
             "exec",
             "command",
-            "Shell command that installs the other program on one server and restarts it. It \
-             receives the server's name in CONSUL_MIGRATE_NODE and its IP address in \
-             CONSUL_MIGRATE_ADDRESS, and may run for several servers at once. Without this flag, \
-             the migration prints which servers to restart, and waits until you have restarted \
-             them.",
+            "Shell command that restarts one server as the other program. Writes may pause while \
+             it runs, so leave slow work to -install. It receives the server's name in \
+             CONSUL_MIGRATE_NODE and its IP address in CONSUL_MIGRATE_ADDRESS, and may run for \
+             several servers at once. Without this flag, the migration prints which servers to \
+             restart, and waits until you have restarted them.",
+        );
+        set.optional_string(
+            &mut self.install,
+            "install",
+            "command",
+            "Shell command that installs the other program on one server, and leaves its agent \
+             running. It runs for all servers before the first restart, with the variables of \
+             -exec, and again when the command is resumed.",
         );
         set.optional_duration(
             &mut self.timeout,
@@ -62,8 +71,15 @@ pub(super) struct Driver<'a, 'b> {
     pub(super) client: Client,
     /// The latest states that could be read.
     pub(super) view: View,
-    target: Program,
+    pub(super) target: Program,
+    /// Duration of the slowest restart that this command has seen.
+    pub(super) longest_restart: Option<Duration>,
     hook: Option<String>,
+    install_hook: Option<String>,
+    /// Servers for which `install_hook` has succeeded.
+    installed: BTreeSet<String>,
+    /// Start of the hook, or of the local agent's silence, until the servers respond again.
+    restart_began: Option<Instant>,
     timeout: Option<Duration>,
     started: Instant,
     last_restart: Instant,
@@ -82,8 +98,12 @@ impl<'a, 'b> Driver<'a, 'b> {
         flags: &DriverFlags,
         target: Program,
     ) -> Result<Self, Failure> {
-        if flags.exec.as_ref().is_some_and(|hook| hook.trim().is_empty()) {
-            return Err(Failure::new("-exec is empty; give a command, or omit the flag"));
+        for (flag, hook) in [("-exec", &flags.exec), ("-install", &flags.install)] {
+            if hook.as_ref().is_some_and(|hook| hook.trim().is_empty()) {
+                return Err(Failure::new(format!(
+                    "{flag} is empty; give a command, or omit the flag"
+                )));
+            }
         }
         let timeout = match flags.timeout.map(GoDuration::to_std) {
             None => flags.exec.is_some().then_some(DEFAULT_TIMEOUT),
@@ -106,7 +126,11 @@ impl<'a, 'b> Driver<'a, 'b> {
             client,
             view,
             target,
+            longest_restart: None,
             hook: flags.exec.clone(),
+            install_hook: flags.install.clone(),
+            installed: BTreeSet::new(),
+            restart_began: None,
             timeout,
             started: Instant::now(),
             last_restart: Instant::now(),
@@ -129,9 +153,13 @@ impl<'a, 'b> Driver<'a, 'b> {
 
     /// Updates the view. Returns once the agent and all restarted servers respond.
     pub(super) async fn refresh(&mut self) -> Result<(), Failure> {
+        let replaced_before = self.replaced.len();
         loop {
-            let problem = match View::read(&self.client).await {
-                Err(error) => format!("Waiting for {}: {error}", self.view.node),
+            let problem = match self.view.reread(&self.client).await {
+                Err(error) => {
+                    self.restart_began.get_or_insert_with(Instant::now);
+                    format!("Waiting for {}: {error}", self.view.node)
+                }
                 Ok(view) if view.node != self.view.node => {
                     return Err(Failure::new(format!(
                         "Both {} and {} respond at this address; set -http-addr to one server",
@@ -147,6 +175,10 @@ impl<'a, 'b> Driver<'a, 'b> {
                     self.restarting.retain(|server| !self.replaced.contains(&server.node));
                     self.view = view;
                     if self.restarting.is_empty() {
+                        let began = self.restart_began.take();
+                        let began = began.filter(|_| self.replaced.len() > replaced_before);
+                        let duration = began.map(|began| Instant::now() - began);
+                        self.longest_restart = self.longest_restart.max(duration);
                         return Ok(());
                     }
                     let servers = names(&self.restarting, " and ");
@@ -181,6 +213,28 @@ impl<'a, 'b> Driver<'a, 'b> {
         Ok(())
     }
 
+    pub(super) const fn has_install_hook(&self) -> bool {
+        self.install_hook.is_some()
+    }
+
+    /// Runs the `-install` command for each running server for which it has not run yet. Returns
+    /// `false` if there is none.
+    ///
+    /// That includes the servers that run the target program, because an aborted migration has
+    /// installed Proconsul beside a running Consul.
+    pub(super) async fn install(&mut self) -> Result<bool, Failure> {
+        let mut servers = self.view.select(|state| *state != State::Unreachable);
+        servers.retain(|server| !self.installed.contains(&server.node));
+        let Some(hook) = self.install_hook.clone().filter(|_| !servers.is_empty()) else {
+            return Ok(false);
+        };
+        self.print(&format!("Installing {} on {}", self.target.name(), names(&servers, " and ")));
+        self.run_hook("-install", &hook, &servers).await?;
+        self.installed.extend(servers.into_iter().map(|server| server.node));
+        self.last_restart = Instant::now();
+        Ok(true)
+    }
+
     /// Runs the hook for all `servers` at once. Without a hook, only asks for the restart.
     pub(super) async fn restart(
         &mut self,
@@ -193,6 +247,10 @@ impl<'a, 'b> Driver<'a, 'b> {
             let target = self.target.name();
             return Err(Failure::new(format!("Stopped: {} no longer runs {target}", server.node)));
         }
+        // Let the caller choose again, because the leader may have changed during the installation.
+        if self.install().await? {
+            return Ok(());
+        }
         let Some(hook) = self.hook.clone() else {
             let step = format!("{step} (waiting for you to do so)");
             if self.printed != step {
@@ -201,9 +259,24 @@ impl<'a, 'b> Driver<'a, 'b> {
             return self.wait(&step).await;
         };
         self.print(step);
+        self.restart_began = Some(Instant::now());
+        self.run_hook("-exec", &hook, servers).await?;
+        self.client.disconnect();
+        self.restarting = servers.to_vec();
+        self.last_restart = Instant::now();
+        self.problem_since = None;
+        Ok(())
+    }
+
+    async fn run_hook(
+        &mut self,
+        flag: &str,
+        hook: &str,
+        servers: &[ServerStatus],
+    ) -> Result<(), Failure> {
         let spawn = |server: &ServerStatus| {
             Command::new("/bin/sh")
-                .args(["-c", &hook])
+                .args(["-c", hook])
                 .current_dir(self.call.environment.resolve_path("."))
                 .env("CONSUL_MIGRATE_NODE", &server.node)
                 .env("CONSUL_MIGRATE_ADDRESS", server.address.ip().to_string())
@@ -214,7 +287,7 @@ impl<'a, 'b> Driver<'a, 'b> {
         // Wait for every hook, also after a failure, so that none overlaps with the next attempt.
         let mut failures = Vec::new();
         for (server, child) in servers.iter().zip(children) {
-            match async { self.wait_for_hook(child?, &server.node).await }.await {
+            match async { self.wait_for_hook(child?, flag, &server.node).await }.await {
                 Ok(status) if status.success() => {}
                 Ok(status) => failures.push(format!("{} ({status})", server.node)),
                 Err(error) => failures.push(format!("{} ({error})", server.node)),
@@ -223,25 +296,26 @@ impl<'a, 'b> Driver<'a, 'b> {
         if !failures.is_empty() {
             let servers = failures.join(" and ");
             return Err(Failure::new(format!(
-                "The -exec command failed for {servers}; if it left an agent stopped, start it now"
+                "The {flag} command failed for {servers}; if it left an agent stopped, start it now"
             )));
         }
-        self.client.disconnect();
-        self.restarting = servers.to_vec();
-        self.last_restart = Instant::now();
-        self.problem_since = None;
         Ok(())
     }
 
     /// Waits for the hook to exit. A slow hook is reported but never killed, because that could
     /// leave a package half installed.
-    async fn wait_for_hook(&mut self, mut hook: Child, node: &str) -> io::Result<ExitStatus> {
+    async fn wait_for_hook(
+        &mut self,
+        mut hook: Child,
+        flag: &str,
+        node: &str,
+    ) -> io::Result<ExitStatus> {
         if let Ok(status) = tokio::time::timeout(SLOW_HOOK, hook.wait()).await {
             return status;
         }
         self.print(&format!(
-            "The -exec command for {node} is still running, and writes may be paused; if it \
-             hangs, interrupt it and run `consul migrate status`"
+            "The {flag} command for {node} is still running; `consul migrate status` shows \
+             whether writes have stopped"
         ));
         hook.wait().await
     }

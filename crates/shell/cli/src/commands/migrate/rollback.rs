@@ -2,23 +2,25 @@
 
 use std::time::Duration;
 
-use migration::RollbackStep;
+use migration::{RollbackStep, State};
 use model::member::tag;
 use serde_json::Value;
 
-use super::driver::{Driver, DriverFlags};
+use super::driver::{Driver, DriverFlags, run_elsewhere};
+use super::lock;
 use super::rollback_step::{self, ROLLBACK_PATH};
 use super::status::append_status;
-use super::view::{Member, Program};
-use crate::client::Client;
+use super::view::{Member, Program, for_existing_agent};
+use crate::client::{Client, Request};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
-/// Delay before the last Proconsul server is restarted, so that it can relay the session renewals
-/// that it has held.
-const RELAY_TIME: Duration = Duration::from_secs(2);
+/// Delay before rolled-back servers are restarted. In it, the first ones send Consul's agents to
+/// the last server, and the last one relays the session renewals that it has held.
+const DRAIN_TIME: Duration = Duration::from_secs(2);
+const PAUSE: &str = "Writes will pause for one restart, plus about 10 s until Consul has a leader";
 
 #[derive(Default)]
 pub(crate) struct Rollback {
@@ -26,6 +28,7 @@ pub(crate) struct Rollback {
     consul_version: Option<String>,
     omit_unsupported: bool,
     cancel: bool,
+    dry_run: bool,
 }
 
 impl Subcommand for Rollback {
@@ -39,7 +42,7 @@ impl Subcommand for Rollback {
              the standbys as Consul.",
             "Return all client agents to Consul first. Run the command on a Proconsul server, \
              which is restarted last. If the command is interrupted, run it again.",
-            "$ consul migrate rollback -exec ./to-consul",
+            "$ consul migrate rollback -install ./install-consul -exec ./restart",
         ],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Rejected;
@@ -64,27 +67,52 @@ impl Subcommand for Rollback {
             "cancel",
             "Accept writes again. This is possible until all servers have written their export.",
         );
+        set.switch(
+            &mut self.dry_run,
+            "dry-run",
+            "Check the data, the members and the servers' settings, and change nothing.",
+        );
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        if self.cancel && self.dry_run {
+            return Err(Failure::new("-cancel has no dry run; omit one of the two flags"));
+        }
+        if self.dry_run {
+            let client = call.client(&self.driver.http)?;
+            return self.run_dry(&client).await.map_err(for_existing_agent);
+        }
         if self.cancel {
             let client = call.client(&self.driver.http)?;
             client
                 .delete(ROLLBACK_PATH)
                 .send_ok()
                 .await
-                .context("Error cancelling the rollback")?;
+                .context("Error cancelling the rollback")
+                .map_err(for_existing_agent)?;
             return Ok(Report::text("No rollback is in progress; the servers accept writes."));
         }
         let mut driver = Driver::start(call, &self.driver, Program::Consul).await?;
-        match self.drive(&mut driver).await {
+        let outcome = self.drive(&mut driver).await;
+        lock::release_if_idle(&mut driver).await;
+        match outcome {
             Ok(()) => Ok(driver.view.conclude(&driver.client, "\nAll servers run Consul.").await),
-            Err(failure) => Err(append_status(&driver.client, failure).await),
+            Err(failure) => Err(append_status(&driver, failure).await),
         }
     }
 }
 
 impl Rollback {
+    async fn run_dry(&self, client: &Client) -> Result<Report, Failure> {
+        let version = self.version(client).await?;
+        let reply = self.rehearse(client, &version).await?;
+        if reply.get("Warnings").is_none() {
+            return Err(Failure::new("This server's release has no dry run; upgrade it"));
+        }
+        let text = format!("Nothing prevents a rollback to Consul {version}.\n{PAUSE}.");
+        Ok(Report::text(text).warnings(warnings(&reply)))
+    }
+
     async fn drive(&self, driver: &mut Driver<'_, '_>) -> Result<(), Failure> {
         let mut has_begun = false;
         loop {
@@ -93,6 +121,7 @@ impl Rollback {
             let text = format!("Next: {step}");
             match step {
                 RollbackStep::Done => {
+                    driver.install().await?;
                     let advice = super::single::abort_advice(&driver.client, &driver.view).await;
                     return advice.map_or(Ok(()), |advice| Err(Failure::new(advice)));
                 }
@@ -104,10 +133,17 @@ impl Rollback {
                 }
                 RollbackStep::Freeze => self.freeze(driver).await?,
                 RollbackStep::Restart(servers) => {
-                    if servers.len() < driver.view.servers.len()
-                        && servers.iter().any(|server| server.node == driver.view.node)
+                    if driver.view.servers.len() > 1
+                        && servers.iter().all(|server| server.state == State::RolledBack)
                     {
-                        tokio::time::sleep(RELAY_TIME).await;
+                        tokio::time::sleep(DRAIN_TIME).await;
+                        let last = rollback_step::other_last_server(&driver.client, &driver.view);
+                        if let Some(last) = last.await {
+                            return Err(run_elsewhere(
+                                "The rollback began on another server",
+                                &last,
+                            ));
+                        }
                     }
                     driver.restart(&text, &servers).await?;
                 }
@@ -119,21 +155,41 @@ impl Rollback {
     }
 
     async fn freeze(&self, driver: &mut Driver<'_, '_>) -> Result<(), Failure> {
-        let version = match &self.consul_version {
-            Some(version) => version.clone(),
-            None => oldest_consul_version(&driver.client).await?,
-        };
+        let version = self.version(&driver.client).await?;
+        // Rehearse before the installation too, so that a rejected rollback changes no host.
+        if driver.has_install_hook() {
+            self.rehearse(&driver.client, &version).await?;
+            driver.install().await?;
+        }
+        driver.print(PAUSE);
         driver
             .print(&format!("Next: rehearse the export for Consul {version}, and stop all writes"));
-        let mut request = driver.client.put(ROLLBACK_PATH).query("consul-version", version);
-        if self.omit_unsupported {
-            request = request.query("omit-unsupported", "");
-        }
+        let request = self.with_options(driver.client.put(ROLLBACK_PATH), &version);
         let reply: Value = request.fetch().await.context("Error starting the rollback")?;
-        let warnings = reply["Warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        driver.call.print(&Report::silent().warnings(warnings));
+        driver.call.print(&Report::silent().warnings(warnings(&reply)));
         Ok(())
     }
+
+    async fn rehearse(&self, client: &Client, version: &str) -> Result<Value, Failure> {
+        let request = self.with_options(client.get(ROLLBACK_PATH).query("dry-run", ""), version);
+        request.fetch().await.context("Error rehearsing the rollback")
+    }
+
+    fn with_options<'c>(&self, request: Request<'c>, version: &str) -> Request<'c> {
+        let request = request.query("consul-version", version);
+        if self.omit_unsupported { request.query("omit-unsupported", "") } else { request }
+    }
+
+    async fn version(&self, client: &Client) -> Result<String, Failure> {
+        match &self.consul_version {
+            Some(version) => Ok(version.clone()),
+            None => oldest_consul_version(client).await,
+        }
+    }
+}
+
+fn warnings(reply: &Value) -> impl Iterator<Item = &str> {
+    reply["Warnings"].as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
 /// Returns the oldest release among the Consul agents in the gossip pool. The restored servers can

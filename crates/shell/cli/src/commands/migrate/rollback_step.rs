@@ -1,6 +1,6 @@
 //! Reads the next step of a rollback.
 
-use migration::{RollbackStep, State};
+use migration::{RollbackStep, State, seal::last_server};
 use model::standby::RollbackStatus;
 
 use super::view::View;
@@ -19,6 +19,12 @@ pub(super) async fn next(client: &Client, view: &View) -> RollbackStep {
         return RollbackStep::Blocked(format!("{name}: {problem}"));
     }
     step
+}
+
+/// Returns the server on which the rollback was begun, if that is not the responding one.
+pub(super) async fn other_last_server(client: &Client, view: &View) -> Option<String> {
+    let status: RollbackStatus = client.get(ROLLBACK_PATH).fetch().await.ok()?;
+    last_server(&status.servers).map(|it| it.name.to_string()).filter(|name| *name != view.node)
 }
 
 pub(super) fn can_cancel(view: &View) -> bool {

@@ -1,10 +1,16 @@
 //! `consul migrate run`.
 
-use migration::{PREPARE_PATH, Phase, Progress, State, Step, progress};
+use std::time::Duration;
+
+use migration::{PREPARE_PATH, Phase, Progress, State, Step, harm, progress};
 use serde_json::{Map, Value};
+use syntax::duration::GoDuration;
+use tokio::time::Instant;
 
 use super::check;
 use super::driver::{Driver, DriverFlags, run_elsewhere};
+use super::lock;
+use super::pause::Pause;
 use super::single;
 use super::status::append_status;
 use super::view::{Program, View, names};
@@ -18,6 +24,7 @@ use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 pub(crate) struct Run {
     driver: DriverFlags,
     inputs: check::Inputs,
+    max_pause: Option<GoDuration>,
 }
 
 impl Subcommand for Run {
@@ -27,11 +34,11 @@ impl Subcommand for Run {
         usage: &["[options]"],
         about: &[
             "Check the cluster, then restart its servers as Proconsul, the leader last. Writes \
-             pause for a few seconds while Proconsul takes over the majority of the servers, and \
-             no acknowledged write is lost.",
+             pause for the restart of one server and a few seconds more, and no acknowledged \
+             write is lost.",
             "Run the command on a follower, which is restarted first. If the command is \
              interrupted, run it there again.",
-            "$ consul migrate run -config-dir /etc/consul.d -exec ./to-proconsul",
+            "$ consul migrate run -config-dir /etc/consul.d -install ./install-proconsul -exec ./restart",
         ],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Rejected;
@@ -39,9 +46,16 @@ impl Subcommand for Run {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.driver.bind(set);
         self.inputs.bind(set);
+        set.optional_duration(
+            &mut self.max_pause,
+            "max-pause",
+            "Stop while Consul still accepts writes, if the first restart shows that they would \
+             pause for longer than this. Default: no limit.",
+        );
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let mut pause = Pause::new(self.max_pause)?;
         let mut driver = Driver::start(call, &self.driver, Program::Proconsul).await?;
         let phase = progress(&driver.view.servers).phase;
         if phase == Phase::Standby {
@@ -60,9 +74,17 @@ impl Subcommand for Run {
                     "Nothing was changed; fix the blockers, and run this again",
                 ));
             }
-            keep_voters(&mut driver).await?;
+            lock::acquire(&driver.client, &driver.view).await?;
         }
-        match self.drive(&mut driver).await {
+        let outcome = async {
+            if phase == Phase::NotStarted && driver.view.servers.len() > 1 {
+                keep_voters(&mut driver).await?;
+            }
+            self.drive(&mut driver, &mut pause).await
+        };
+        let outcome = outcome.await;
+        lock::release_if_idle(&mut driver).await;
+        match outcome {
             Ok(()) => Ok(driver
                 .view
                 .conclude(
@@ -71,26 +93,33 @@ impl Subcommand for Run {
                  replaced at any time.",
                 )
                 .await),
-            Err(failure) => Err(append_status(&driver.client, failure).await),
+            Err(failure) => Err(append_status(&driver, failure).await),
         }
     }
 }
 
 impl Run {
-    async fn drive(&self, driver: &mut Driver<'_, '_>) -> Result<(), Failure> {
+    async fn drive(&self, driver: &mut Driver<'_, '_>, pause: &mut Pause) -> Result<(), Failure> {
         loop {
             driver.refresh().await?;
             require_follower(&driver.view)?;
             let Progress { phase, next } = progress(&driver.view.servers);
-            let text = format!("Phase: {phase}. Next: {next}");
+            let harm = harm(&driver.view.servers).map(|it| format!(" ({it})")).unwrap_or_default();
+            let text = format!("Phase: {phase}{harm}. Next: {next}");
             match next {
                 Step::Done => return single::clean_up(driver, &self.inputs.config_dirs),
-                Step::Restart(servers) => driver.restart(&text, &servers).await?,
+                Step::Restart(servers) => {
+                    if is_before_fence(&driver.view) {
+                        pause.announce(driver)?;
+                    }
+                    driver.restart(&text, &servers).await?;
+                }
                 Step::Prepare(server) if server.node != driver.view.node => {
                     return Err(run_elsewhere("This server cannot copy the state", &server.node));
                 }
-                Step::Prepare(_) => prepare(driver, phase).await?,
+                Step::Prepare(_) => pause.rehearsal = prepare(driver, phase).await?,
                 Step::ReplaceSingle(server) => {
+                    pause.announce(driver)?;
                     single::replace(driver, server, &self.inputs.config_dirs).await?
                 }
                 Step::Blocked(fix) if phase == Phase::RollingBack => return Err(Failure::new(fix)),
@@ -99,6 +128,12 @@ impl Run {
             }
         }
     }
+}
+
+/// Returns `true` if one more standby ends Consul's majority.
+fn is_before_fence(view: &View) -> bool {
+    let consul = view.select(|state| matches!(state, State::Consul { .. })).len();
+    consul == view.servers.len() / 2 + 1
 }
 
 /// Fails if the command's agent is Consul's leader and has followers, because the leader must be
@@ -122,7 +157,7 @@ async fn keep_voters(driver: &mut Driver<'_, '_>) -> Result<(), Failure> {
     let mut config: Map<String, Value> = driver.client.get(PATH).fetch().await.context(ERROR)?;
     let [previous, index] = ["MinQuorum", "ModifyIndex"]
         .map(|name| config.get(name).and_then(Value::as_u64).unwrap_or(0));
-    if servers == 1 || previous >= servers {
+    if previous >= servers {
         return Ok(());
     }
     config.insert("MinQuorum".to_owned(), servers.into());
@@ -139,12 +174,18 @@ async fn keep_voters(driver: &mut Driver<'_, '_>) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn prepare(driver: &mut Driver<'_, '_>, phase: Phase) -> Result<(), Failure> {
+/// Returns the duration of the rehearsal, or `None` if it has to be repeated.
+async fn prepare(driver: &mut Driver<'_, '_>, phase: Phase) -> Result<Option<Duration>, Failure> {
     let text = format!("Phase: {phase}. Next: rehearse the import on {}", driver.view.node);
     driver.print(&text);
-    match driver.client.put(PREPARE_PATH).send_ok().await {
-        Ok(_) => driver.wait(&text).await,
-        Err(error @ ClientError::Transport { .. }) => driver.wait_for_fix(&error.to_string()).await,
+    let start = Instant::now();
+    let response = driver.client.put(PREPARE_PATH).send_ok().await;
+    let duration = Instant::now() - start;
+    match response {
+        Ok(_) => driver.wait(&text).await.map(|()| Some(duration)),
+        Err(error @ ClientError::Transport { .. }) => {
+            driver.wait_for_fix(&error.to_string()).await.map(|()| None)
+        }
         Err(error) => Err(Failure::new(format!("Error rehearsing the import: {error}"))),
     }
 }

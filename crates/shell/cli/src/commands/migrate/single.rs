@@ -46,6 +46,7 @@ pub(super) async fn replace(
         ));
     };
     let data_dir = data_dir(&driver.client).await?;
+    driver.install().await?;
     let Err(failure) = copy_and_restart(driver, server, &fence, &data_dir).await else {
         return Ok(());
     };

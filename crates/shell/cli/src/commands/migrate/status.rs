@@ -1,11 +1,12 @@
 //! `consul migrate status`.
 
-use migration::{Phase, Progress, Step, progress};
+use migration::{Phase, Progress, RollbackStep, Step, harm, progress};
 use model::member::tag;
 use serde_json::json;
 
+use super::driver::Driver;
 use super::rollback_step;
-use super::view::{Member, View};
+use super::view::{Member, Program, View, names};
 use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
@@ -45,13 +46,13 @@ impl Subcommand for Status {
         }
         let client = call.client(&self.http)?;
         let view = View::read(&client).await?;
-        let advice = Advice::read(&client, &view).await;
+        let advice = Advice::read(&client, &view, Program::Proconsul).await;
         let clients = client_agents(&client).await;
         if format == "json" {
             let clients =
                 clients.map(|[theirs, ours]| json!({"Consul": theirs, "Proconsul": ours}));
             let status = json!({
-                "Phase": advice.phase, "Next": advice.next, "Abort": advice.abort,
+                "Phase": advice.phase, "Harm": advice.harm, "Next": advice.next, "Abort": advice.abort,
                 "Servers": view.servers, "ClientAgents": clients,
             });
             return Ok(Report::json(&status, Layout::Indented("    ")));
@@ -87,9 +88,12 @@ fn summarize(names: &[String]) -> String {
 }
 
 /// Appends the current status to the failure of a migration or rollback.
-pub(super) async fn append_status(client: &Client, failure: Failure) -> Failure {
-    failure.append(&match View::read(client).await {
-        Ok(view) => format!("\n\n{}\n\n{}", view.table(), Advice::read(client, &view).await),
+pub(super) async fn append_status(driver: &Driver<'_, '_>, failure: Failure) -> Failure {
+    failure.append(&match driver.view.reread(&driver.client).await {
+        Ok(view) => {
+            let advice = Advice::read(&driver.client, &view, driver.target).await;
+            format!("\n\n{}\n\n{advice}", view.table())
+        }
         Err(error) => format!("\n{error}\nNext:  start this agent, then run the command again"),
     })
 }
@@ -97,22 +101,32 @@ pub(super) async fn append_status(client: &Client, failure: Failure) -> Failure 
 struct Advice {
     /// The phase of the migration, or `None` if the agent cannot tell.
     phase: Option<Phase>,
+    harm: Option<String>,
     next: String,
     abort: Option<String>,
 }
 
 impl Advice {
-    async fn read(client: &Client, view: &View) -> Self {
+    /// `target` is the program that the operator wants, which the states do not show in an abort.
+    async fn read(client: &Client, view: &View, target: Program) -> Self {
         if let Some(server) = &view.better_source {
             let next = format!("run `consul migrate status` on {server}, which knows the phase");
-            return Self { phase: None, next, abort: None };
+            return Self { phase: None, harm: None, next, abort: None };
         }
         let Progress { phase, next } = progress(&view.servers);
+        let is_aborting = target == Program::Consul
+            && matches!(phase, Phase::NotStarted | Phase::Standby | Phase::Fenced);
         let next = match (phase, next) {
-            (Phase::RollingBack, _) => {
-                let step = rollback_step::next(client, view).await;
-                format!("{step}; `consul migrate rollback` continues")
+            _ if is_aborting || phase == Phase::RollingBack => {
+                match rollback_step::next(client, view).await {
+                    step @ RollbackStep::Done => step.to_string(),
+                    step => format!("{step}; `consul migrate rollback` continues"),
+                }
             }
+            (Phase::Committed, Step::Restart(servers)) => format!(
+                "stop Consul on {} now, then start Proconsul there; `consul migrate run` does both",
+                names(&servers, " and ")
+            ),
             (Phase::NotStarted, Step::Restart(_)) => {
                 "run `consul migrate run` on a follower".into()
             }
@@ -120,6 +134,7 @@ impl Advice {
             (_, step) => step.to_string(),
         };
         let abort = match phase {
+            _ if is_aborting => None,
             Phase::Standby | Phase::Fenced => {
                 Some("run `consul migrate rollback`, which starts Consul on the standbys again")
             }
@@ -132,8 +147,14 @@ impl Advice {
             Phase::NotStarted | Phase::Complete | Phase::RollingBack => None,
         };
         match super::single::abort_advice(client, view).await {
-            None => Self { phase: Some(phase), next, abort: abort.map(str::to_owned) },
-            abort => Self { phase: Some(Phase::Fenced), next, abort },
+            None => {
+                let harm = harm(&view.servers);
+                Self { phase: Some(phase), harm, next, abort: abort.map(str::to_owned) }
+            }
+            abort => {
+                let harm = Some("reads and writes have stopped".to_owned());
+                Self { phase: Some(Phase::Fenced), harm, next, abort }
+            }
         }
     }
 }
@@ -142,6 +163,9 @@ impl std::fmt::Display for Advice {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         if let Some(phase) = self.phase {
             writeln!(f, "Phase: {phase}")?;
+        }
+        if let Some(harm) = &self.harm {
+            writeln!(f, "Harm:  {harm}")?;
         }
         write!(f, "Next:  {}", self.next)?;
         self.abort.as_ref().map_or(Ok(()), |abort| write!(f, "\nAbort: {abort}"))

@@ -10,11 +10,14 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::client::Client;
+use crate::host::NO_AGENT_HINT;
 use crate::output::columns;
 use crate::report::{Failure, Report, ResultExt};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 const READ_ERROR: &str = "Error reading the state of the servers";
+/// Consul's name for a server of its Raft configuration that gossip has forgotten.
+const UNKNOWN_NODE: &str = "(unknown)";
 
 pub(super) struct View {
     /// Name of the agent that responded.
@@ -41,8 +44,20 @@ impl View {
             let Status { node, servers } = status.map_err(|error| error.append(hint))?;
             Ok(Self { node, servers, better_source: None })
         };
-        let mut view = tokio::time::timeout(READ_TIMEOUT, read).await.context(READ_ERROR)??;
+        let view = tokio::time::timeout(READ_TIMEOUT, read).await.context(READ_ERROR)?;
+        let mut view = view.map_err(for_existing_agent)?;
         view.servers.sort_by_key(|server| (server.node != view.node, server.node.clone()));
+        Ok(view)
+    }
+
+    /// Reads the servers again, and keeps the names of those that the agent knows only by address.
+    pub(super) async fn reread(&self, client: &Client) -> Result<Self, Failure> {
+        let mut view = Self::read(client).await?;
+        for server in view.servers.iter_mut().filter(|it| it.node == it.address.to_string()) {
+            if let Some(known) = self.servers.iter().find(|it| it.address == server.address) {
+                server.node.clone_from(&known.node);
+            }
+        }
         Ok(view)
     }
 
@@ -70,7 +85,8 @@ impl View {
                     }
                 }
             };
-            view.servers.push(ServerStatus { node, address, state });
+            let node = if node == UNKNOWN_NODE { address.to_string() } else { node };
+            view.servers.push(ServerStatus { node, address, state, was_active: false });
         }
         Ok(view)
     }
@@ -103,13 +119,18 @@ impl View {
     }
 
     pub(super) fn table(&self) -> String {
-        let rows = self.servers.iter().map(|ServerStatus { node, address, state }| {
+        let rows = self.servers.iter().map(|ServerStatus { node, address, state, .. }| {
             let program = Program::of(state).map_or("unknown", Program::name);
             [node.clone(), address.to_string(), program.to_owned(), state.to_string()]
         });
         let header = ["Server", "Address", "Program", "State"].map(String::from);
         columns::table([header].into_iter().chain(rows))
     }
+}
+
+/// Removes the advice to start a development agent, which would replace a server's listener.
+pub(super) fn for_existing_agent(failure: Failure) -> Failure {
+    failure.replace(NO_AGENT_HINT, "; start this host's agent, or set -http-addr to another server")
 }
 
 pub(super) fn names(servers: &[ServerStatus], separator: &str) -> String {

@@ -1,0 +1,76 @@
+//! Excludes a second `migrate run` on another server, with a key in Consul.
+//!
+//! Two commands would each restart their own server, and end Consul's majority before a standby
+//! knows its leader. The key names the server on which the migration runs. It has no session,
+//! which would end while that server is a standby and cannot renew it.
+
+use std::time::Duration;
+
+use migration::{Phase, progress};
+
+use super::driver::Driver;
+use super::view::View;
+use crate::client::{Client, ClientError};
+use crate::report::{Failure, Report};
+
+const KEY: &str = "consul-migrate/lock";
+/// Without a leader, a release would otherwise delay the command's error until the RPC times out.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+
+fn path() -> String {
+    format!("/v1/kv/{KEY}")
+}
+
+/// Takes the lock for the responding server. Succeeds if an interrupted command has left it to that
+/// server. A single server needs no lock.
+pub(super) async fn acquire(client: &Client, view: &View) -> Result<(), Failure> {
+    if view.servers.len() == 1 {
+        return Ok(());
+    }
+    let failed = |error: ClientError| {
+        Failure::new(format!("Error writing the key {KEY}, which needs key:write: {error}"))
+    };
+    let create = client.put(&path()).query("cas", "0").bytes(view.node.clone().into_bytes());
+    if create.fetch::<bool>().await.map_err(failed)? {
+        return Ok(());
+    }
+    match holder(client).await.map_err(failed)? {
+        Some((node, _)) if node == view.node => Ok(()),
+        Some((node, _)) => Err(Failure::new(format!(
+            "Nothing was changed, because a migration has begun on {node}; follow or resume it \
+             there, or if it was given up, run `consul kv delete {KEY}`"
+        ))),
+        None => Err(Failure::new("Another migration has just ended; run this again")),
+    }
+}
+
+/// Deletes this server's lock if all servers run the same program.
+pub(super) async fn release_if_idle(driver: &mut Driver<'_, '_>) {
+    let client = &driver.client;
+    let Ok(view) = View::read(client).await else { return };
+    let phase = progress(&view.servers).phase;
+    let is_idle = matches!(phase, Phase::NotStarted | Phase::Complete);
+    if view.servers.len() == 1 || view.better_source.is_some() || !is_idle {
+        return;
+    }
+    let release = async {
+        // After a complete migration, any server's lock is obsolete.
+        let held = holder(client).await?;
+        let held = held.filter(|(node, _)| *node == view.node || phase == Phase::Complete);
+        let Some((_, index)) = held else { return Ok(true) };
+        client.delete(&path()).query("cas", index.to_string()).fetch::<bool>().await
+    };
+    let released = tokio::time::timeout(RELEASE_TIMEOUT, release).await;
+    if !matches!(released, Ok(Ok(true))) {
+        let notice = format!("Warning: the lock may remain; run `consul kv delete {KEY}`");
+        driver.call.print(&Report::silent().notice(notice));
+    }
+}
+
+/// Returns the server that holds the lock, and the key's index.
+async fn holder(client: &Client) -> Result<Option<(String, u64)>, ClientError> {
+    let response = client.get(&path()).query("raw", "").send_optional().await?;
+    Ok(response.map(|response| {
+        (String::from_utf8_lossy(&response.body).into_owned(), response.index().unwrap_or(0))
+    }))
+}
