@@ -158,6 +158,13 @@ for n in $servers; do
   secret=$(token server1 -node-identity "server$n:east")
   retry ssh "server$n" consul acl set-agent-token agent "$secret"
 done
+# Real data directories have been through reloads and restarts, which rewrite Consul's files.
+for n in $servers; do
+  retry ssh "server$n" consul reload
+done
+for n in $servers; do
+  ssh "server$n" 'systemctl stop consul && systemctl enable --now consul'
+done
 retry ssh peer consul acl set-agent-token agent "$(token peer -node-identity peer:west)"
 
 for n in 1 2 3; do
@@ -182,4 +189,9 @@ share peer shop east '{"Name": "web", "Peer": "east", "Action": "allow"}'
 service client1 web 8080 "$(upstream api '' 9001), $(upstream shop west 9002)"
 service peer shop 8082 "$(upstream api east 9001)"
 retry api client3 PUT agent/service/register \
-  '{"Name": "batch", "Check": {"TCP": "10.1.0.11:8500", "Interval": "10s"}}'
+  '{"Name": "batch", "Port": 80, "Check": {"TCP": "10.1.0.11:8500", "Interval": "10s"},
+    "Connect": {"SidecarService": {}}}'
+for n in 1 2 3; do
+  retry ssh "client$n" consul reload
+done
+ssh client3 'systemctl stop consul && systemctl enable --now consul'

@@ -28,14 +28,13 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
         if options.preload { binary::build_optimized() } else { binary::path(Build::Plain) }
     })?;
     let mut test = step::cargo_command(&["test", "--workspace", "--test", "migration", "--"]);
-    test.args(["--ignored", "--exact", "fleet::migrates_and_rolls_back_under_load"]);
+    test.args(["--ignored", "--test-threads=1", "fleet::"]);
     test.env("CONSUL_ORACLE", oracle).env(BINARY_ENV, consul);
     // The test has no network from which to install Envoy.
     test.env(envoy::BINARY_ENV, envoy::prepare()?);
     test.env("FLEET_SERVERS", options.servers);
     test.envs(options.preload.then_some(("FLEET_PRELOAD", "1")));
     for (round, dialer) in (1..=options.rounds).zip(["west", "east"].into_iter().cycle()) {
-        // Long enough for gossip to report a restarting server as failed.
         test.env("FLEET_INSTALL_SECONDS", if round % 3 == 0 { "8" } else { "0" });
         let title = format!("round {round} of {}, {dialer} dials", options.rounds);
         step::run_timed(&title, || run_round(test.env("FLEET_DIALER", dialer)))?;

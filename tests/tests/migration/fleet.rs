@@ -18,6 +18,7 @@ mod load;
 mod promises;
 
 use product_tests::binary::{self, Build};
+use product_tests::mesh::MANAGEMENT_TOKEN;
 use product_tests::{namespace, poll};
 use serde_json::json;
 
@@ -47,8 +48,18 @@ fn guide_has_the_sections_that_the_fleet_runs() {
 #[test]
 #[ignore = "release: fleet"]
 fn migrates_and_rolls_back_under_load() {
+    run_fleet(0);
+}
+
+#[test]
+#[ignore = "release: fleet"]
+fn answers_dns_through_slow_and_failing_restarts() {
+    run_fleet(15);
+}
+
+fn run_fleet(restart_secs: u32) {
     namespace::isolate_unprivileged(|| {
-        let hosts = Hosts::start();
+        let hosts = Hosts::start(restart_secs);
         let mut promises = Promises::start(&hosts);
         promises.verify("start", &binary::oracle());
         let outcome = follow_guide(&hosts, &mut promises);
@@ -59,8 +70,11 @@ fn migrates_and_rolls_back_under_load() {
 
 fn follow_guide(hosts: &Hosts, promises: &mut Promises<'_>) -> Result<(), String> {
     let is_single = hosts.servers == 1;
-    let is_first_leading = CLIENT.get("status/leader")? == "10.1.0.1:8300";
-    let operator = if is_first_leading && !is_single { "server2" } else { "server1" };
+    let address = CLIENT.get("status/leader")?;
+    let (leader, followers): (Vec<_>, Vec<_>) =
+        (1..=hosts.servers).partition(|n| address == format!("10.1.0.{n}:8300").as_str());
+    let mut names = followers.iter().chain(&leader).map(|n| format!("server{n}"));
+    let operator = &names.next().ok_or("no server")?;
     let version = field(CLIENT, "agent/self", "/Config/Version")?;
     // The other servers' HTTP APIs listen on loopback, so the check reports them as unknown.
     let script = format!("{} || [ $? = 3 ]", hosts::guide_commands(CHECK).trim_end());
@@ -73,12 +87,14 @@ fn follow_guide(hosts: &Hosts, promises: &mut Promises<'_>) -> Result<(), String
     if is_single {
         hosts.follow_guide(MIGRATE_SINGLE, operator)?;
     } else {
-        // The hook fails at the second server, so the guide's command has to resume.
-        let script = "./proconsul migrate run -exec 'mkdir once && ./to-proconsul'";
-        fails_with(hosts.run("Run with a failing hook", operator, script), "File exists")?;
+        let rival = names.next().ok_or("no second follower")?;
+        let last = names.next_back().ok_or("no leader")?;
+        interrupt_migration(hosts, operator, &rival, &last)?;
         hosts.follow_guide(MIGRATE, operator)?;
     }
     promises.verify("cutover", &binary::path(Build::Plain)?);
+    let lock = CLIENT.send(MANAGEMENT_TOKEN, "GET /v1/kv/consul-migrate/lock", "");
+    promises.require("the command's lock is deleted", equal(lock.map(|it| it.status), 404));
     promises.require("the result is verified", hosts.follow_guide(VERIFY, operator).map(drop));
 
     promises.require("a client agent is replaced", replace_client(hosts));
@@ -92,6 +108,35 @@ fn follow_guide(hosts: &Hosts, promises: &mut Promises<'_>) -> Result<(), String
     Ok(())
 }
 
+/// Runs commands that end early, so that the guide's command has to resume.
+fn interrupt_migration(
+    hosts: &Hosts,
+    operator: &str,
+    rival: &str,
+    leader: &str,
+) -> Result<(), String> {
+    const RUN: &str = "./proconsul migrate run -install ./install-proconsul";
+    // A second operator starts while the first one's hook has yet to stop a server.
+    let second = format!("! ssh {rival} ./proconsul migrate run -exec false 2>second.log");
+    let hook = format!("-exec 'mkdir once && {second} && ./restart'");
+    let (limit, cause) =
+        if hosts.restart_secs == 0 { ("1h", "File exists") } else { ("10s", "by -max-pause") };
+    let script = format!("{RUN} -max-pause {limit} {hook}");
+    let stopped = hosts.run("Run with a second operator", operator, &script);
+    // With five servers, the hook fails before the restart that the limit applies to.
+    fails_with(stopped, if hosts.servers == 3 { cause } else { "File exists" })?;
+    let refused = hosts.run("Read the second output", operator, "cat second.log && false");
+    fails_with(refused, &format!("has begun on {operator}"))?;
+    if hosts.restart_secs == 0 {
+        return Ok(());
+    }
+    let script = format!("{RUN} -exec '[ $CONSUL_MIGRATE_NODE != {leader} ] && ./restart'");
+    let failed = hosts.run("Fail at the last server", operator, &script);
+    fails_with(failed, &format!("stop Consul on {leader}"))?;
+    let doctor = hosts.run("Diagnose", operator, "consul doctor | grep 'BROKEN.*Consul servers'");
+    doctor.map(drop)
+}
+
 fn replace_client(hosts: &Hosts) -> Result<(), String> {
     let check = |name: &str| field(CLIENT, "health/checks/batch", &format!("/0/{name}"));
     poll::until(TIMEOUT, || equal(check("Status"), json!("passing")))?;
@@ -100,6 +145,12 @@ fn replace_client(hosts: &Hosts) -> Result<(), String> {
     sync_client("replaced")?;
     equal(Ok(hosts.runs("client3", &binary::path(Build::Plain)?)), true)?;
     equal(check("Status"), json!("passing"))?;
+    // No proxy runs, so the sidecar must stay out of discovery.
+    equal(CLIENT.get("health/connect/batch?passing"), json!([]))?;
+    equal(
+        CLIENT.get("health/checks/batch-sidecar-proxy").map(|it| it.as_array().map(Vec::len)),
+        Some(2),
+    )?;
     equal(check("CreateIndex"), created)
 }
 

@@ -66,14 +66,16 @@ impl Api {
 pub(super) struct Hosts {
     pub(super) scratch: Scratch,
     pub(super) servers: usize,
+    /// Time for which `systemctl restart` leaves a server stopped, in seconds.
+    pub(super) restart_secs: u32,
     pub(super) started: Instant,
 }
 
 impl Hosts {
-    pub(super) fn start() -> Self {
+    pub(super) fn start(restart_secs: u32) -> Self {
         let servers = std::env::var("FLEET_SERVERS").map_or(3, |count| count.parse().unwrap());
         let scratch = Scratch::new("fleet").unwrap();
-        let hosts = Self { scratch, servers, started: Instant::now() };
+        let hosts = Self { scratch, servers, restart_secs, started: Instant::now() };
         let script = project::path("tests/fleet/start.sh");
         finish(hosts.spawn_program("start", &script, &[])).unwrap_or_else(|log| panic!("{log}"));
         hosts
@@ -88,6 +90,7 @@ impl Hosts {
             .env("CONSUL_HTTP_TOKEN", MANAGEMENT_TOKEN)
             .env("FLEET_DIR", self.scratch.dir())
             .env("FLEET_SERVERS", self.servers.to_string())
+            .env("FLEET_RESTART_SECONDS", self.restart_secs.to_string())
             .env("FLEET_DIALER", std::env::var("FLEET_DIALER").as_deref().unwrap_or("west"))
             .env("FLEET_CONSUL", binary::oracle())
             .env("FLEET_PROCONSUL", binary::path(Build::Plain).unwrap())

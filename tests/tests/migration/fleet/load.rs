@@ -1,6 +1,7 @@
 //! Writes and mesh calls that run throughout the test, and the preloaded data.
 
 use std::collections::BTreeSet;
+use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -69,6 +70,13 @@ impl Worker {
         Self::start(Duration::from_millis(200), move |_| call(upstream, port))
     }
 
+    /// Looks up a service at a client agent, and tries each lookup up to `tries` times.
+    pub(super) fn resolver(client: Api, tries: usize) -> Self {
+        Self::start(Duration::from_millis(200), move |_| {
+            (1..tries).fold(look_up(client), |outcome, _| outcome.or_else(|_| look_up(client)))
+        })
+    }
+
     pub(super) fn attempts(&self) -> Vec<Attempt> {
         self.attempts.lock().unwrap().clone()
     }
@@ -109,6 +117,25 @@ impl Drop for Worker {
 pub(super) fn call(upstream: Api, port: u16) -> Result<(), String> {
     let body = upstream.send_once("", "GET /", "")?.body;
     if body == format!("ok from port {port}\n") { Ok(()) } else { Err(body) }
+}
+
+/// Requires an address of the service `api` within the timeout of a usual resolver.
+pub(super) fn look_up(client: Api) -> Result<(), String> {
+    const QUESTION: &[u8] =
+        b"\0\x01\0\0\0\x01\0\0\0\0\0\0\x03api\x07service\x06consul\0\0\x01\0\x01";
+    let mut response = [0; 512];
+    let mut exchange = || {
+        let socket = UdpSocket::bind("0.0.0.0:0")?;
+        socket.set_read_timeout(Some(Duration::from_secs(5)))?;
+        socket.connect(client.0.replace(":8500", ":8600"))?;
+        socket.send(QUESTION)?;
+        socket.recv(&mut response)
+    };
+    exchange().map_err(|error| error.to_string())?;
+    match (response[3] & 15, response[7]) {
+        (0, 1..) => Ok(()),
+        (code, answers) => Err(format!("response code {code} with {answers} answers")),
+    }
 }
 
 pub(super) fn preload() -> Result<(), String> {

@@ -11,8 +11,10 @@ use serde_json::{Value, json};
 use super::hosts::{Api, CLIENT, CLIENTS, Hosts, PEER, TIMEOUT};
 use super::load::{self, PRELOADED_INSTANCES, PRELOADED_KEYS, ROUTES, Worker};
 
-/// Consul ends a session after twice its TTL, which is 15 s for `consul lock`.
-const SESSION_EXPIRY: Duration = Duration::from_secs(30);
+/// TTL of the sessions of `consul lock`.
+const SESSION_TTL_SECS: u32 = 15;
+/// Consul ends a session after twice its TTL.
+const SESSION_EXPIRY: Duration = Duration::from_secs(2 * SESSION_TTL_SECS as u64);
 const WEB_ADMIN: Api = Api("10.1.0.11:19004");
 
 /// Values that no stage may change, by path and JSON pointer.
@@ -29,6 +31,7 @@ pub(super) struct Promises<'a> {
     is_preloaded: bool,
     writers: [Worker; 2],
     callers: [Worker; 3],
+    resolvers: [Worker; 2],
     /// Each `consul lock` process with its session.
     jobs: [(Process, Value); 2],
     constants: [Value; 5],
@@ -50,6 +53,13 @@ impl<'a> Promises<'a> {
         for (route, upstream, port) in ROUTES {
             poll::until(TIMEOUT, || load::call(upstream, port)).expect(route);
         }
+        let rules = r#"service "api" { policy = "read" } node_prefix "" { policy = "read" }"#;
+        CLIENT.put("acl/policy", &json!({"Name": "dns", "Rules": rules})).unwrap();
+        let anonymous = "acl/token/00000000-0000-0000-0000-000000000002";
+        CLIENT.put(anonymous, &json!({"Policies": [{"Name": "dns"}]})).unwrap();
+        for client in CLIENTS {
+            poll::until(TIMEOUT, || load::look_up(client)).unwrap();
+        }
         let jobs = ["client1", "client2"].map(|host| {
             let script = format!("exec consul lock {host} 'tail -f --pid $PPID /dev/null'");
             let job = hosts.spawn(host, host, &script);
@@ -60,6 +70,8 @@ impl<'a> Promises<'a> {
             is_preloaded,
             writers: CLIENTS.map(Worker::writer),
             callers: ROUTES.map(|(_, upstream, port)| Worker::caller(upstream, port)),
+            // Consul's agent fails a lookup at once for each stopped server that it tries first.
+            resolvers: CLIENTS.map(|client| Worker::resolver(client, hosts.servers)),
             jobs,
             constants: CONSTANTS.map(|(api, path, pointer)| field(api, path, pointer).unwrap()),
             tokens: Vec::new(),
@@ -104,8 +116,10 @@ impl<'a> Promises<'a> {
             let expected = (PRELOADED_KEYS, PRELOADED_INSTANCES);
             outcomes.push(("preloaded data remains", equal(load::count_preloaded(), expected)));
         }
-        // Restarting a single server ends lock jobs under Consul too.
-        for (job, session) in self.jobs.iter_mut().filter(|_| self.hosts.servers > 1) {
+        // Lock jobs end under Consul too if a single server restarts, or if writes pause for longer
+        // than their sessions' TTL.
+        let keeps_locks = self.hosts.servers > 1 && self.hosts.restart_secs < SESSION_TTL_SECS;
+        for (job, session) in self.jobs.iter_mut().filter(|_| keeps_locks) {
             let running = job.exit_status().map_or(Ok(()), |_| Err(job.log()));
             outcomes.push(("lock jobs keep running", running));
             outcomes.push(("locks stay held", equal(lock_holder(job.name()), session.clone())));
@@ -114,6 +128,10 @@ impl<'a> Promises<'a> {
         for (caller, (route, upstream, port)) in self.callers.iter().zip(ROUTES) {
             let calls = self.summarize(&format!("{stage}: calls {route}"), caller, since);
             outcomes.push(("no mesh call fails", calls.and_then(|()| load::call(upstream, port))));
+        }
+        for resolver in self.resolvers.iter().filter(|_| self.hosts.servers > 1) {
+            let lookups = self.summarize(&format!("{stage}: DNS lookups"), resolver, since);
+            outcomes.push(("every DNS lookup is answered", lookups));
         }
         for writer in &self.writers {
             // Writes may fail, as they do when Consul's leader restarts.
