@@ -3,6 +3,8 @@
 mod check;
 mod driver;
 pub(crate) mod import;
+mod lock;
+mod pause;
 mod rollback;
 mod rollback_step;
 mod run;
@@ -27,7 +29,7 @@ pub(crate) const GROUP: HelpPage = HelpPage {
          losing an acknowledged write. Client agents, proxies and peers keep running. With ACLs, \
          the commands need acl:write and operator:write.",
         "$ consul migrate check",
-        "$ consul migrate run -exec ./to-proconsul",
-        "$ consul migrate rollback -exec ./to-consul",
+        "$ consul migrate run -config-dir /etc/consul.d -install ./install-proconsul -exec ./restart",
+        "$ consul migrate rollback -install ./install-consul -exec ./restart",
     ],
 };

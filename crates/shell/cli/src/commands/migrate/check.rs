@@ -12,6 +12,7 @@ use troubleshoot::migration::{ConsulServer, Facts, Readiness, RuntimeSettings};
 use troubleshoot::report::{EXIT_COULD_NOT_RUN, Status};
 
 use super::vault::try_vault;
+use super::view::for_existing_agent;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Client, ClientError};
 use crate::config_files::{self, ConfigFile};
@@ -100,7 +101,7 @@ impl Subcommand for Check {
             return Err(failure.exit(EXIT_COULD_NOT_RUN));
         }
         let readiness = inspect(call, &self.http, &self.inputs).await;
-        let readiness = readiness.map_err(|failure| failure.exit(EXIT_COULD_NOT_RUN))?;
+        let readiness = readiness.map_err(|it| for_existing_agent(it).exit(EXIT_COULD_NOT_RUN))?;
         let next = match readiness.status {
             Status::Broken => "fix the blockers, and check again",
             Status::Unknown => "check what is unknown, then run `consul migrate run`",
@@ -235,7 +236,7 @@ pub(super) fn format(readiness: &Readiness) -> String {
         .map(|status| findings.iter().filter(|finding| finding.status == status).count());
     let summary = format!(
         "Blockers: {blockers}. Unknown: {unknown}. Warnings: {warnings}.\n\
-         Servers: {}. State: {:.1} MB. Estimated pause of writes: {} s.",
+         Servers: {}. State: {:.1} MB. Estimated pause of writes: one restart, plus {} s.",
         readiness.servers,
         readiness.state_bytes as f64 / 1e6,
         readiness.estimated_pause_seconds,
