@@ -85,8 +85,11 @@ impl OperatorChain {
     /// Fails if there is no usable key or it does not match the certificate.
     pub fn with_key(self, pem: &[u8]) -> Result<OperatorIdentity, OperatorError> {
         let key = PrivateKeyDer::from_pem_slice(pem).map_err(|_| OperatorError::NoKey)?;
+        // Like Go, take the format from the content, because some tools write the wrong PEM label.
+        let detected = PrivateKeyDer::try_from(key.secret_der());
         let key: Arc<dyn SigningKey> =
-            aws_lc_rs::sign::any_supported_type(&key).map_err(|_| OperatorError::UnsupportedKey)?;
+            aws_lc_rs::sign::any_supported_type(detected.as_ref().unwrap_or(&key))
+                .map_err(|_| OperatorError::UnsupportedKey)?;
         let certified = CertifiedKey::new(self.chain, key);
         match certified.keys_match() {
             Ok(()) | Err(Error::InconsistentKeys(InconsistentKeys::Unknown)) => {
@@ -222,6 +225,13 @@ mod tests {
         chain.with_key(key.as_bytes()).unwrap();
         let both = format!("{key}{certificate}");
         OperatorChain::from_pem(both.as_bytes()).unwrap().with_key(both.as_bytes()).unwrap();
+    }
+
+    #[test]
+    fn key_format_does_not_depend_on_the_pem_label() {
+        let (certificate, key) = self_signed_pair();
+        let chain = OperatorChain::from_pem(certificate.as_bytes()).unwrap();
+        chain.with_key(key.replace("PRIVATE KEY", "RSA PRIVATE KEY").as_bytes()).unwrap();
     }
 
     #[test]
