@@ -55,10 +55,6 @@ fn describe_handshake_error(error: &io::Error) -> String {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     match cause {
         Some(InvalidCertificate(UnknownIssuer)) => UNKNOWN_AUTHORITY.to_owned(),
-        // The server presented a self-signed CA certificate, as made by `openssl req -x509`.
-        Some(InvalidCertificate(Other(inner))) if inner.to_string() == "CaUsedAsEndEntity" => {
-            UNKNOWN_AUTHORITY.to_owned()
-        }
         Some(InvalidCertificate(Other(inner))) if inner.to_string() == "UnsupportedCertVersion" => {
             "invalid peer certificate: not X.509 version 3; reissue it with a subjectAltName"
                 .to_owned()

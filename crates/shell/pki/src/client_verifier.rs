@@ -8,19 +8,37 @@ use std::sync::Arc;
 use rustls::{
     DistinguishedName, Error,
     pki_types::{CertificateDer, UnixTime},
-    server::danger::{ClientCertVerified, ClientCertVerifier},
+    server::{
+        VerifierBuilderError, WebPkiClientVerifier,
+        danger::{ClientCertVerified, ClientCertVerifier},
+    },
 };
 
 use crate::{
-    cert_info, handshake_signature::verify_handshake_signatures, server_verifier::check_validity,
+    ca_flag, cert_info, handshake_signature::verify_handshake_signatures, operator::ClientCaBundle,
+    server_verifier::check_validity,
 };
 
 #[derive(Debug)]
 pub(crate) struct CaFileClientVerifier {
-    pub(crate) inner: Arc<dyn ClientCertVerifier>,
+    inner: Arc<dyn ClientCertVerifier>,
     /// The certificates of the CA file. A client may present one of them as its own certificate.
     /// This is safe because the holder of a CA key could issue a client certificate anyway.
-    pub(crate) pinned: Vec<CertificateDer<'static>>,
+    pinned: Vec<CertificateDer<'static>>,
+}
+
+impl CaFileClientVerifier {
+    /// With `is_optional`, a client may present no certificate. Fails if `authority` is empty.
+    pub(crate) fn new(
+        authority: &ClientCaBundle,
+        is_optional: bool,
+    ) -> Result<Self, VerifierBuilderError> {
+        let roots = Arc::new(authority.roots.clone());
+        let builder =
+            WebPkiClientVerifier::builder_with_provider(roots, ca_flag::verifier_provider());
+        let builder = if is_optional { builder.allow_unauthenticated() } else { builder };
+        Ok(Self { inner: builder.build()?, pinned: authority.certificates.clone() })
+    }
 }
 
 impl ClientCertVerifier for CaFileClientVerifier {
@@ -43,7 +61,7 @@ impl ClientCertVerifier for CaFileClientVerifier {
         {
             return check_validity(end_entity, now).map(|()| ClientCertVerified::assertion());
         }
-        self.inner.verify_client_cert(end_entity, intermediates, now)
+        self.inner.verify_client_cert(&ca_flag::without_ca_flag(end_entity), intermediates, now)
     }
 
     verify_handshake_signatures!(verifier: inner);

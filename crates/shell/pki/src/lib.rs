@@ -56,6 +56,7 @@ mod service_tls;
 
 // Operator-provided certificates.
 mod agent_tls;
+mod ca_flag;
 mod client_verifier;
 mod listener;
 mod operator;

@@ -8,7 +8,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use rustls::{
     ServerConfig, SupportedCipherSuite,
     crypto::CryptoProvider,
-    server::{NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier},
+    server::{NoServerSessionStorage, ResolvesServerCert},
     version,
 };
 
@@ -129,17 +129,13 @@ fn server_config(
     let provider = Arc::new(provider_with_suites(&settings.cipher_suites));
     let versions: &[_] =
         if settings.tls13_only { &[&version::TLS13] } else { &[&version::TLS13, &version::TLS12] };
-    let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
-        .with_protocol_versions(versions)?;
+    let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(versions)?;
     let builder = match &settings.client_ca {
         None => builder.with_no_client_auth(),
         Some(authority) => {
-            let roots = Arc::new(authority.roots.clone());
-            let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
-            builder.with_client_cert_verifier(Arc::new(CaFileClientVerifier {
-                inner: verifier.map_err(|_| TlsError::NoRoots)?,
-                pinned: authority.certificates.clone(),
-            }))
+            let verifier =
+                CaFileClientVerifier::new(authority, false).map_err(|_| TlsError::NoRoots)?;
+            builder.with_client_cert_verifier(Arc::new(verifier))
         }
     };
     let resolver: Arc<dyn ResolvesServerCert> = match &settings.identity {

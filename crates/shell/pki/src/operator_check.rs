@@ -1,20 +1,20 @@
 //! Predicts whether the other end of a connection accepts an operator's certificate.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use model::Timestamp;
 use rustls::{
     CertificateError, Error,
     client::{verify_server_cert_signed_by_trust_anchor, verify_server_name},
     pki_types::{ServerName, UnixTime},
-    server::{ParsedCertificate, WebPkiClientVerifier},
+    server::{ParsedCertificate, danger::ClientCertVerifier},
 };
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName};
 
 use crate::{
-    cert_info,
+    ca_flag, cert_info,
+    client_verifier::CaFileClientVerifier,
     operator::{ClientCaBundle, OperatorIdentity},
-    tls::provider,
 };
 
 /// Time by which the issuer's clock may be ahead, in seconds.
@@ -99,7 +99,8 @@ impl OperatorIdentity {
         let Some(authority) = &required.authority else { return Ok(()) };
         let (leaf, rest) =
             self.certified.cert.split_first().ok_or(Error::NoCertificatesPresented)?;
-        let parsed = ParsedCertificate::try_from(leaf)?;
+        let der = ca_flag::without_ca_flag(leaf);
+        let parsed = ParsedCertificate::try_from(&der)?;
         // Agents accept a certificate that is itself in the CA file.
         if authority.certificates.contains(leaf) {
             return Ok(());
@@ -108,12 +109,11 @@ impl OperatorIdentity {
             UnixTime::since_unix_epoch(Duration::from_secs(unix_seconds.max(0).unsigned_abs()));
         let roots = &authority.roots;
         if required.server_auth {
-            let algorithms = provider().signature_verification_algorithms.all;
+            let algorithms = ca_flag::algorithms();
             verify_server_cert_signed_by_trust_anchor(&parsed, roots, rest, at, algorithms)?;
         }
         if required.client_auth {
-            WebPkiClientVerifier::builder_with_provider(Arc::new(roots.clone()), provider().into())
-                .build()
+            CaFileClientVerifier::new(authority, false)
                 .map_err(|error| Error::General(error.to_string()))?
                 .verify_client_cert(leaf, rest, at)?;
         }
@@ -183,6 +183,7 @@ mod tests {
     #[test]
     fn reports_name_chain_validity_and_usage_separately() {
         assert_eq!(describe(true, |_| {}), "");
+        assert_eq!(describe(true, |it| it.is_ca = IsCa::Ca(BasicConstraints::Constrained(0))), "");
         for (text, expected) in [
             (describe(false, |_| {}), "its issuer is \"CN=middle\""),
             (describe(true, |it| it.subject_alt_names.clear()), "not valid for server.dc1.consul"),

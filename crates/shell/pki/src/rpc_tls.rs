@@ -14,16 +14,14 @@ use rustls::{
     },
     crypto::{CryptoProvider, WebPkiSupportedAlgorithms},
     pki_types::{CertificateDer, ServerName, UnixTime},
-    server::{
-        NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier, danger::ClientCertVerifier,
-    },
+    server::{NoServerSessionStorage, ParsedCertificate, danger::ClientCertVerifier},
     version,
 };
 use x509_parser::extensions::GeneralName;
 
 use crate::{
     agent_leaf::AgentId,
-    cert_info,
+    ca_flag, cert_info,
     check::{self, CaError},
     client_verifier::CaFileClientVerifier,
     handshake_signature::verify_handshake_signatures,
@@ -100,7 +98,7 @@ impl RpcTlsConfig {
         let provider = Arc::new(provider_with_suites(&settings.cipher_suites));
         let operator_verifier = match (&settings.authority, &settings.identity) {
             _ if !settings.verify_incoming => None,
-            (Some(authority), Some(_)) => Some(client_verifier(authority, false, &provider)?),
+            (Some(authority), Some(_)) => Some(client_verifier(authority, false)?),
             _ => return Err(RpcTlsError::Incomplete),
         };
         let server_name = match ServerName::try_from(settings.server_name.clone()) {
@@ -205,15 +203,9 @@ fn versions(settings: &RpcSettings) -> &'static [&'static SupportedProtocolVersi
 fn client_verifier(
     authority: &ClientCaBundle,
     is_optional: bool,
-    provider: &Arc<CryptoProvider>,
 ) -> Result<Arc<dyn ClientCertVerifier>, RpcTlsError> {
-    let roots = Arc::new(authority.roots.clone());
-    let builder = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider));
-    let builder = if is_optional { builder.allow_unauthenticated() } else { builder };
-    Ok(Arc::new(CaFileClientVerifier {
-        inner: builder.build().map_err(|_| RpcTlsError::Incomplete)?,
-        pinned: authority.certificates.clone(),
-    }))
+    let verifier = CaFileClientVerifier::new(authority, is_optional);
+    Ok(Arc::new(verifier.map_err(|_| RpcTlsError::Incomplete)?))
 }
 
 fn server_config(
@@ -231,7 +223,7 @@ fn server_config(
             name_constraints::strip_uri_constraints(&mut connect_roots);
             trusted.roots.roots.extend(connect_roots.roots);
             // Connections without a certificate are rejected after the handshake, with a reason.
-            builder.with_client_cert_verifier(client_verifier(&trusted, true, provider)?)
+            builder.with_client_cert_verifier(client_verifier(&trusted, true)?)
         }
     };
     let mut config = builder.with_cert_resolver(identity.resolver());
@@ -278,12 +270,13 @@ impl ServerCertVerifier for RpcServerVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let leaf = ParsedCertificate::try_from(end_entity)?;
+        let der = ca_flag::without_ca_flag(end_entity);
+        let leaf = ParsedCertificate::try_from(&der)?;
         if self.authority.certificates.iter().any(|pinned| **pinned == **end_entity) {
             check_validity(end_entity, now)?;
         } else {
             let roots = &self.authority.roots;
-            let algorithms = self.algorithms.all;
+            let algorithms = ca_flag::algorithms();
             verify_server_cert_signed_by_trust_anchor(
                 &leaf,
                 roots,

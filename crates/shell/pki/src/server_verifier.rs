@@ -17,7 +17,7 @@ use rustls::{
     server::ParsedCertificate,
 };
 
-use crate::{cert_info, handshake_signature::verify_handshake_signatures};
+use crate::{ca_flag, cert_info, handshake_signature::verify_handshake_signatures};
 
 /// Configures a TLS client to trust `certificates`.
 ///
@@ -39,7 +39,7 @@ pub fn trust_certificates_with_alias(
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates.iter().cloned());
-    let provider = Arc::clone(builder.crypto_provider());
+    let provider = ca_flag::verifier_provider();
     let chain_verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
         .map_err(|_| Error::InvalidCertificate(CertificateError::BadEncoding))?;
@@ -54,8 +54,8 @@ pub fn trust_certificates_with_alias(
 pub fn describe_verification_error(error: &Error) -> Option<String> {
     let Error::InvalidCertificate(cause) = error else { return None };
     let text = match cause {
-        // rustls reports `Other` when the server presents a CA certificate as its leaf, such as a
-        // certificate from `openssl req -x509`.
+        // The platform's verifier reports `Other` when the server presents a CA certificate as its
+        // leaf, such as a certificate from `openssl req -x509`.
         CertificateError::UnknownIssuer
         | CertificateError::BadSignature
         | CertificateError::Other(_) => {
@@ -127,7 +127,7 @@ impl ServerCertVerifier for CaFileServerVerifier {
         });
         let server_name = alias.unwrap_or(server_name);
         let result = self.inner.verify_server_cert(
-            end_entity,
+            &ca_flag::without_ca_flag(end_entity),
             intermediates,
             server_name,
             ocsp_response,
@@ -166,7 +166,7 @@ mod tests {
         name: &str,
         year: u64,
     ) -> Result<(), String> {
-        let provider = Arc::new(crate::tls::provider());
+        let provider = ca_flag::verifier_provider();
         let mut roots = RootCertStore::empty();
         roots.add(trusted.clone()).unwrap();
         let chain_verifier =

@@ -1,5 +1,6 @@
 //! Integration tests of CA roots, leaf certificates and TLS configurations between two clusters.
 
+mod ca_flag;
 mod handshake;
 mod listener;
 mod openssl;
