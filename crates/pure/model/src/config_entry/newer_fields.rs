@@ -22,6 +22,7 @@ const NEWER_FIELDS: &[(&str, &[&str], &[&str])] = &[
     ("http-route", &["Rules.Filters", "Rules.Services.Filters"], &["ExtProc", "ExtAuthz"]),
     ("http-route", &["Rules.Matches.Headers"], &["Invert"]),
     ("http-route", &["Rules.Services"], &["TLS", "Limits"]),
+    ("mesh", &["TLS.Incoming", "TLS.Outgoing"], &["ECDHCurves"]),
     ("tcp-route", &["Services"], &["TLS", "Limits"]),
     (
         "ingress-gateway",
@@ -49,7 +50,7 @@ const OUTLIER_DETECTION_FIELDS: &[&str] =
 
 /// Unsupported fields whose zero value means "not set". The others are pointers in Go, so even `0`
 /// or `{"Enabled": false}` counts as set.
-const UNSET_WHEN_ZERO: [&str; 3] = ["TLS", "ExtProc", "Invert"];
+const UNSET_WHEN_ZERO: [&str; 4] = ["TLS", "ECDHCurves", "ExtProc", "Invert"];
 
 /// Strips the unsupported fields from `entry`, reporting a problem for each one that is set.
 pub(super) fn without_newer_fields<'v>(
@@ -138,6 +139,11 @@ mod tests {
                 "http-route",
                 json!({"Rules": [{"Matches": [{"Headers": [{"Invert": true}]}]}]}),
                 "Rules[0].Matches[0].Headers[0].Invert",
+            ),
+            (
+                "mesh",
+                json!({"TLS": {"Incoming": {"ECDHCurves": ["X25519"]}}}),
+                "TLS.Incoming.ECDHCurves",
             ),
             ("tcp-route", json!({"Services": [{"Limits": {}}]}), "Services[0].Limits"),
             ("service-defaults", json!({"MaxRequestHeadersKB": 96}), "MaxRequestHeadersKB"),
