@@ -68,6 +68,15 @@ fn dialer_config(root: &NewRoot) -> Arc<ClientConfig> {
     peering_client_config(std::slice::from_ref(&root.root.root_cert)).unwrap()
 }
 
+#[test]
+fn prefers_the_hybrid_key_exchange() {
+    let root = root();
+    let (_, server, name) = new_acceptor(&root);
+    let (client, _) = run_handshake(&dialer_config(&root), &server, &name).unwrap();
+    let group = client.negotiated_key_exchange_group().unwrap().name();
+    assert_eq!(group, rustls::NamedGroup::X25519MLKEM768);
+}
+
 /// Covers `peering/T-2` in `tests/inventory/peering.md`.
 #[test]
 fn negotiates_h2_and_sends_sni() {
