@@ -100,7 +100,7 @@ pub(crate) fn client_config(options: &TlsOptions) -> Result<ClientConfig, String
 fn system_authorities() -> Vec<CertificateDer<'static>> {
     static CACHED: OnceLock<Vec<CertificateDer<'static>>> = OnceLock::new();
     if CACHED.get().is_none() {
-        let loaded = rustls_native_certs::load_native_certs().certs;
+        let loaded = connector::system_roots();
         if !loaded.is_empty() {
             CACHED.get_or_init(|| loaded);
         }

@@ -97,7 +97,7 @@ async fn trusted_pem(remote: &RemoteKeys) -> Result<String, String> {
 /// Fetches the key set. Like Envoy, it uses no forward proxy and follows no redirect.
 async fn fetch_once(uri: &str, roots: &str) -> Result<Bytes, String> {
     let request = Request::get(uri).body(Full::default()).map_err(|error| error.to_string())?;
-    let system_roots = || rustls_native_certs::load_native_certs().certs;
+    let system_roots = connector::system_roots;
     let tls = || pki::https_client_config(roots, system_roots).map_err(|error| error.to_string());
     let max_body_bytes = KeySet::MAX_BYTES;
     let policy = FetchPolicy { proxy: None, tls: &tls, server_name: None, max_body_bytes };

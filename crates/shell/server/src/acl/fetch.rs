@@ -138,7 +138,7 @@ impl<'f> FetchRequest<'f> {
         if proxy.as_ref().is_some_and(|proxy| proxy.uri().scheme_str() != Some("http")) {
             return Err("HTTP_PROXY and HTTPS_PROXY must name an http:// proxy".to_owned());
         }
-        let system_roots = || rustls_native_certs::load_native_certs().certs;
+        let system_roots = connector::system_roots;
         let tls =
             || pki::https_client_config(self.ca, system_roots).map_err(|error| error.to_string());
         let policy =
