@@ -11,7 +11,7 @@ use futures_util::{AsyncWriteExt, StreamExt, stream::FuturesUnordered};
 use rpc::{Io, budget::Reservation};
 use tokio::io::BufStream;
 use tokio_util::{compat::TokioAsyncReadCompatExt, io::InspectReader};
-use yamux::{Config, Connection, Mode};
+use yamux::{Config, Connection, DEFAULT_CREDIT, Mode};
 
 use super::{
     calls,
@@ -22,6 +22,21 @@ use crate::dispatch::Dispatcher;
 /// Size of each socket buffer. Without them, every frame header would cost a system call.
 const BUFFER_BYTES: usize = 2 << 10;
 const HEADER_BYTES: usize = 12;
+/// Size above which the yamux library rejects a frame and closes the connection.
+const MAX_FRAME_BYTES: usize = 1 << 20;
+
+/// Returns settings under which no stream's window exceeds [`MAX_FRAME_BYTES`], because an agent
+/// fills its whole window with one frame.
+///
+/// The library enlarges the windows of busy streams, and limits only their sum. Whatever that limit
+/// allows beyond each stream's initial window can go to a single stream.
+fn config() -> Config {
+    let streams = MAX_STREAMS as usize;
+    let total = (streams - 1) * DEFAULT_CREDIT as usize + MAX_FRAME_BYTES;
+    let mut config = Config::default();
+    config.set_max_connection_receive_window(Some(total)).set_max_num_streams(streams);
+    config
+}
 
 pub(super) async fn serve(
     dispatcher: &Dispatcher,
@@ -35,11 +50,7 @@ pub(super) async fn serve(
         frame.advance(bytes, client);
     });
     let io = BufStream::with_capacity(BUFFER_BYTES, BUFFER_BYTES, io).compat();
-    let mut config = Config::default();
-    // Disable yamux's connection window, because the memory budget already limits the received
-    // data.
-    config.set_max_connection_receive_window(None).set_max_num_streams(MAX_STREAMS as usize);
-    let mut connection = Connection::new(io, config, Mode::Server);
+    let mut connection = Connection::new(io, config(), Mode::Server);
     let mut streams = FuturesUnordered::new();
     let drive = poll_fn(|context| {
         while let Poll::Ready(next) = connection.poll_next_inbound(context) {
@@ -122,9 +133,55 @@ impl PartialFrame {
 #[cfg(test)]
 mod tests {
     use rpc::budget::Budget;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
     use super::*;
     use crate::dispatch::Origin;
+
+    /// Sends on one stream like Consul's agent, with one frame for each grant of credit.
+    async fn send_whole_windows(mut io: DuplexStream) {
+        let header = |kind: u8, flags: u8, stream: u32, length: u32| {
+            [[0, kind, 0, flags], stream.to_be_bytes(), length.to_be_bytes()].concat()
+        };
+        let mut credit = DEFAULT_CREDIT;
+        let mut ping = 0;
+        for round in 0..48 {
+            // Answer the ping late. The round trip then seems long, which makes the window grow.
+            if round == 32 {
+                io.write_all(&header(2, 2, 0, ping)).await.unwrap();
+            }
+            let is_first = u8::from(round == 0);
+            io.write_all(&header(0, is_first, 1, credit)).await.unwrap();
+            io.write_all(&vec![0; credit as usize]).await.unwrap();
+            credit = 0;
+            while credit == 0 {
+                let mut frame = [0; HEADER_BYTES];
+                io.read_exact(&mut frame).await.unwrap();
+                let [_, kind, .., a, b, c, d] = frame;
+                let value = u32::from_be_bytes([a, b, c, d]);
+                if kind == 2 { ping = value } else { credit = value }
+            }
+            assert!(credit as usize <= MAX_FRAME_BYTES, "a grant of {credit} bytes");
+        }
+    }
+
+    #[tokio::test]
+    async fn window_never_exceeds_the_largest_frame() {
+        let (agent, server) = tokio::io::duplex(2 * MAX_FRAME_BYTES);
+        let mut connection = Connection::new(server.compat(), config(), Mode::Server);
+        let receive = async {
+            let stream = poll_fn(|context| connection.poll_next_inbound(context)).await;
+            let mut sink = futures_util::io::sink();
+            tokio::select! {
+                _ = futures_util::io::copy(stream.unwrap().unwrap(), &mut sink) => {}
+                _ = poll_fn(|context| connection.poll_next_inbound(context)) => {}
+            }
+        };
+        tokio::select! {
+            () = send_whole_windows(agent) => {}
+            () = receive => panic!("the server closed the connection"),
+        }
+    }
 
     #[test]
     fn frame_counts_until_its_last_byte() {
