@@ -1,12 +1,8 @@
-//! The `Operator` methods: Raft membership, Autopilot and usage counts.
+//! The `Operator` methods: Raft membership, Autopilot, usage counts and feature gates.
 
 use consul_format::{GoValue, Message, MessageWriter, decode, encode, go};
-use http_api::operator_logic::{Counts, Health, RaftConfiguration, State};
-use model::{
-    Scope, Tenancy,
-    acl::{Access, Permission, Resource},
-    tenancy::ALL_NAMESPACES,
-};
+use http_api::operator_logic::{Counts, Health, State, read_raft_configuration};
+use model::{Scope, tenancy::ALL_NAMESPACES};
 use serde_json::json;
 use server::{Consistency, RemoveServer, TransferLeadership};
 use state::{Command, query};
@@ -23,6 +19,7 @@ pub(crate) const METHODS: &[Method] = methods! { Method:
     Exempt "Operator.AutopilotGetConfiguration" => autopilot_configuration,
     Exempt "Operator.AutopilotSetConfiguration" => set_autopilot_configuration,
     Exempt "Operator.AutopilotState" => autopilot_state,
+    Exempt "Operator.FeatureGateGet" => feature_gates,
     Exempt "Operator.RaftGetConfiguration" => raft_configuration,
     Exempt "Operator.RaftRemovePeerByAddress" => remove_by_address,
     Exempt "Operator.RaftRemovePeerByID" => remove_by_id,
@@ -38,14 +35,17 @@ pub(crate) const GRPC_METHODS: &[GrpcMethod] = methods! { GrpcMethod:
 const SERF_STATUSES: [&str; 5] = ["none", "alive", "leaving", "left", "failed"];
 
 async fn raft_configuration(call: &Call) -> Result<Reply, Error> {
-    let status = if call.options.consistency == Consistency::Stale {
-        let permission = Permission::unnamed(Resource::Operator, Access::Read, &Tenancy::default());
-        call.cluster().require(&call.caller, &permission)?;
-        call.cluster().status().await?
-    } else {
-        call.cluster().raft_configuration(&call.caller).await?
-    };
-    Ok(Reply::value(GoValue::of(&RaftConfiguration::from(status))))
+    let is_stale = call.options.consistency == Consistency::Stale;
+    let configuration = read_raft_configuration(call.cluster(), &call.caller, is_stale).await?;
+    Ok(Reply::value(GoValue::of(&configuration)))
+}
+
+/// Tells an agent of Consul 2.1 that the cluster has no feature gates, which turns them all off.
+/// The response reveals nothing, so it needs no permission.
+async fn feature_gates(_: &Call) -> Result<Reply, Error> {
+    // The agent clears its gates only if `LastContact` is 0. Otherwise it would poll without pause.
+    let features: Vec<GoValue> = Vec::new();
+    Ok(Reply::read(Meta::at(1), go! { "Features": features, "Uninitialized": true }))
 }
 
 async fn remove_by_address(call: &Call) -> Result<Reply, Error> {

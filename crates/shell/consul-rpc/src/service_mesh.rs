@@ -48,6 +48,8 @@ pub(crate) const GRPC_METHODS: &[GrpcMethod] = methods! { GrpcMethod:
     Write "/hashicorp.consul.acl.ACLService/Logout" => relayed::log_out,
     Write "/hashicorp.consul.connectca.ConnectCAService/Sign" => relayed::sign,
     Read "/hashicorp.consul.connectca.ConnectCAService/WatchRoots" => relayed::watch_roots,
+    Read "/hashicorp.consul.internal.configentry.ConfigEntryService/GetImportedServices"
+        => peerings::imported_services,
     Read "/hashicorp.consul.internal.configentry.ConfigEntryService/GetResolvedExportedServices"
         => peerings::exported_services,
     Write "/hashicorp.consul.internal.peering.PeeringService/Establish" => peerings::establish,

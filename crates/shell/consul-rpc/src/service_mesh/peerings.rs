@@ -1,9 +1,11 @@
 //! `PeeringService` and `ConfigEntryService`. The numbers are those of the protobuf fields.
 
+use std::collections::BTreeSet;
+
 use consul_format::{Message, MessageWriter, encode};
 use mesh::consul_agent::TrustBundles;
 use model::{
-    Secret, ServiceKind,
+    NodeService, Secret, ServiceKind,
     peering::StoredPeering,
     tenancy::{DEFAULT, default_name},
 };
@@ -116,10 +118,50 @@ pub(super) async fn exported_services(call: Call) -> Result<GrpcReply, Status> {
     Ok(GrpcReply::unary(Some(Meta::from(&read)), repeated(1, exports).finish()))
 }
 
+pub(super) async fn imported_services(call: Call) -> Result<GrpcReply, Status> {
+    require_default("partition", message(&call)?.text(1)).map_err(Status::invalid_argument)?;
+    let query =
+        query::AllImportedInstances { partition: default_name(), namespace: default_name() };
+    let read = call.read(&query).await?;
+    let services = read.result.value().iter().map(|instance| &*instance.service);
+    Ok(GrpcReply::unary(Some(Meta::from(&read)), encode_imports(services)))
+}
+
+/// Lists each imported service once for each of its peers, without proxies and gateways.
+fn encode_imports<'s>(services: impl Iterator<Item = &'s NodeService>) -> Vec<u8> {
+    let imports: BTreeSet<_> =
+        services.filter(|it| it.kind.is_typical()).map(|it| (&it.service, &it.peer_name)).collect();
+    let rows = imports.into_iter().map(|(service, peer)| {
+        MessageWriter::default().text(1, service.as_str()).text(3, peer.as_str()).finish()
+    });
+    repeated(1, rows).finish()
+}
+
 fn encode_peering(row: &StoredPeering) -> Vec<u8> {
     encode::peering(&row.peering, &row.manual_addresses)
 }
 
 pub(super) fn repeated(field: u32, messages: impl IntoIterator<Item = Vec<u8>>) -> MessageWriter {
     messages.into_iter().fold(MessageWriter::default(), |writer, it| writer.message(field, &it))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn imports_name_each_service_once_for_each_peer() {
+        let imported = |name: &str, peer: &str, kind: ServiceKind| -> NodeService {
+            let row = serde_json::json!({"Service": name, "PeerName": peer, "Kind": kind});
+            serde_json::from_value(row).unwrap()
+        };
+        let services = [
+            imported("web", "west", ServiceKind::Typical),
+            imported("web", "east", ServiceKind::Typical),
+            imported("web", "east", ServiceKind::Typical),
+            imported("web-sidecar-proxy", "east", ServiceKind::ConnectProxy),
+        ];
+        let expected = b"\x0a\x0b\x0a\x03web\x1a\x04east\x0a\x0b\x0a\x03web\x1a\x04west";
+        assert_eq!(encode_imports(services.iter()), expected);
+    }
 }

@@ -1,32 +1,23 @@
 //! `/v1/operator/…`: diagnosis, Raft membership and catalog usage counts.
 
-use model::{
-    Tenancy,
-    acl::{Access, Permission, Resource},
-    tenancy::ALL_NAMESPACES,
-};
+use model::tenancy::ALL_NAMESPACES;
 use server::{ApproveServer, RemoveServer, TransferLeadership};
 use state::query::{CatalogOverview, CatalogRows};
 
 use crate::{
     call::{Call, read::with_effective_consistency},
     error::HttpError,
+    operator_logic::read_raft_configuration,
     response::reply::Reply,
-    shape::{raft::RaftConfiguration, usage::Usage},
+    shape::usage::Usage,
 };
 
 /// `GET /v1/operator/raft/configuration`: with `?stale`, returns the view of the responding server,
 /// which needs no leader.
 pub(super) async fn raft_configuration(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    let status = if call.params.has("stale") {
-        let permission = Permission::unnamed(Resource::Operator, Access::Read, &Tenancy::default());
-        call.cluster().require(&call.caller, &permission)?;
-        call.cluster().status().await?
-    } else {
-        call.cluster().raft_configuration(&call.caller).await?
-    };
-    call.json(&RaftConfiguration::from(status))
+    let is_stale = call.params.has("stale");
+    call.json(&read_raft_configuration(call.cluster(), &call.caller, is_stale).await?)
 }
 
 /// `GET /v1/operator/doctor`: diagnoses the cluster. The status is 200 whatever the findings are.

@@ -27,6 +27,9 @@ struct RaftServer {
 
 impl From<ClusterStatus> for RaftConfiguration {
     fn from(status: ClusterStatus) -> Self {
+        // A follower knows only its own index, which is a lower bound for the leader's. Consul's CLI
+        // subtracts each index from the leader's, and would print an underflow.
+        let highest = status.servers.iter().map(|server| server.last_index).max().unwrap_or(0);
         let row = |server: ServerStatus| RaftServer {
             id: server.id,
             node: server.node,
@@ -34,8 +37,28 @@ impl From<ClusterStatus> for RaftConfiguration {
             leader: server.is_leader,
             protocol_version: "3",
             voter: server.is_voter,
-            last_index: server.last_index,
+            last_index: if server.is_leader { highest } else { server.last_index },
         };
         Self { servers: status.servers.into_iter().map(row).collect(), index: 0 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_server_is_ahead_of_the_leader() {
+        let server = |is_leader, last_index| ServerStatus {
+            id: Str::default(),
+            node: Str::default(),
+            address: String::new(),
+            is_leader,
+            is_voter: true,
+            last_index,
+        };
+        let servers = vec![server(true, 0), server(false, 299), server(false, 7)];
+        let shown = RaftConfiguration::from(ClusterStatus { servers, ..ClusterStatus::default() });
+        assert_eq!(shown.servers.iter().map(|it| it.last_index).collect::<Vec<_>>(), [299, 299, 7]);
     }
 }
