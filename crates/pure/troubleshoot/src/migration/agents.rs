@@ -8,6 +8,10 @@ use crate::report::Finding;
 
 /// First release that can reject writes after a reload, which is how a single server is fenced.
 const WRITE_LIMITS_VERSION: ConsulVersion = ConsulVersion::new(1, 15, 0);
+/// First release after those that the tests run.
+const UNTESTED_VERSION: ConsulVersion = ConsulVersion::new(1, 23, 0);
+/// First release after those whose source has been compared with Proconsul.
+const UNKNOWN_VERSION: ConsulVersion = ConsulVersion::new(2, 2, 0);
 
 pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
     let voters = facts.servers.iter().filter(|server| server.voter).count();
@@ -29,6 +33,13 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
         .server_settings()
         .filter(|it| !["", &it.datacenter].contains(&it.primary_datacenter.as_str()));
     let single_version = facts.oldest_server_version().filter(|_| voters == 1);
+    let untested = |is_unknown: bool| {
+        let is_listed = move |version: ConsulVersion| {
+            version >= UNTESTED_VERSION && (version >= UNKNOWN_VERSION) == is_unknown
+        };
+        let listed = members().filter(move |member| member.version().is_some_and(is_listed));
+        listed.map(|member| format!("{}: {}", member.name, member.build()))
+    };
     let found = [
         listing(
             Finding::broken("migration.federated", "the cluster is federated with other datacenters; make it independent, and connect them with cluster peering"),
@@ -59,6 +70,14 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
         listing(
             Finding::broken("migration.enterprise", "some agents run Consul Enterprise; move them to the community edition first"),
             members().filter(|member| member.build().contains("+ent") || member.tags.contains_key("ft_ns")).map(|member| &member.name),
+        ),
+        listing(
+            Finding::warning("migration.untested-release", "support for Consul 2.0 and 2.1 follows their source and was never run, and their new features are missing; rehearse on a copy of the cluster"),
+            untested(false),
+        ),
+        listing(
+            Finding::unknown("migration.untested-release", "some agents are newer than Consul 2.1, and this release does not know what they need; use a newer Proconsul, or rehearse on a copy of the cluster"),
+            untested(true),
         ),
         listing(
             Finding::unknown("migration.version-unknown", "the releases of some agents were not checked; use a token with node:read on all nodes"),

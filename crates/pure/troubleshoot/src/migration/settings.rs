@@ -8,18 +8,24 @@ use crate::report::Finding;
 
 /// Prefixes of the unimplemented settings that only tune Consul, or that matter only in a
 /// federation, which has its own finding. Any other unimplemented setting is a feature in use.
-const TUNING_PREFIXES: [&str; 14] = [
+const TUNING_PREFIXES: [&str; 20] = [
     "acl.enable_token_replication",
     "acl.tokens.replication",
     "cache.",
     "connect.ca_config.",
+    "disable_kv_key_validation",
+    "feature_gates.",
     "gossip_wan.",
+    "http_config.",
+    "limits.grpc_",
+    "limits.http_max_request_",
     "ports.",
     "protocol",
     "raft_",
     "reconnect_timeout_wan",
     "retry_interval_wan",
     "retry_max_wan",
+    "telemetry.certificate.",
     "telemetry.disable_",
     "tls.https.verify_outgoing",
     "xds.",
@@ -69,6 +75,14 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
             Finding::broken("migration.setting-unsupported", "the configuration uses features that Proconsul lacks; replace or remove these settings"),
             lacking,
         ),
+        match &facts.certificate_problems {
+            Ok(problems) => listing(
+                Finding::broken("migration.certificate", "Proconsul would reject these certificates or keys; replace them while Consul runs"),
+                problems,
+            ),
+            Err(cause) => Some(Finding::unknown("migration.certificate", "the certificates were not checked; run the check on the server, as a user who may read them").detail(cause)),
+        },
+        value_limit(facts, config),
         listing(Finding::warning("migration.setting-warning", "Proconsul will warn about these settings"), ignored),
         config.filter(|config| facts.servers.len() > 1 && needs_approval(config)).map(|_| {
             Finding::warning("migration.admission", "with ACLs, servers that share no gossip key, server certificate or initial management token must be approved when they join")
@@ -79,6 +93,29 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
         }),
     ];
     found.into_iter().flatten().collect()
+}
+
+/// Looks for signs that a client agent allows larger values than the servers. Consul's servers
+/// accept whatever an agent forwards, whereas Proconsul's apply their own limit.
+fn value_limit(facts: &Facts, config: Option<&AgentConfig>) -> Option<Finding> {
+    let running = facts.server_settings().filter_map(|it| it.kv_max_value_size).min();
+    let limit = config.map(|it| it.limits.kv_max_value_size).or(running)?;
+    let largest = facts.tables().kv.rows().map(|entry| entry.value.len() as u64).max();
+    let stored =
+        largest.filter(|size| *size > limit).map(|size| format!("a value has {size} bytes"));
+    let agents = facts.settings.iter().flatten().filter_map(|agent| {
+        let size = agent.kv_max_value_size.filter(|size| *size > limit)?;
+        Some(format!("{} allows {size} bytes", agent.node_name))
+    });
+    listing(
+        Finding::warning(
+            "migration.value-limit",
+            format!(
+                "the servers will reject KV values above {limit} bytes, also from agents that allow more; raise limits.kv_max_value_size on every server"
+            ),
+        ),
+        agents.chain(stored),
+    )
 }
 
 fn is_missing_feature(warning: &Warning) -> bool {
