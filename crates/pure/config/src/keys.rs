@@ -14,6 +14,7 @@ mod http;
 mod join;
 mod limits;
 mod logging;
+mod newer;
 mod raft;
 mod telemetry;
 mod tls;
@@ -56,6 +57,7 @@ pub static SECTIONS: &[Section] = &[
     Section { title: "Auto-config", keys: auto_config::KEYS },
     Section { title: "Access control", keys: acl::KEYS },
     Section { title: "Telemetry", keys: telemetry::KEYS },
+    Section { title: "Settings of newer Consul releases", keys: newer::KEYS },
     Section { title: "Deprecated settings", keys: deprecated::KEYS },
 ];
 

@@ -104,7 +104,7 @@ pub(crate) fn encode(text: &str) -> String {
 }
 
 pub(crate) fn system_roots() -> Vec<rustls::pki_types::CertificateDer<'static>> {
-    rustls_native_certs::load_native_certs().certs
+    connector::system_roots()
 }
 
 impl Request<'_> {

@@ -26,6 +26,8 @@ pub struct Facts {
     pub settings: Vec<Result<RuntimeSettings, String>>,
     /// One server's configuration files as this release reads them, if any were given.
     pub files: Option<Result<(AgentConfig, Vec<Warning>), String>>,
+    /// Defects of the certificates and keys that `files` names.
+    pub certificate_problems: Result<Vec<String>, String>,
     /// `true` if the `raft` directory of the server that `files` describes was seen on another
     /// mount than its parent directory.
     pub is_raft_mounted: bool,
@@ -70,6 +72,8 @@ pub struct RuntimeSettings {
     acl: AclSettings,
     #[serde(default)]
     pub(super) default_intention_policy: String,
+    #[serde(rename = "KVMaxValueSize")]
+    pub(super) kv_max_value_size: Option<u64>,
 }
 
 #[derive(Clone, Debug, Deserialize)]

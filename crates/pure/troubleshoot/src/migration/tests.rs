@@ -42,6 +42,7 @@ fn cluster(records: &[Record]) -> Facts {
         members: ["s1", "s2", "s3", "c1"].map(|name| from_value(member(name)).unwrap()).into(),
         settings: names.map(|name| Ok(from_value(settings(name)).unwrap())).into(),
         files: None,
+        certificate_problems: Ok(Vec::new()),
         is_raft_mounted: false,
         restored: Archive::from_parts(meta.as_bytes(), state).unwrap().to_store().unwrap(),
         state_bytes: 100_000_000,
@@ -126,6 +127,36 @@ fn each_fault_of_the_servers_has_its_finding() {
         plant(&mut facts);
         assert_eq!(verdict(&facts), expected, "{:?}", Readiness::evaluate(&facts));
     }
+}
+
+#[test]
+fn newer_releases_and_stricter_rules_are_named() {
+    let cases: [(&str, Fault); 8] = [
+        ("0", |it| _ = it.members[3].tags.insert("build".into(), "1.22.7:a".into())),
+        ("0 untested-release", |it| {
+            _ = it.members[3].tags.insert("build".into(), "2.1.3:a".into())
+        }),
+        ("3 untested-release", |it| {
+            _ = it.members[3].tags.insert("build".into(), "2.2.0:a".into())
+        }),
+        ("0 setting-warning", |it| configure(it, "http_config { read_timeout = \"9s\" }")),
+        ("1 setting-unsupported", |it| {
+            configure(it, "connect { virtual_ip_cidr_v4 = \"10.0.0.0/8\" }")
+        }),
+        ("1 certificate", |it| it.certificate_problems = Ok(vec!["version 1".into()])),
+        ("3 certificate", |it| it.certificate_problems = Err("unreadable".into())),
+        ("0 value-limit", |it| it.settings[1].as_mut().unwrap().kv_max_value_size = Some(1 << 20)),
+    ];
+    for (expected, plant) in cases {
+        let mut facts = cluster(&[]);
+        plant(&mut facts);
+        assert_eq!(verdict(&facts), expected, "{:?}", Readiness::evaluate(&facts));
+    }
+    let mut facts = cluster(&[(kinds::KEY, go! { "Key": "k", "Value": &b"1234"[..] })]);
+    configure(&mut facts, "limits { kv_max_value_size = 4 }");
+    assert_eq!(verdict(&facts), "0");
+    configure(&mut facts, "limits { kv_max_value_size = 3 }");
+    assert_eq!(verdict(&facts), "0 value-limit");
 }
 
 #[test]

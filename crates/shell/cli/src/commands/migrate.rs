@@ -1,5 +1,6 @@
 //! `consul migrate`: replaces the servers of a Consul cluster, and rolls the replacement back.
 
+mod certificates;
 mod check;
 mod driver;
 pub(crate) mod import;

@@ -30,6 +30,17 @@ fn parse(mut bytes: &[u8]) -> Value<'_> {
 }
 
 #[tokio::test]
+async fn agent_without_a_token_learns_that_there_are_no_feature_gates() {
+    let server = TestServer::start().await;
+    let mut methods = crate::operator::METHODS.iter();
+    let method = methods.find(|it| it.name == "Operator.FeatureGateGet").unwrap();
+    let call = server.new_call("", go! { "Node": "c1", "AllowStale": true }.to_bytes());
+    let reply = (method.handler)(&call).await.unwrap();
+    let reply = parse(&reply.head).json().unwrap();
+    assert_eq!([&reply["Uninitialized"], &reply["LastContact"]], [&json!(true), &json!(0)]);
+}
+
+#[tokio::test]
 async fn anti_entropy_reads_rows_as_they_were_sent() {
     let server = TestServer::start().await;
     for tags in [Json::Null, json!([]), json!(["b", "a"])] {

@@ -150,8 +150,14 @@ pub(super) async fn inspect(
     let files = (!files.is_empty()).then(|| build_config(&files));
     let mut data_dirs = files.iter().flatten().filter_map(|(config, _)| config.data_dir.as_deref());
     let is_raft_mounted = data_dirs.any(raft::recovery::is_mounted);
+    let now = Timestamp::from_millis(raft::rt::unix_millis());
+    let certificate_problems = match &files {
+        Some(Ok((config, _))) => super::certificates::problems(config, now),
+        _ => Ok(Vec::new()),
+    };
     Ok(Readiness::evaluate(&Facts {
-        now: Timestamp::from_millis(raft::rt::unix_millis()),
+        now,
+        certificate_problems,
         datacenters,
         servers: raft.servers,
         health,
