@@ -157,7 +157,8 @@ fn ignored_http_settings(http: &Http) -> impl Iterator<Item = &'static str> {
     let tracing = http.tracing_json.is_some().then_some("envoy_listener_tracing_json");
     let variables =
         has_variables.then_some("%VARIABLES% in header values, and sends them as written");
-    tracing.into_iter().chain(variables)
+    let header_limit = http.max_request_headers_kb.map(|_| "max_request_headers_kb");
+    tracing.into_iter().chain(header_limit).chain(variables)
 }
 
 fn ignored_cluster_settings(cluster: &Cluster) -> impl Iterator<Item = String> {

@@ -157,6 +157,7 @@ fn add_listeners(plan: &mut Plan, scratch: &Scratch) {
         (http.protocol, http.client_cert_header) =
             (Protocol::Grpc, ClientCertHeader::AppendForward);
         http.tracing_json = Some(tracing().to_string().into());
+        http.max_request_headers_kb = Some(u32::MAX);
         http.normalization = from_value(json!({
             "MergeSlashes": true, "PathWithEscapedSlashesAction": "UNESCAPE_AND_FORWARD",
             "HeadersWithUnderscoresAction": "DROP_HEADER",

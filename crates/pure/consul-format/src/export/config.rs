@@ -35,6 +35,7 @@ const OPTIONAL_FIELDS: &[NewerField] = &[
     (&["http-route"], "RetryFilter", &[(17, 0)]),
     (&["http-route"], "TimeoutFilter", &[(17, 0)]),
     (&["jwt-provider"], "UseSNI", &[(21, 0)]),
+    (&["api-gateway", "service-defaults"], "MaxRequestHeadersKB", &[(21, 5)]),
     (&["mesh"], "AllowEnablingPermissiveMutualTLS", &[(16, 0)]),
     (&["mesh"], "ValidateClusters", &[(19, 2)]),
     (&["service-resolver"], "RequestTimeout", &[(14, 5), (15, 1)]),

@@ -27,6 +27,9 @@ pub struct Http {
     pub normalization: Option<RequestNormalization>,
     /// `envoy_listener_tracing_json`.
     pub tracing_json: Option<Str>,
+    /// Maximum size of a request's headers, in KiB.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_request_headers_kb: Option<u32>,
     /// The providers that [`Route::jwt`] names. `None` unless the proxy is an API gateway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jwt_providers: Option<Vec<Provider>>,
@@ -121,6 +124,7 @@ impl Http {
             client_cert_header: ClientCertHeader::Sanitize,
             normalization: None,
             tracing_json: None,
+            max_request_headers_kb: None,
             jwt_providers: None,
         }
     }

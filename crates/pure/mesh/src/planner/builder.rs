@@ -21,8 +21,8 @@ use crate::{
     authorize::DefaultPolicy,
     inbound::{consumer_peers, local_trust, peer_bundle, rules_for},
     plan::{
-        Authorization, ClientCertHeader, Cluster, Destinations, DownstreamTls, Identity, Listener,
-        Plan, ProxyKind, UpstreamError,
+        Authorization, ClientCertHeader, Cluster, Destinations, DownstreamTls, Forwarding,
+        Identity, Listener, Plan, ProxyKind, UpstreamError,
     },
     sidecar::ServiceAccess,
 };
@@ -35,6 +35,8 @@ pub(super) struct Builder<'r> {
     pub(super) is_built_in_sidecar: bool,
     /// `envoy_listener_tracing_json`, for every HTTP filter chain.
     pub(super) tracing_json: Option<Str>,
+    /// `max_request_headers_kb`, for every HTTP filter chain without a limit of its own.
+    max_request_headers_kb: Option<u32>,
     pub(super) locality: Option<model::catalog::Locality>,
 }
 
@@ -70,6 +72,7 @@ impl<'r> Builder<'r> {
             default,
             is_built_in_sidecar: is_built_in && kind == ProxyKind::Sidecar,
             tracing_json: None,
+            max_request_headers_kb: None,
             locality: None,
         })
     }
@@ -78,6 +81,7 @@ impl<'r> Builder<'r> {
     pub(super) fn configure(&mut self, merged: &ConnectProxy) {
         self.plan.access_logs = merged.access_logs.clone();
         self.tracing_json = opaque::text(&merged.config, "envoy_listener_tracing_json");
+        self.max_request_headers_kb = opaque::number(&merged.config, "max_request_headers_kb");
         match merged.config.get("report_traffic") {
             Some(value) if *value == false || *value == "false" => self.plan.destinations = None,
             Some(value) if *value != true && *value != "true" && !value.is_null() => {
@@ -141,7 +145,13 @@ impl<'r> Builder<'r> {
     }
 
     /// Adds a listener, unless an earlier one has its address.
-    pub(super) fn add_listener(&mut self, listener: Listener) {
+    pub(super) fn add_listener(&mut self, mut listener: Listener) {
+        for chain in &mut listener.filter_chains {
+            if let Forwarding::Http(http) = &mut chain.forwarding {
+                http.max_request_headers_kb =
+                    http.max_request_headers_kb.or(self.max_request_headers_kb);
+            }
+        }
         match self.plan.listeners.iter().find(|other| other.address == listener.address) {
             Some(other) => self.warn(format!(
                 "listener {:?} is ignored: {:?} has the same address; choose another port",

@@ -70,6 +70,7 @@ fn public_listener_follows_central_configuration() {
     cluster.write_config_entry(&json!({
         "Kind": "service-defaults", "Name": "web", "Protocol": "grpc", "MaxInboundConnections": 7,
         "LocalRequestTimeoutMs": 900, "BalanceInboundConnections": "exact_balance",
+        "MaxRequestHeadersKB": 96,
     }));
     let found = plan(&cluster);
     let public = chain(&found, "public_listener");
@@ -78,6 +79,7 @@ fn public_listener_follows_central_configuration() {
     assert_eq!(http(public).client_cert_header, ClientCertHeader::AppendForward, "as for http2");
     assert_eq!(http(public).normalization, Some(Default::default()));
     assert_eq!(http(public).tracing_json.as_deref(), Some("{}"));
+    assert_eq!(http(public).max_request_headers_kb, Some(96));
     let route = &routes(public)[0];
     assert_eq!(route.timeout, Some(Duration::from_millis(900)));
     assert_eq!(route.idle_timeout, Some(Duration::ZERO));

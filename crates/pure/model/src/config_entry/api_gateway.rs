@@ -38,6 +38,8 @@ settings! {
         overrides: Option<ApiGatewayPolicy> as "Override" unless "is_zero",
         /// Policy that applies unless a route overrides it.
         defaults: Option<ApiGatewayPolicy> as "Default" unless "is_zero",
+        /// Maximum size of a request's headers, in KiB. It overrides the proxy's setting.
+        max_request_headers_kb: Option<u32> as "MaxRequestHeadersKB" unless "is_zero",
     }
 
     /// TLS settings of a listener.

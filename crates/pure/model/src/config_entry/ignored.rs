@@ -45,6 +45,7 @@ const PROXY_DEFAULTS: &[Setting] = &[
     ("Config.xds_fetch_timeout_ms", is_set, Ignored),
     ("FailoverPolicy", has_unused_regions, UnusedRegions),
     ("Config.balance_inbound_connections", is_set, NeedsEnvoy),
+    ("Config.max_request_headers_kb", is_set, NeedsEnvoy),
     ("AccessLogs.Enabled", is_set, NeedsEnvoy),
     ("Config.envoy_listener_tracing_json", is_set, NeedsEnvoy),
 ];
@@ -58,6 +59,7 @@ const SERVICE_DEFAULTS: &[Setting] = &[
     ("UpstreamConfig.Defaults.BalanceOutboundConnections", is_set, NeedsEnvoy),
     ("UpstreamConfig.Overrides.BalanceOutboundConnections", is_set, NeedsEnvoy),
     ("BalanceInboundConnections", is_set, NeedsEnvoy),
+    ("MaxRequestHeadersKB", is_set, NeedsEnvoy),
     ("Destination", is_set, NeedsEnvoy),
     ("UpstreamConfig.Defaults.Limits", has_zero, ZeroLimit),
     ("UpstreamConfig.Overrides.Limits", has_zero, ZeroLimit),

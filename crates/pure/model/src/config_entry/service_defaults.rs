@@ -53,6 +53,9 @@ pub struct ServiceDefaults {
     /// Timeout for HTTP requests to the local service, in milliseconds. Zero selects the default.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub local_request_timeout_ms: i64,
+    /// Maximum size of a request's headers, in KiB. Unset selects Envoy's default.
+    #[serde(rename = "MaxRequestHeadersKB", skip_serializing_if = "Option::is_none")]
+    pub max_request_headers_kb: Option<u32>,
     /// Strategy for balancing inbound connections across proxy threads: `""` or `exact_balance`.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub balance_inbound_connections: Str,
@@ -85,6 +88,7 @@ impl ServiceDefaults {
             max_inbound_connections: fields.number("MaxInboundConnections"),
             local_connect_timeout_ms: fields.number("LocalConnectTimeoutMs"),
             local_request_timeout_ms: fields.number("LocalRequestTimeoutMs"),
+            max_request_headers_kb: fields.optional_number("MaxRequestHeadersKB"),
             balance_inbound_connections: fields.text("BalanceInboundConnections"),
             rate_limits: fields.nested("RateLimits", RateLimits::parts),
             envoy_extensions: read_extensions(fields, problems),

@@ -84,6 +84,7 @@ impl Defaults<'_> {
             ("max_inbound_connections", service.max_inbound_connections),
             ("local_connect_timeout_ms", service.local_connect_timeout_ms),
             ("local_request_timeout_ms", service.local_request_timeout_ms),
+            ("max_request_headers_kb", service.max_request_headers_kb.map_or(0, i64::from)),
         ];
         let texts = texts.into_iter().filter(|(_, text)| !text.is_empty());
         config.extend(texts.map(|(key, text)| (key.to_owned(), Value::from(text))));

@@ -11,6 +11,8 @@ use crate::proto::{
     http_protocol_options::HeadersWithUnderscoresAction,
 };
 
+/// Envoy rejects a listener whose limit on request headers is 0 or exceeds this.
+const MAX_HEADERS_KB: u32 = 8192;
 const CLIENT_CERT_HEADER: &str = "x-forwarded-client-cert";
 /// The keys of Consul's dynamic metadata, in the order of the groups of [`LAST_SERVICE_ID`].
 const CALLER_METADATA: [&str; 5] =
@@ -35,6 +37,10 @@ pub(super) fn filter(
         }),
         tracing: Some(tracing::render(http.tracing_json.as_deref(), output)),
         http2_protocol_options: (http.protocol != Protocol::Http).then_some(Empty {}),
+        max_request_headers_kb: http
+            .max_request_headers_kb
+            .filter(|size| *size > 0)
+            .map(|size| size.min(MAX_HEADERS_KB)),
         local_reply_config,
         access_log: logs.of_filter(),
         upgrade_configs: vec![proto::UpgradeConfig { upgrade_type: "websocket".into() }],

@@ -40,8 +40,8 @@ The following fields are not supported. Proconsul ignores them if they are empty
 | Object | Fields |
 | --- | --- |
 | Service | `AI`, `Proxy.LocalServicePorts`, `Upstreams.DestinationPort` |
-| `service-defaults` | `MaxRequestHeadersKB`, `Limits.PassiveHealthCheck`, and the `Consecutive5xx`, `ConsecutiveGatewayFailure` and `EnforcingConsecutiveGatewayFailure` fields of `PassiveHealthCheck` |
-| `api-gateway` | `TLS`, `Defaults`, `ExtAuthz`, `Listeners.MaxRequestHeadersKB`, `Listeners.TLS.SDS` |
+| `service-defaults` | `Limits.PassiveHealthCheck`, and the `Consecutive5xx`, `ConsecutiveGatewayFailure` and `EnforcingConsecutiveGatewayFailure` fields of `PassiveHealthCheck` |
+| `api-gateway` | `TLS`, `Defaults`, `ExtAuthz`, `Listeners.TLS.SDS` |
 | `http-route` | `Filters.ExtProc`, `Filters.ExtAuthz`, and the `Invert` field of a header match |
 | `http-route`, `tcp-route` | `Services.TLS`, `Services.Limits` |
 | Other configuration entries | The `rate-limit` configuration entry kind and the `builtin/ext-proc` Envoy extension |

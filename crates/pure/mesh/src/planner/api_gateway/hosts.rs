@@ -164,6 +164,7 @@ impl<'e> Hosts<'e> {
             // path that the backend receives.
             normalization: builder.normalization(),
             tracing_json: builder.tracing_json.clone(),
+            max_request_headers_kb: self.listener.max_request_headers_kb,
             jwt_providers: Some(self.providers.into_values().collect()),
             ..Http::new(Protocol::Http, port.to_string().into(), Str::default(), Vec::new())
         }
