@@ -140,7 +140,8 @@ impl Archive {
         if store.apply_version() > APPLY_VERSION {
             return Err(ArchiveError::NewerRelease);
         }
-        Ok(Restored { warnings: crate::acl_warnings(&store), losses: Vec::new(), store })
+        let warnings = crate::acl_warnings(&store);
+        Ok(Restored { store, warnings, losses: Vec::new(), replaces_ca: false })
     }
 }
 

@@ -21,6 +21,7 @@ pub mod kinds {
     pub const COORDINATES: u8 = 6;
     pub const PREPARED_QUERY: u8 = 7;
     pub const AUTOPILOT: u8 = 9;
+    pub const LEGACY_INTENTION: u8 = 12;
     pub const CA_ROOT: u8 = 13;
     pub const CA_PROVIDER: u8 = 14;
     pub const CA_CONFIG: u8 = 15;
@@ -37,6 +38,7 @@ pub mod kinds {
     pub const PEERING: u8 = 35;
     pub const PEERING_BUNDLE: u8 = 38;
     pub const PEERING_SECRETS: u8 = 40;
+    pub const FEATURE_GATES: u8 = 45;
 
     /// Returns `true` if records of this type may hold secrets such as tokens or private keys.
     pub(crate) const fn has_secret(kind: u8) -> bool {
@@ -66,7 +68,7 @@ pub mod kinds {
             COORDINATES => "CoordinateBatchUpdate",
             PREPARED_QUERY => "PreparedQuery",
             AUTOPILOT => "Autopilot",
-            12 => "Intention",
+            LEGACY_INTENTION => "Intention",
             CA_ROOT => "ConnectCA",
             CA_PROVIDER => "ConnectCAProviderState",
             CA_CONFIG => "ConnectCAConfig",
@@ -86,6 +88,7 @@ pub mod kinds {
             PEERING_BUNDLE => "PeeringTrustBundle",
             PEERING_SECRETS => "PeeringSecrets",
             42 => "Resource",
+            FEATURE_GATES => "FeatureGate",
             _ => "unknown",
         }
     }
@@ -95,8 +98,8 @@ pub mod kinds {
 pub(crate) struct Records<'s> {
     /// Highest Raft index in the snapshot, as recorded in its header.
     pub(crate) last_index: u64,
-    /// Size of the header in bytes.
-    pub(crate) header_size: u64,
+    /// The header, still encoded.
+    pub(crate) header: Vec<u8>,
     values: ValueReader<'s>,
     current: Vec<u8>,
 }
@@ -105,11 +108,11 @@ impl<'s> Records<'s> {
     pub(crate) fn open(state: &'s dyn ArchiveSource) -> Result<Self, ArchiveError> {
         let unreadable = |error| ArchiveError::from_row_error(&error);
         let mut values = ValueReader::new(state.open().map_err(unreadable)?);
-        let mut current = Vec::new();
-        values.copy(&mut current, MAX_RECORD_ITEMS).map_err(unreadable)?;
-        let last_index = decode(&current)?.get("LastIndex").and_then(Value::number);
+        let mut header = Vec::new();
+        values.copy(&mut header, MAX_RECORD_ITEMS).map_err(unreadable)?;
+        let last_index = decode(&header)?.get("LastIndex").and_then(Value::number);
         let last_index = last_index.ok_or_else(ArchiveError::unreadable_rows)?;
-        Ok(Self { last_index, header_size: current.len() as u64, values, current })
+        Ok(Self { last_index, header, values, current: Vec::new() })
     }
 
     /// Reads the next record's type (one of [`kinds`]) and encoded value.

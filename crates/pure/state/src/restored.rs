@@ -15,6 +15,8 @@ pub struct Restored {
     pub warnings: Vec<String>,
     /// Those of the warnings that report data that is missing or unusable in the store.
     pub losses: Vec<String>,
+    /// `true` if the archive has a CA that the store lacks, so that the cluster creates a new one.
+    pub replaces_ca: bool,
 }
 
 /// The reason why an archive cannot be restored. Messages never quote its contents.
@@ -28,6 +30,9 @@ pub enum ArchiveError {
     /// The archive is corrupt.
     #[error("the archive is damaged: {0}; copy or save it again")]
     Damaged(String),
+    /// A record cannot be restored, and skipping it could grant access.
+    #[error("{0}; change it in the source cluster and save a new snapshot")]
+    Unconvertible(String),
     /// The archive's data exceeds the size limit for a restore. Holds the limit, in bytes.
     #[error(
         "the archive contains more than {0} bytes of data, the maximum for a restore: delete data in the source cluster and save a new snapshot"

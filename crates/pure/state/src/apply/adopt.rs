@@ -1,5 +1,9 @@
 //! Converts a Consul snapshot into a store. Rows keep their Raft indexes, so that clients of the
 //! old cluster can continue uninterrupted.
+//!
+//! A record that Consul accepts but that cannot be kept as it is does not fail the import, because
+//! a cutover imports after Consul's writes have stopped. It is changed or skipped with a warning,
+//! together with whatever would allow more without it.
 
 mod acl;
 mod autopilot;
@@ -7,14 +11,16 @@ mod ca;
 mod catalog;
 mod config;
 mod datacenters;
+mod feature_gates;
+mod legacy_intentions;
 mod peering;
 mod prepared_query;
 mod text;
 mod virtual_addresses;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use model::Indexed;
+use model::{Indexed, acl::ANONYMOUS_ACCESSOR};
 
 use super::transaction::Transaction;
 use crate::{
@@ -34,6 +40,11 @@ struct SnapshotImport<'b> {
     /// Raft index of the most recently modified row in the snapshot.
     last_index: u64,
     ca: ca::CaRecords<'b>,
+    gateways: config::Gateways,
+    legacy_intentions: legacy_intentions::LegacyIntentions,
+    /// IDs of the snapshot's policies and roles, including those that were skipped.
+    grant_ids: BTreeSet<String>,
+    replaces_ca: bool,
     /// Number of skipped records, keyed by a description of the record type.
     skipped: BTreeMap<&'static str, usize>,
     warnings: Vec<String>,
@@ -50,6 +61,7 @@ pub(crate) fn import_consul_snapshot(
     let mut records = Records::open(state)?;
     let last_index = records.last_index;
     let mut import = SnapshotImport { last_index, ..SnapshotImport::default() };
+    import.warn_about_header(&consul_snapshot::decode(&records.header)?);
     while let Some((kind, encoded)) = records.read_next()? {
         match import_rank(kind) {
             0 => import.import_encoded(kind, encoded)?,
@@ -72,6 +84,8 @@ pub(crate) fn import_consul_snapshot(
             import.import_encoded(kind, encoded)?;
         }
     }
+    import.import_gateways();
+    import.import_legacy_intentions();
     import.import_ca();
     import.warn_about_other_datacenters();
     import.store.index = index.max(last_index);
@@ -83,7 +97,8 @@ pub(crate) fn import_consul_snapshot(
             format!("skipped records that this release does not support: {}", counts.join(", "));
         import.warn_loss(&text);
     }
-    Ok(Restored { store: import.store, warnings: import.warnings, losses: import.losses })
+    let SnapshotImport { store, warnings, losses, replaces_ca, .. } = import;
+    Ok(Restored { store, warnings, losses, replaces_ca })
 }
 
 /// Import rank of the records that no other record depends on. They are imported last.
@@ -103,16 +118,55 @@ const fn import_rank(kind: u8) -> u8 {
     }
 }
 
+/// Returns `true` if Consul may hold values in `record` that our row cannot. In other records, the
+/// fields have the same types in both programs, so only damage makes them unreadable.
+fn may_be_incompatible(kind: u8, record: &Value<'_>) -> bool {
+    match kind {
+        kinds::REGISTER => ["Service", "Check"].iter().any(|field| !record.field(field).is_nil()),
+        kinds::SESSION
+        | kinds::PREPARED_QUERY
+        | kinds::AUTOPILOT
+        | kinds::ACL_POLICY
+        | kinds::ACL_ROLE
+        | kinds::ACL_AUTH_METHOD
+        | kinds::ACL_BINDING_RULE
+        | kinds::ACL_TOKEN => matches!(record, Value::Map(_)),
+        _ => false,
+    }
+}
+
 impl SnapshotImport<'_> {
     fn import_encoded(&mut self, kind: u8, encoded: &[u8]) -> Result<(), ArchiveError> {
-        let value = consul_snapshot::decode(encoded)?;
-        if !self.check_utf8(kind, &value) {
-            return Ok(());
+        let value = match consul_snapshot::decode(encoded) {
+            // The record is well-formed, or it could not have been split off. Only a proxy's
+            // free-form settings can be nested beyond the decoder's limit.
+            Err(_) if kind == kinds::REGISTER => {
+                self.warn_loss("skipped: a proxy whose Config is nested too deeply");
+                return Ok(());
+            }
+            decoded => decoded?,
+        };
+        if matches!(kind, kinds::ACL_POLICY | kinds::ACL_ROLE) {
+            self.grant_ids.insert(value.text("ID").to_owned());
         }
-        self.import_record(kind, &value).map_err(|reason| {
-            let name = kinds::name(kind);
-            ArchiveError::Damaged(format!("a record of type {name} cannot be read: {reason}"))
-        })
+        if self.check_utf8(kind, &value) {
+            let Err(reason) = self.import_record(kind, &value) else { return Ok(()) };
+            if !may_be_incompatible(kind, &value) {
+                let name = kinds::name(kind);
+                let cause = format!("a record of type {name} cannot be read: {reason}");
+                return Err(ArchiveError::Damaged(cause));
+            }
+            // A skipped anonymous token would be recreated without its denials.
+            if kind == kinds::ACL_TOKEN && value.text("AccessorID") == ANONYMOUS_ACCESSOR {
+                let cause = format!("the anonymous token cannot be restored: {reason}");
+                return Err(ArchiveError::Unconvertible(cause));
+            }
+            self.warn_loss(&format!("skipped: the {}: {reason}", text::describe(kind, &value)));
+        }
+        if kind == kinds::REGISTER {
+            self.replace_skipped_check(&value);
+        }
+        Ok(())
     }
 
     fn import_record(&mut self, kind: u8, value: &Value<'_>) -> Result<(), String> {
@@ -137,10 +191,19 @@ impl SnapshotImport<'_> {
                 self.import_bootstrap_index(value);
                 return Ok(());
             }
+            kinds::LEGACY_INTENTION if self.legacy_intentions.add(value) => return Ok(()),
+            kinds::LEGACY_INTENTION => "legacy (pre-1.9) intentions of other namespaces",
+            kinds::FEATURE_GATES => {
+                self.warn_about_feature_gates(&to_json(value));
+                return Ok(());
+            }
+            kinds::SYSTEM_METADATA => {
+                self.warn_about_metadata(value);
+                return Ok(());
+            }
             // Ignore records that are internal to Consul servers: tombstones, chunked writes,
-            // federation states, system metadata and free virtual IPs.
-            5 | 29 | 30 | 31 | 33 => return Ok(()),
-            12 => "legacy (pre-1.9) intentions",
+            // federation states and free virtual IPs.
+            5 | 29 | 30 | 33 => return Ok(()),
             42 => "v2 API resources",
             64.. => "Enterprise records",
             _ => "records of an unknown type",

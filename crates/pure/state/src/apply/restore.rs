@@ -23,6 +23,11 @@ use crate::{
 /// JSON numbers, and no real cluster reaches them.
 const INDEX_LIMIT: u64 = 1 << 53;
 
+/// Upper bound on the rate at which a cluster's index grows, per millisecond.
+const MAX_INDEXES_PER_MILLI: u64 = 10;
+/// Allowance for a difference between the clocks of the archive's cluster and this one.
+const MAX_CLOCK_SKEW_MILLIS: u64 = 3_600_000;
+
 /// The response to a restore with `?once` that changed nothing.
 pub const ALREADY_RESTORED_NOTICE: &str =
     "nothing was restored: this cluster has already restored a snapshot";
@@ -117,6 +122,16 @@ pub(super) fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result
 /// Returns `true` if archive parts are staged. The restore may have been abandoned.
 pub fn has_staged_restore(store: &Store) -> bool {
     !store.restores.rows.is_empty()
+}
+
+/// Raises the index of a store that is about to be restored above any index that its cluster can
+/// have reached in the `age_millis` since the snapshot. Consul's agents that kept running ignore
+/// results below the last index that they have seen, so their proxies would miss a new denial.
+///
+/// The margin grows with the age, so that it also covers an earlier restore of the same snapshot.
+pub const fn skip_used_indexes(store: &mut Store, age_millis: u64) {
+    let millis = age_millis.saturating_add(MAX_CLOCK_SKEW_MILLIS);
+    store.index = store.index.saturating_add(millis.saturating_mul(MAX_INDEXES_PER_MILLI));
 }
 
 /// Removes the agent CA from a store that is about to be restored on servers without

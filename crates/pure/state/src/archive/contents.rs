@@ -88,7 +88,7 @@ impl Archive {
     fn each_consul_record(&self, visit: &mut dyn FnMut(Record)) -> Result<(), ArchiveError> {
         let mut records = Records::open(&*self.state)?;
         // As in Consul, the size of the first record includes the file header.
-        let mut header = records.header_size;
+        let mut header = records.header.len() as u64;
         while let Some((kind, encoded)) = records.read_next()? {
             let value = consul_snapshot::decode(encoded)?;
             let key = value.get("Key").and_then(consul_snapshot::Value::bytes);

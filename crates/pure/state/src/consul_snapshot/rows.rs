@@ -36,7 +36,41 @@ pub fn node(record: &Value<'_>) -> Result<Node, String> {
 }
 
 pub fn service(record: &Value<'_>) -> Result<NodeService, String> {
-    decode_row(object_fields(record)?)
+    Ok(fitted_service(record)?.0)
+}
+
+/// Decodes a service, and returns with it the changes that [`fit_numbers`] made.
+pub(crate) fn fitted_service(record: &Value<'_>) -> Result<(NodeService, Vec<String>), String> {
+    let mut fields = object_fields(record)?;
+    let changes = fit_numbers(&mut fields);
+    Ok((decode_row(fields)?, changes))
+}
+
+/// Replaces the ports and weights of a service or check that exceed 16 bits, and describes each
+/// change. Consul accepts any integer there. A port becomes 0, which means none, and a weight
+/// becomes the nearest valid one.
+pub fn fit_numbers(value: &mut Json) -> Vec<String> {
+    let mut changes = Vec::new();
+    match value {
+        Json::Array(items) => changes.extend(items.iter_mut().flat_map(fit_numbers)),
+        Json::Object(fields) => {
+            for (name, inner) in fields {
+                let is_weight = matches!(name.as_str(), "Passing" | "Warning");
+                match inner.as_i64() {
+                    Some(number) if u16::try_from(number).is_ok() => {}
+                    Some(number) if is_weight || name.ends_with("Port") => {
+                        let fitted = if is_weight && number > 0 { u16::MAX } else { 0 };
+                        changes.push(format!("{name} {number} becomes {fitted}"));
+                        *inner = fitted.into();
+                    }
+                    _ if USER_MAP_FIELDS.contains(&name.as_str()) => {}
+                    _ => changes.extend(fit_numbers(inner)),
+                }
+            }
+        }
+        _ => {}
+    }
+    changes
 }
 
 pub fn check(record: &Value<'_>) -> Result<HealthCheck, String> {
@@ -44,7 +78,12 @@ pub fn check(record: &Value<'_>) -> Result<HealthCheck, String> {
 }
 
 pub fn session(record: &Value<'_>) -> Result<Session, String> {
-    decode_row(object_fields(record)?)
+    let mut fields = object_fields(record)?;
+    // Consul stores a negative lock delay, and treats it as none.
+    if fields["LockDelay"].as_i64().is_some_and(i64::is_negative) {
+        fields["LockDelay"] = 0.into();
+    }
+    decode_row(fields)
 }
 
 pub fn prepared_query(record: &Value<'_>) -> Result<PreparedQuery, String> {
@@ -133,6 +172,7 @@ pub fn config_entry_json(kind: &str, entry: &Value<'_>) -> Result<Json, String> 
 /// Returns a health check as the JSON of the HTTP API.
 pub fn check_json(record: &Value<'_>) -> Result<Json, String> {
     let mut fields = object_fields(record)?;
+    fit_numbers(&mut fields);
     if let Some(definition) = fields.get_mut("Definition") {
         *definition = convert_check_definition(definition);
     }

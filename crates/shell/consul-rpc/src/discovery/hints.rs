@@ -91,6 +91,10 @@ fn is_equivalent(name: &str, sent: &Value<'_>, stored: &Value<'_>) -> bool {
     match (sent, stored) {
         _ if is_empty(sent) && is_empty(stored) => true,
         _ if AGENT_ONLY_FIELDS.contains(&name) && is_zero(stored) => !is_zero(sent),
+        // A port beyond 16 bits is stored as none.
+        (Value::Number(port), _) if name.ends_with("Port") && is_zero(stored) => {
+            u16::try_from(*port).is_err()
+        }
         (Value::Float(float), Value::Number(integer))
         | (Value::Number(integer), Value::Float(float)) => *float == *integer as f64,
         (Value::Bytes(sent), Value::Bytes(stored)) => {

@@ -109,18 +109,25 @@ impl RestoreOptions {
 
     /// Decodes an archive, without the parts that must not be restored. Blocks.
     pub(crate) fn read(&self, archive: &Archive) -> Result<state::Restored, ArchiveError> {
-        let state::Restored { mut store, mut warnings, mut losses } = archive.to_store()?;
+        let state::Restored { mut store, mut warnings, mut losses, mut replaces_ca } =
+            archive.to_store()?;
+        let now = rt::unix_millis();
         warnings.extend(state::chain_warnings(&store));
-        let ca_warning = discard_unusable_ca(&mut store, Timestamp::from_millis(rt::unix_millis()));
-        losses.extend(ca_warning.clone().filter(|_| store.ca_state().is_none()));
+        let ca_warning = discard_unusable_ca(&mut store, Timestamp::from_millis(now));
+        if ca_warning.is_some() && store.ca_state().is_none() {
+            replaces_ca = true;
+            losses.extend(ca_warning.clone());
+        }
         warnings.extend(ca_warning);
         if !self.is_cutover {
             warnings.extend(dialers_warning(&store, self.omits_dialers));
+            let saved = archive.meta().saved_millis().unwrap_or(now);
+            state::restore::skip_used_indexes(&mut store, now.saturating_sub(saved));
         }
         if self.omits_dialers {
             state::peering::discard_dialers(&mut store);
         }
-        Ok(state::Restored { store, warnings, losses })
+        Ok(state::Restored { store, warnings, losses, replaces_ca })
     }
 
     /// Records the agent that sent the options, unless it passed them on for another.

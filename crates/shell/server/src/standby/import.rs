@@ -34,6 +34,7 @@ pub struct Imported {
     pub warnings: Vec<String>,
     /// The warnings that mean lost data or a replaced CA.
     pub losses: Vec<String>,
+    pub replaces_ca: bool,
 }
 
 impl Imported {
@@ -110,7 +111,7 @@ impl Shared {
         let decoded = rt::run_blocking(move || {
             let archive = Archive::open_for_restore(source).map_err(invalid_request)?;
             let (index, bytes) = (archive.meta().index, archive.meta().size);
-            let state::Restored { mut store, warnings, losses } =
+            let state::Restored { mut store, warnings, losses, replaces_ca } =
                 options.read(&archive).map_err(invalid_request)?;
             let own_row = store.agent_node(DEFAULT, &identity.server.name);
             // Remove the former servers' catalog rows, unless the servers are replaced in place. In
@@ -120,7 +121,8 @@ impl Shared {
             }
             let (version, grace) = (identity.max_apply_version, options.node_grace_millis());
             let store = state::migration::first_state(store, version, now, grace)?;
-            Ok(Imported { store, index, bytes, token: model::Secret::default(), warnings, losses })
+            let token = model::Secret::default();
+            Ok(Imported { store, index, bytes, token, warnings, losses, replaces_ca })
         });
         decoded.await.map_err(|error| RpcError::internal(&error))?
     }

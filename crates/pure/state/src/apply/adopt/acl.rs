@@ -5,6 +5,8 @@ mod scoped_grants;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
 use model::{
     Indexed, Tenancy,
     acl::{Grants, Link, Rules, Token},
@@ -54,7 +56,7 @@ impl SnapshotImport<'_> {
     pub(super) fn import_role(&mut self, record: &Value<'_>) -> Result<(), String> {
         let mut role = rows::role(record)?;
         let ((create, modify), key) = (role.indexes(), acl_key(&role.tenancy(), &role.id));
-        drop_dangling_links(&self.store.acl_policies, &mut role.grants.policies);
+        drop_dangling_links(&self.store.acl_policies, &self.grant_ids, &mut role.grants.policies)?;
         let name = role.name.clone();
         self.warn_about_grants(&role.grants, "role", &name);
         let result =
@@ -113,11 +115,16 @@ impl SnapshotImport<'_> {
             *self.skipped.entry("tokens of other namespaces or partitions").or_default() += 1;
             return Ok(());
         }
+        // Converting the rules would grant permissions that Consul 1.14 no longer grants, and
+        // keeping the token without them would drop the denials of an earlier release.
+        if !record.text("Rules").is_empty() {
+            return Err("it has legacy (pre-1.4) rules, which must be replaced by a policy".into());
+        }
         let mut roles = token.roles.clone();
         let number = |field| record.get(field).and_then(Value::number).unwrap_or_default();
         let mut grants = token.grants.clone();
-        drop_dangling_links(&self.store.acl_policies, &mut grants.policies);
-        drop_dangling_links(&self.store.acl_roles, &mut roles);
+        drop_dangling_links(&self.store.acl_policies, &self.grant_ids, &mut grants.policies)?;
+        drop_dangling_links(&self.store.acl_roles, &self.grant_ids, &mut roles)?;
         self.warn_about_grants(&grants, "token", accessor);
         let role = |link: &Link| self.store.acl_roles.get(&acl_key(&Tenancy::default(), &link.id));
         let role_grants = roles.iter().filter_map(role).map(|role| &role.grants);
@@ -168,7 +175,17 @@ impl SnapshotImport<'_> {
     }
 }
 
-/// Drops links to deleted objects, which Consul stores but ignores.
-fn drop_dangling_links<V>(table: &Table<V>, links: &mut Vec<Link>) {
-    links.retain(|link| table.get(&acl_key(&Tenancy::default(), &link.id)).is_some());
+/// Drops links to deleted objects, which Consul stores but ignores. Fails for a link to an object
+/// that was skipped, because that object may deny what the other links allow.
+fn drop_dangling_links<V>(
+    table: &Table<V>,
+    ids_in_snapshot: &BTreeSet<String>,
+    links: &mut Vec<Link>,
+) -> Result<(), String> {
+    let is_stored = |link: &Link| table.get(&acl_key(&Tenancy::default(), &link.id)).is_some();
+    if links.iter().any(|link| !is_stored(link) && ids_in_snapshot.contains(&*link.id)) {
+        return Err("it refers to a policy or role that was skipped".into());
+    }
+    links.retain(is_stored);
+    Ok(())
 }

@@ -1,13 +1,24 @@
 //! Imports nodes, service instances, checks, KV entries and sessions.
 
-use model::{Indexed, Scope, tenancy::DEFAULT};
+use model::{HealthCheck, Indexed, Scope, tenancy::DEFAULT};
+use syntax::decoder::is_zero_value;
 
-use super::{SnapshotImport, rows, set_create_index};
+use super::{SnapshotImport, rows, set_create_index, text::describe, to_json};
 use crate::{
     apply::{catalog, kv, session},
-    consul_snapshot::Value,
+    consul_snapshot::{Value, kinds},
     keys::{check_key, kv_key, node_key, service_key, session_key},
 };
+
+/// Returns the fields that `service` sets, of those that Consul 2 adds and our rows lack.
+fn newer_fields(service: &Value<'_>) -> Vec<&'static str> {
+    let proxy = service.field("Proxy");
+    let upstreams = proxy.field("Upstreams").items().iter();
+    let owners = [(service, "AI"), (proxy, "LocalServicePorts")].into_iter();
+    let owners = owners.chain(upstreams.map(|upstream| (upstream, "DestinationPort")));
+    let set = owners.filter(|(owner, field)| !is_zero_value(&to_json(owner.field(field))));
+    set.map(|(_, field)| field).collect()
+}
 
 impl SnapshotImport<'_> {
     /// Imports a node, or one service or check on it. Every such record repeats the node's fields.
@@ -16,7 +27,15 @@ impl SnapshotImport<'_> {
         let name = record.text("Node");
         let non_nil = |field| record.get(field).filter(|value| **value != Value::Nil);
         if let Some(service) = non_nil("Service") {
-            let service = rows::service(service)?;
+            let lost = newer_fields(service).join(", ");
+            let (service, changes) = rows::fitted_service(service)?;
+            let label = || describe(kinds::REGISTER, record);
+            if !changes.is_empty() {
+                self.warn(&format!("changed: the {}: {}", label(), changes.join(", ")));
+            }
+            if !lost.is_empty() {
+                self.warn_loss(&format!("changed: the {} loses {lost}", label()));
+            }
             let (create, modify) = service.indexes();
             let key = service_key(&scope, name, &service.namespace, &service.id);
             self.write_at(modify, |tx| catalog::put_service(tx, &scope, name, service));
@@ -35,6 +54,28 @@ impl SnapshotImport<'_> {
             set_create_index(&mut self.store.nodes, &key, create);
         }
         Ok(())
+    }
+
+    /// Puts a critical check in the place of a skipped one. The instance or node would otherwise
+    /// count as healthy, whatever its state.
+    pub(super) fn replace_skipped_check(&mut self, record: &Value<'_>) {
+        let scope = Scope::peer(DEFAULT, record.text("PeerName"));
+        let node = record.text("Node");
+        let check = record.field("Check");
+        let instance = check.field("ServiceID").bytes().unwrap_or_default();
+        let Ok(instance) = std::str::from_utf8(instance) else { return };
+        if check.is_nil() || self.store.nodes.get(&node_key(&scope, node)).is_none() {
+            return;
+        }
+        let check = HealthCheck {
+            service_id: instance.into(),
+            peer_name: record.text("PeerName").into(),
+            output: "A check could not be restored; register it again, and remove this one".into(),
+            ..HealthCheck::new(node.into(), format!("skipped:{instance}").into())
+        };
+        let index = self.last_index;
+        // The write fails only if the instance was skipped too.
+        drop(self.write_at(index, |tx| catalog::put_check(tx, &scope, node, check)));
     }
 
     pub(super) fn import_session(&mut self, record: &Value<'_>) -> Result<(), String> {

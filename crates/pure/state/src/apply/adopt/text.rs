@@ -38,6 +38,24 @@ const fn identifying_fields(
     })
 }
 
+/// Returns the label and value of each identifying field that `row` sets.
+fn names<'b>(kind: u8, row: &Value<'b>) -> Vec<(&'static str, &'b [u8])> {
+    let fields = identifying_fields(kind).unwrap_or_default().iter();
+    let names = fields.filter_map(|(label, path)| {
+        let name = path.iter().try_fold(row, |value, field| value.get(field))?.bytes()?;
+        Some((*label, name))
+    });
+    names.filter(|(_, name)| !name.is_empty()).collect()
+}
+
+/// Names a record for a warning, as in `check disk of node a`.
+pub(super) fn describe(kind: u8, row: &Value<'_>) -> String {
+    let names = names(kind, row).into_iter();
+    let parts: Vec<String> =
+        names.map(|(label, name)| format!("{label} {}", percent_encoded(name))).collect();
+    if parts.is_empty() { format!("{} row", kinds::name(kind)) } else { parts.join(" of ") }
+}
+
 impl SnapshotImport<'_> {
     /// Checks a record for invalid UTF-8, and returns `true` if the record can be restored.
     ///
@@ -45,22 +63,11 @@ impl SnapshotImport<'_> {
     /// identity. In all other fields, invalid bytes become U+FFFD, as in Consul's JSON API. Both
     /// cases produce a warning.
     pub(super) fn check_utf8(&mut self, kind: u8, row: &Value<'_>) -> bool {
-        let Some(name_fields) = identifying_fields(kind) else { return true };
-        let Some(field) = row.field_with_invalid_text() else { return true };
-        let mut described = Vec::new();
-        let mut has_valid_name = true;
-        for (type_name, path) in name_fields {
-            let name = path.iter().try_fold(row, |value, field| value.get(field));
-            if let Some(name) = name.and_then(Value::bytes).filter(|name| !name.is_empty()) {
-                has_valid_name &= std::str::from_utf8(name).is_ok();
-                described.push(format!("{type_name} {}", percent_encoded(name)));
-            }
-        }
-        let row = if described.is_empty() {
-            format!("{} row", kinds::name(kind))
-        } else {
-            described.join(" of ")
-        };
+        let field = identifying_fields(kind).and_then(|_| row.field_with_invalid_text());
+        let Some(field) = field else { return true };
+        let has_valid_name =
+            names(kind, row).iter().all(|(_, name)| std::str::from_utf8(name).is_ok());
+        let row = describe(kind, row);
         let warn = if has_valid_name { Self::warn } else { Self::warn_loss };
         warn(
             self,
