@@ -1,13 +1,16 @@
 //! Opens the registry and restores persisted registrations.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use model::{CheckStatus, agent::ScopedId};
+use model::{
+    CheckStatus,
+    agent::{ScopedId, ServiceDefinition, default_sidecar_checks},
+};
 
 use super::{
     Local, Settings, StoreError, consul_statuses,
     registry::{NewCheck, ServiceEntry},
-    registry_files::{LoadedRegistry, RegistryFiles},
+    registry_files::{Change, LoadedRegistry, RegistryFiles},
     report::unix_now,
     restart_state::RestartState,
     shared::{Disk, Shared},
@@ -35,7 +38,7 @@ impl Local {
         for file in &loaded.damaged {
             tracing::warn!("{file}");
         }
-        let LoadedRegistry { services, checks, states: ttl_states, .. } = loaded;
+        let LoadedRegistry { services, mut checks, states: ttl_states, .. } = loaded;
         let mut disk = Disk { store, ttl_states, ..Disk::default() };
         let shared = Arc::new(Shared::new(settings));
         if let Some(data_dir) = &shared.settings.data_dir {
@@ -46,12 +49,54 @@ impl Local {
                 disk.last_statuses.clear();
             }
         }
+        checks.extend(shared.recreate_sidecar_checks(&disk, &services, &checks));
         shared.restore(&mut disk, services, checks);
         Ok(Self::from_parts(shared, disk))
     }
 }
 
 impl Shared {
+    /// Persists and returns the default checks that sidecars lack. Consul recreates those checks
+    /// at each start and reload, and deletes their files. Without them, a sidecar whose proxy is
+    /// down would count as healthy.
+    fn recreate_sidecar_checks(
+        &self,
+        disk: &Disk,
+        services: &[StoredService],
+        checks: &[StoredCheck],
+    ) -> Vec<StoredCheck> {
+        let ids: BTreeSet<ScopedId> =
+            checks.iter().map(|check| ScopedId::from_check(&check.row)).collect();
+        let runnable = checks.iter().filter(|check| check.definition.is_some());
+        let checked: BTreeSet<ScopedId> =
+            runnable.map(|check| ScopedId::from_check_service(&check.row)).collect();
+        let mut recreated = Vec::new();
+        for StoredService { row, source, token, sidecar, .. } in services {
+            // Consul adds the default checks also to a sidecar that has others. This agent does
+            // not, so it follows Consul in that only when it takes over.
+            let is_checked = checked.contains(&ScopedId::from_service(row));
+            if !sidecar || (is_checked && !disk.follows_consul) {
+                continue;
+            }
+            let defaults = default_sidecar_checks(row, &self.node.address);
+            let sidecar = ServiceDefinition { checks: defaults, ..ServiceDefinition::default() };
+            let planned = sidecar.planned_checks(&self.node.node, row).into_iter();
+            let missing = planned.filter(|check| !ids.contains(&ScopedId::from_check(&check.row)));
+            recreated.extend(missing.map(|check| StoredCheck {
+                row: check.row,
+                definition: Some(check.definition),
+                source: *source,
+                token: token.clone(),
+            }));
+        }
+        let puts: Vec<Change> =
+            recreated.iter().map(|check| Change::PutCheck(Box::new(check.clone()))).collect();
+        if let Some(Err(error)) = disk.store.as_ref().map(|store| store.commit(&puts)) {
+            tracing::warn!(%error, "failed to persist the default checks of sidecars");
+        }
+        recreated
+    }
+
     /// Restores persisted services and checks. A check whose service is not registered is set aside
     /// until the service is registered.
     fn restore(

@@ -8,7 +8,6 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use syntax::decoder::Problem;
 
 use super::Source;
 
@@ -27,7 +26,7 @@ pub(super) struct StoredService {
     pub(super) has_empty_tags: bool,
 }
 
-/// A check, with its definition unless it is a maintenance check.
+/// A check, with its definition unless it is a maintenance check or the definition is unreadable.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct StoredCheck {
     pub(super) row: HealthCheck,
@@ -68,8 +67,6 @@ pub(super) enum DecodeError {
     Io(#[from] std::io::Error),
     #[error("invalid content: {0}")]
     Json(#[from] serde_json::Error),
-    #[error("invalid check definition: {0}")]
-    Definition(#[from] Problem),
     #[error("invalid source \"{0}\": expected \"local\" or \"remote\"")]
     Source(String),
     #[error("missing ID")]
@@ -114,8 +111,12 @@ impl StoredService {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let file: ServiceFile<NodeService> = serde_json::from_slice(bytes)?;
-        let mut row = file.service;
+        let mut file: ServiceFile<Value> = serde_json::from_slice(bytes)?;
+        let changes = consul_format::decode::fit_numbers(&mut file.service);
+        let mut row: NodeService = serde_json::from_value(file.service)?;
+        for change in changes {
+            tracing::warn!(service = %row.id, "a persisted number is out of range: {change}");
+        }
         row.fill_default_port();
         if row.id.is_empty() {
             row.id = row.service.clone().into();
@@ -165,9 +166,18 @@ impl StoredCheck {
         if file.check.check_id.is_empty() {
             return Err(DecodeError::MissingId);
         }
+        // Keep a check whose definition is unreadable. It cannot run and so stays critical, whereas
+        // its service would count as healthy without it.
+        let definition = file.chk_type.as_ref().map(CheckDefinition::from_stored).transpose();
+        let definition = definition.unwrap_or_else(|problem| {
+            let notes = format!("This check cannot run; register it again: {problem}");
+            tracing::warn!(check = %file.check.check_id, "{notes}");
+            file.check.notes = notes.into();
+            None
+        });
         Ok(Self {
             row: file.check,
-            definition: file.chk_type.as_ref().map(CheckDefinition::from_stored).transpose()?,
+            definition,
             source: Source::parse(&file.source).ok_or(DecodeError::Source(file.source))?,
             token: file.token.filter(|token| !token.is_empty()).map(Secret::new),
         })

@@ -1,5 +1,6 @@
 //! Tests of the registry through the interface used by the HTTP API and agent startup.
 
+mod consul_files;
 mod empty_values;
 mod proxies;
 mod reserved;
