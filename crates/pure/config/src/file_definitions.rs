@@ -56,6 +56,24 @@ impl FileDefinitions {
                 }),
             }
         }
+        let embedded = read.services.iter().map(|service| {
+            let sidecar = service.connect.sidecar_service.iter().flat_map(|it| &it.checks);
+            service.checks.iter().chain(sidecar).collect::<Vec<_>>()
+        });
+        let checks = embedded.chain(read.checks.iter().map(|check| vec![check]));
+        let is_remote = |check: &&CheckDefinition| {
+            !check.alias_node.is_empty()
+                && !check.alias_node.eq_ignore_ascii_case(&config.node.name)
+        };
+        for (checks, raw) in checks.zip(raw.services.iter().chain(&raw.checks)) {
+            if checks.iter().any(is_remote) {
+                read.warnings.push(Warning::Unimplemented {
+                    key: "alias_node".to_owned(),
+                    capability: "aliases of other nodes, so the check is always critical",
+                    origin: raw.origin.clone(),
+                });
+            }
+        }
         for raw in raw.services.iter().chain(&raw.config_entries) {
             let to_warning =
                 |text| Warning::SurroundingWhitespace { text, origin: raw.origin.clone() };
@@ -173,6 +191,19 @@ mod tests {
             is_example: false,
         };
         FileDefinitions::read(&AgentConfig::build(settings, &environment).unwrap().0)
+    }
+
+    #[test]
+    fn warns_about_an_alias_of_another_node() {
+        for (hcl, count) in [
+            ("check { name = \"a\" alias_node = \"other\" }", 1),
+            ("service { name = \"a\" check { alias_node = \"other\" } }", 1),
+            ("check { name = \"a\" alias_node = \"N\" }", 0),
+        ] {
+            let warnings = read(hcl).unwrap().warnings;
+            let aliases = warnings.iter().filter(|it| it.to_string().contains("always critical"));
+            assert_eq!(aliases.count(), count, "{hcl}");
+        }
     }
 
     #[test]

@@ -148,7 +148,8 @@ pub(super) fn write_virtual_addresses(writer: &mut Writer<'_>) {
             continue;
         }
         if !row.manual.is_empty() {
-            writer.omit_unless(&[(16, 0)], "the manual virtual IPs", &named("service", &name.name));
+            // Releases since 1.16 save them in snapshots, but do not restore them.
+            writer.omit_unless(&[], "the manual virtual IPs", &named("service", &name.name));
         }
         let record = go! {
             "Service": GoValue::of(&row.service),

@@ -1,14 +1,19 @@
 //! Findings about the stored data: its import, its export, and what the restarts interrupt.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use consul_format::export::{Export, ExportOptions};
-use model::tenancy::DEFAULT;
+use model::{
+    config_entry::{EntryKind, ServiceIntentions},
+    tenancy::DEFAULT,
+};
 use state::{Key, Restored};
 
 use super::facts::{Facts, listing};
 use crate::report::Finding;
 
 pub(super) fn findings(facts: &Facts, pause_secs: u64) -> Vec<Finding> {
-    let Restored { store, warnings, losses } = &facts.restored;
+    let Restored { store, warnings, losses, .. } = &facts.restored;
     let tables = facts.tables();
     let on_servers = facts.servers.iter().flat_map(|server| {
         let services = tables.services.below(&Key::of(&[
@@ -23,6 +28,16 @@ pub(super) fn findings(facts: &Facts, pause_secs: u64) -> Vec<Finding> {
     let describe =
         |session: &model::Session| format!("session {:?} on {}", session.name, session.node);
     let expired_root = store.ca_state().and_then(|ca| ca.active_root().map(|root| root.not_after));
+    let agents = facts.agent_nodes();
+    // An agent registers its node's locality again.
+    let located = facts.nodes.iter().filter(|node| {
+        node.locality.as_ref().is_some_and(|it| !it.region.is_empty())
+            && !agents.contains(&*node.node.key())
+    });
+    // The catalog does not show an alias's target. That of a sidecar's default alias is local.
+    let aliases = tables.checks.rows().filter(|check| {
+        &*check.kind == "alias" && !check.name.starts_with("Connect Sidecar Aliasing ")
+    });
     let found = [
         listing(
             Finding::broken("migration.data-lost", "the import would lose data; change or delete it in Consul first"),
@@ -40,6 +55,18 @@ pub(super) fn findings(facts: &Facts, pause_secs: u64) -> Vec<Finding> {
             Finding::warning("migration.data-changed", "some data will behave differently after the import"),
             warnings.iter().filter(|warning| !losses.contains(warning)),
         ),
+        listing(
+            Finding::warning("migration.node-locality", "Consul's snapshot omits the Locality of these external nodes; register them again after the migration"),
+            located.map(|node| &node.node),
+        ),
+        listing(
+            Finding::warning("migration.alias-check", "any of these alias checks that names another node turns critical once its agent runs Proconsul; remove AliasNode first"),
+            aliases.map(|check| format!("{} on {}", check.check_id, check.node)),
+        ),
+        listing(
+            Finding::warning("migration.intention-spelling", "intentions will ignore letter case, so a rule for one of these spellings can decide the calls of the other; use one"),
+            source_spellings(facts),
+        ),
         rollback(facts),
         listing(
             Finding::warning("migration.server-service", "services on server nodes are unavailable or unchecked until the cutover; move them to client agents"),
@@ -55,6 +82,26 @@ pub(super) fn findings(facts: &Facts, pause_secs: u64) -> Vec<Finding> {
         ),
     ];
     found.into_iter().flatten().collect()
+}
+
+/// Lists each source of an intention that another source, or a service, spells differently.
+fn source_spellings(facts: &Facts) -> Vec<String> {
+    let tables = facts.tables();
+    let mut callers: BTreeMap<_, BTreeSet<&str>> = BTreeMap::new();
+    for entry in tables.config.rows().filter_map(ServiceIntentions::of) {
+        for source in &entry.sources {
+            let caller = (source.peer.key(), source.name.key());
+            callers.entry(caller).or_default().insert(source.name.as_str());
+        }
+    }
+    for service in tables.services.rows() {
+        for name in [&service.service, &service.proxy.destination_service_name] {
+            let caller = callers.entry((service.peer_name.key(), name.key()));
+            caller.and_modify(|spellings| _ = spellings.insert(name.as_str()));
+        }
+    }
+    let mixed = callers.into_values().filter(|spellings| spellings.len() > 1);
+    mixed.map(|spellings| Vec::from_iter(spellings).join(", ")).collect()
 }
 
 /// Reports the data that a rollback would omit or reject, by exporting the imported state for the
