@@ -147,6 +147,10 @@ fn import_file_of_a_single_server_is_used_only_with_its_fence() {
     wait_for_phase(&cluster, node, "Active", 1);
     let report = http::request_with_token(None, cluster.specs[node].http_port, "GET", ROLLBACK, "");
     assert_eq!(report.unwrap().status, 403);
+    // Agents that kept running may have seen indexes far above that of the snapshot.
+    expect(cluster.leader(), "PUT /v1/kv/since", 200, "true");
+    let entries = cluster.leader().request_json("GET", "/v1/kv/since", "").unwrap();
+    assert!(entries[0]["CreateIndex"].as_u64() > Some(36_000_000), "{entries}");
 }
 
 #[test]

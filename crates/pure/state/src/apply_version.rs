@@ -7,7 +7,7 @@ use model::ConfigEntry;
 use crate::{Command, Store};
 
 /// Highest apply version that this release supports.
-pub const APPLY_VERSION: u32 = 8;
+pub const APPLY_VERSION: u32 = 9;
 
 /// First version in which imported services are patched, within configurable quotas.
 pub const IMPORT_PATCHES_VERSION: u32 = 8;
@@ -20,6 +20,9 @@ pub(crate) const ENCODING_HINTS_VERSION: u32 = 8;
 
 /// First version that stores the JWT providers of API gateways and their routes.
 const GATEWAY_JWT_VERSION: u32 = 8;
+
+/// First version that stores `MaxRequestHeadersKB`.
+const HEADER_LIMIT_VERSION: u32 = 9;
 
 /// First version with the Vault CA provider. An earlier release would drop its settings.
 pub const VAULT_CA_VERSION: u32 = 8;
@@ -168,6 +171,18 @@ commands! {
 impl Command {
     /// Returns the apply version that introduced the command, or a feature that it uses.
     pub fn since(&self) -> u32 {
+        let has_header_limit = match self {
+            Self::ConfigPut { entry: ConfigEntry::ServiceDefaults(entry), .. } => {
+                entry.max_request_headers_kb.is_some()
+            }
+            Self::ConfigPut { entry: ConfigEntry::ApiGateway(entry), .. } => {
+                entry.listeners.iter().any(|it| it.max_request_headers_kb.is_some())
+            }
+            _ => false,
+        };
+        if has_header_limit {
+            return HEADER_LIMIT_VERSION;
+        }
         let preference = match self {
             Self::ConfigPut { entry: ConfigEntry::ProxyDefaults(entry), .. } => {
                 entry.prioritize_by_locality.as_ref()

@@ -259,6 +259,19 @@ fn restriction_that_the_target_lacks_is_never_omitted() {
 }
 
 #[test]
+fn names_manual_virtual_ips_because_consul_does_not_restore_them() {
+    let mut cluster = Cluster::new();
+    cluster.write(&json!({"Kind": "service-resolver", "Name": "db"}));
+    cluster.apply(Command::VirtualAddressesPut {
+        tenancy: Tenancy::default(),
+        service: "db".into(),
+        addresses: vec!["10.0.0.1".into()],
+    });
+    let error = cluster.export("1.22", false).unwrap_err();
+    assert_eq!(error.unsupported, ["the manual virtual IPs of the service \"db\""]);
+}
+
+#[test]
 fn denials_that_consul_would_ignore_are_rewritten() {
     for rules in [
         r#"namespace "default" { key "a" { policy = "deny" } } namespace "b" { acl = "write" }"#,

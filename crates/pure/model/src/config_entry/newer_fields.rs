@@ -17,7 +17,6 @@ pub(super) const NEWER_KINDS: [&str; 1] = ["rate-limit"];
 /// and the field names. If a path passes through a list, it applies to every element of the list.
 const NEWER_FIELDS: &[(&str, &[&str], &[&str])] = &[
     ("api-gateway", &[""], &["TLS", "Defaults", "ExtAuthz"]),
-    ("api-gateway", &["Listeners"], &["MaxRequestHeadersKB"]),
     ("api-gateway", &["Listeners.TLS"], &["SDS"]),
     ("http-route", &["Rules.Filters", "Rules.Services.Filters"], &["ExtProc", "ExtAuthz"]),
     ("http-route", &["Rules.Matches.Headers"], &["Invert"]),
@@ -29,7 +28,6 @@ const NEWER_FIELDS: &[(&str, &[&str], &[&str])] = &[
         &["Defaults.PassiveHealthCheck", "Listeners.Services.PassiveHealthCheck"],
         OUTLIER_DETECTION_FIELDS,
     ),
-    ("service-defaults", &[""], &["MaxRequestHeadersKB"]),
     (
         "service-defaults",
         &["UpstreamConfig.Defaults.Limits", "UpstreamConfig.Overrides.Limits"],
@@ -146,7 +144,6 @@ mod tests {
                 "TLS.Incoming.ECDHCurves",
             ),
             ("tcp-route", json!({"Services": [{"Limits": {}}]}), "Services[0].Limits"),
-            ("service-defaults", json!({"MaxRequestHeadersKB": 96}), "MaxRequestHeadersKB"),
             (
                 "ingress-gateway",
                 json!({"defaults": check}),

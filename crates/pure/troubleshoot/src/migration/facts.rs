@@ -32,6 +32,8 @@ pub struct Facts {
     /// mount than its parent directory.
     pub is_raft_mounted: bool,
     pub restored: Restored,
+    /// The catalog's nodes as the API returns them, with the `Locality` that a snapshot lacks.
+    pub nodes: Vec<model::Node>,
     pub state_bytes: u64,
     /// `false` if the restored CA has a key with which this release cannot sign.
     pub is_ca_usable: bool,

@@ -45,6 +45,7 @@ fn cluster(records: &[Record]) -> Facts {
         certificate_problems: Ok(Vec::new()),
         is_raft_mounted: false,
         restored: Archive::from_parts(meta.as_bytes(), state).unwrap().to_store().unwrap(),
+        nodes: Vec::new(),
         state_bytes: 100_000_000,
         is_ca_usable: true,
         vault: VaultTrial::NotNeeded,
@@ -163,6 +164,14 @@ fn newer_releases_and_stricter_rules_are_named() {
 fn each_fault_in_the_snapshot_has_its_finding() {
     let session =
         |node: &str, ttl: &str| (kinds::SESSION, go! { "ID": "i", "Node": node, "TTL": ttl });
+    let alias = |name: &str| {
+        register(
+            "c1",
+            "Check",
+            json!({"Node": "c1", "CheckID": "a", "Name": name, "Type": "alias"}),
+        )
+    };
+    let source = |to: &str, from: &str| intentions(to, &json!({"Name": from, "Action": "deny"}));
     let custom = json!({"Config": {"envoy_public_listener_json": "{}"}});
     let peering = from_value(json!({"ID": "i", "Name": "east"})).unwrap();
     let deny_all = intentions("db", &json!({"Name": "*", "Action": "deny"}));
@@ -173,6 +182,11 @@ fn each_fault_in_the_snapshot_has_its_finding() {
             "1 peering-disabled",
             vec![(kinds::PEERING, GoValue::Raw(encode::peering(&peering, &[])))],
         ),
+        ("0 alias-check", vec![alias("db")]),
+        ("0", vec![alias("Connect Sidecar Aliasing db")]),
+        ("0 intention-spelling", vec![source("db", "web"), source("api", "WEB")]),
+        ("0 intention-spelling", vec![source("api", "DB"), sidecar("c1", json!({}))]),
+        ("0", vec![source("api", "db"), sidecar("c1", json!({}))]),
         ("0 server-session", vec![session("s1", "")]),
         ("0 session-ttl", vec![session("c1", "10s")]),
         ("0", vec![session("c1", "15s")]),
@@ -185,6 +199,15 @@ fn each_fault_in_the_snapshot_has_its_finding() {
         ("0 rollback-partial", vec![entry(&json!({"Kind": "mesh", "ValidateClusters": true}))]),
     ] {
         assert_eq!(verdict(&cluster(&records)), expected);
+    }
+}
+
+#[test]
+fn names_the_locality_of_a_node_without_an_agent() {
+    let mut facts = cluster(&[]);
+    for (name, expected) in [("c1", "0"), ("external", "0 node-locality")] {
+        facts.nodes = vec![from_value(json!({"Node": name, "Locality": {"Region": "r"}})).unwrap()];
+        assert_eq!(verdict(&facts), expected);
     }
 }
 

@@ -109,6 +109,9 @@ impl Coordinator {
             let (index, imported) =
                 self.copy(source, &token, None).await.map_err(RpcError::Conflict)?;
             if let Some(imported) = imported {
+                if !imported.losses.is_empty() {
+                    return Err(RpcError::Conflict(describe_losses(&imported)));
+                }
                 self.standby.check_space(&imported).await?;
             }
             tracing::info!(%source, index, "rehearsed the import; prepared for the cutover");
@@ -145,10 +148,10 @@ impl Coordinator {
             taken.map_err(|error| format!("failed to take a snapshot at {source}: {error}"))?;
         let Some(archive) = archive else { return Ok((index, None)) };
         match self.standby.import(archive).await {
-            Ok(imported) if imported.losses.is_empty() => Ok((index, Some(imported))),
-            Ok(imported) => {
-                Err(format!("the import would lose data: {}", imported.losses.join("; ")))
-            }
+            // Other losses stop only the rehearsal. After the fence they are logged, because a
+            // record that was written in between must not keep all writes stopped.
+            Ok(imported) if imported.replaces_ca => Err(describe_losses(&imported)),
+            Ok(imported) => Ok((index, Some(imported))),
             Err(error) => Err(format!("failed to import Consul's snapshot: {error}")),
         }
     }
@@ -178,4 +181,8 @@ impl Coordinator {
             problem: session.problem.clone(),
         });
     }
+}
+
+fn describe_losses(imported: &server::Imported) -> String {
+    format!("the import would lose data: {}", imported.losses.join("; "))
 }

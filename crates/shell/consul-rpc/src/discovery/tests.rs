@@ -86,6 +86,17 @@ fn named_ports_are_streamed_and_read_back_without_the_default_port() {
 }
 
 #[test]
+fn port_beyond_16_bits_is_stored_as_none_and_returned_as_sent() {
+    for port in [-1, 70_000] {
+        let sent = GoValue::from(json!({"ID": "a", "Service": "a", "Port": port})).to_bytes();
+        let service = rows::service(&parse(&sent)).unwrap();
+        assert_eq!(service.port, 0);
+        let returned = rows::service_as_sent(&service).to_bytes();
+        assert_eq!(parse(&returned).json().unwrap()["Port"], port);
+    }
+}
+
+#[test]
 fn usual_rows_need_no_hints() {
     let sent = json!({"ID": "a", "Service": "a", "Tags": null, "TaggedAddresses": {}, "Meta": null,
         "Proxy": {"MutualTLSMode": "", "Upstreams": null, "TransparentProxy": {"DialedDirectly": false}}});

@@ -116,6 +116,7 @@ format!("the archive does not contain the CA private key (provider \"{provider}\
     }
 
     fn warn_new_ca(&mut self, reason: &str) {
+        self.replaces_ca = true;
         self.warn_loss(&format!(
             "{reason}: this cluster uses a new CA, and peers need new peering tokens"
         ));

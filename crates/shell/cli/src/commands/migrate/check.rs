@@ -134,6 +134,7 @@ pub(super) async fn inspect(
     let raft: ServerList<ConsulServer> = read(&client, "/v1/operator/raft/configuration").await?;
     let datacenters = read(&client, "/v1/catalog/datacenters").await?;
     let members = read(&client, "/v1/agent/members").await?;
+    let nodes = read(&client, "/v1/catalog/nodes").await?;
     let health = read_health(&client).await.map_err(|error| error.to_string());
     let mut settings = vec![read_settings(&client).await];
     for address in &inputs.server_addresses {
@@ -166,6 +167,7 @@ pub(super) async fn inspect(
         files,
         is_raft_mounted,
         restored,
+        nodes,
         state_bytes: archive.meta().size,
         is_ca_usable,
         vault,
