@@ -108,14 +108,14 @@ impl Renderer {
     }
 
     /// Applies an update. If it has no plan, only the resources that use its endpoints and
-    /// certificates are rendered again, unless a leaf certificate appears or disappears.
+    /// certificates are rendered again, unless it affects others too.
     pub fn apply(&mut self, update: &Update) -> Changes {
-        let has_leaf_set_changed = self.inputs.merge(update);
+        let affects_others = self.inputs.merge(update);
         if let Some(plan) = &update.plan {
             self.plan = Some(Arc::clone(plan));
             self.inputs.denies_all = false;
         }
-        if update.plan.is_some() || has_leaf_set_changed {
+        if update.plan.is_some() || affects_others {
             self.render_all()
         } else {
             self.render_parts(update)
@@ -183,19 +183,13 @@ impl Renderer {
         // Index the clusters, so that a later update of endpoints renders only those that it
         // affects.
         self.clusters_by_query.clear();
-        self.inputs.with_fallback.clear();
         for (name, cluster) in &plan.clusters {
-            match &cluster.discovery {
-                Discovery::Query(query) => {
-                    let names = self.clusters_by_query.entry(query.clone());
-                    names.or_insert_with(|| Vec::with_capacity(1)).push(name.clone());
-                }
-                Discovery::Failover(members) => {
-                    self.inputs.with_fallback.extend(members.iter().rev().skip(1).cloned());
-                }
-                _ => {}
+            if let Discovery::Query(query) = &cluster.discovery {
+                let names = self.clusters_by_query.entry(query.clone());
+                names.or_insert_with(|| Vec::with_capacity(1)).push(name.clone());
             }
         }
+        self.inputs.find_fallbacks(&plan);
 
         // Drop the inputs that the plan no longer names.
         let identities = plan.identities();

@@ -32,6 +32,10 @@ pub struct Cluster {
     /// If set, calls go only to the healthy endpoints that are nearest to this locality.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preferred_locality: Option<Locality>,
+    /// Set for a member of a failover cluster whose peer is disconnected, so that the health of its
+    /// endpoints is outdated. Such members are listed last.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_last_resort: bool,
 }
 
 /// The source of a cluster's endpoints.
@@ -90,6 +94,7 @@ impl Cluster {
             limits: None,
             passive_health_check: None,
             preferred_locality: None,
+            is_last_resort: false,
         }
     }
 }

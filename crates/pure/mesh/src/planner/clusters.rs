@@ -186,7 +186,7 @@ impl Builder<'_> {
     }
 
     /// Adds `primary` under its name. With `fallbacks`, that name goes to a failover cluster over
-    /// all of them. Returns the name.
+    /// all of them, in which the targets at disconnected peers come last. Returns the name.
     pub(super) fn add_failover(&mut self, primary: NamedCluster, fallbacks: Vec<Cluster>) -> Str {
         let NamedCluster { name, cluster } = primary;
         if fallbacks.is_empty() {
@@ -195,11 +195,28 @@ impl Builder<'_> {
         let description = cluster.description.clone();
         let protocol = cluster.protocol;
         let connect_timeout = cluster.connect_timeout;
-        let members = std::iter::once(cluster).chain(fallbacks).enumerate();
-        let members = members.map(|(index, member)| {
-            self.add_cluster(&format!("failover-target~{index}~{name}"), member)
-        });
-        let failover = Cluster::new(description, Discovery::Failover(members.collect()));
+        // Name the members in their configured order, so that an outage renames none of them.
+        let mut members = Vec::new();
+        for (index, mut member) in std::iter::once(cluster).chain(fallbacks).enumerate() {
+            let is_last_resort = self.is_at_disconnected_peer(&member);
+            member.is_last_resort = is_last_resort;
+            let added = self.add_cluster(&format!("failover-target~{index}~{name}"), member);
+            members.push((is_last_resort, added));
+        }
+        members.sort_by_key(|(is_last_resort, _)| *is_last_resort);
+        let members = members.into_iter().map(|(_, member)| member).collect();
+        let failover = Cluster::new(description, Discovery::Failover(members));
         self.add_cluster(&name, Cluster { protocol, connect_timeout, ..failover })
+    }
+
+    fn is_at_disconnected_peer(&self, cluster: &Cluster) -> bool {
+        match &cluster.discovery {
+            Discovery::Query(
+                EndpointsQuery::Connect { scope, .. }
+                | EndpointsQuery::LocalGateways { scope, .. }
+                | EndpointsQuery::Prepared { scope, .. },
+            ) => self.reader.is_disconnected(scope),
+            _ => false,
+        }
     }
 }

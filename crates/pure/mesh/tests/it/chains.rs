@@ -112,6 +112,31 @@ fn fails_over_to_peers_by_resolver_or_sameness_group() {
 }
 
 #[test]
+fn disconnected_peer_is_the_last_failover_target() {
+    let mut cluster = with_upstream(json!({"DestinationName": "db"}));
+    let epoch = cluster.add_peer("east", "east.consul");
+    import(&mut cluster, epoch, &[imported_db("tcp", "passing")]);
+    assert!(!state::peering_outages::affect_lookups(&cluster.store));
+    let targets = json!([{"Peer": "east"}, {"Service": "spare"}]);
+    write(&mut cluster, "service-resolver", "db", json!({"Failover": {"*": {"Targets": targets}}}));
+    assert!(state::peering_outages::affect_lookups(&cluster.store));
+    cluster.register("node-4", &sidecar("spare", 4), "passing");
+    register_db(&mut cluster, 2, "critical");
+    register_db(&mut cluster, 3, "critical");
+    let connected = plan(&cluster);
+    assert_eq!(ports(&cluster, "db:"), Ok(vec![9]));
+
+    cluster.apply(&json!({"PeeringOutages": {"ids": ["east"]}}));
+    assert_eq!(ports(&cluster, "db:"), Ok(vec![4]));
+    assert!(plan(&cluster).clusters[&*format!("failover-target~1~{DB}")].is_last_resort);
+    cluster.register("node-4", &sidecar("spare", 4), "critical");
+    assert_eq!(ports(&cluster, "db:"), Ok(vec![9]), "only the peering's stream may be down");
+
+    cluster.apply(&json!({"PeeringOutages": {"ids": []}}));
+    assert_eq!(plan(&cluster), connected);
+}
+
+#[test]
 fn route_to_a_peer_has_no_timeout_unless_the_importer_sets_one() {
     let mut cluster = http_cluster();
     let epoch = cluster.add_peer("east", "east.consul");

@@ -275,7 +275,7 @@ fn circuit_breakers(limits: &UpstreamLimits) -> proto::CircuitBreakers {
 
 fn outlier_detection(cluster: &Cluster, has_fallback: bool) -> proto::OutlierDetection {
     // No health check covers the network path to a peer, so Envoy must eject the gateways that
-    // fail. It may eject all of them only if the cluster has a fallback to fail over to. Otherwise
+    // fail. It may eject all of them only if a healthy fallback can take the calls. Otherwise
     // all calls would fail for the 30 seconds of the ejection.
     let max_percent = if has_fallback { 100 } else { 50 };
     let is_peer =

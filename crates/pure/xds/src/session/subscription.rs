@@ -308,15 +308,15 @@ impl Subscription {
             && resources.get(self.kind, name).is_some_and(|resource| resource.is_aggregate)
     }
 
-    /// Returns `true` if an unsent aggregate cluster would replace a cluster in use, while other
-    /// clusters are unsent or unanswered.
+    /// Returns `true` if an unsent aggregate cluster would replace a cluster in use, while a new
+    /// cluster is unsent or a response is unanswered.
+    ///
+    /// A changed member does not count, because its previous version serves until the new one is
+    /// ready. Sent first, it would lose its ejections before the order of the members changes.
     pub(super) fn awaits_members(&self, resources: &Resources) -> bool {
-        let aggregates = self
-            .upserts
-            .iter()
-            .filter(|name| self.is_replaced_by_aggregate(name, resources))
-            .count();
-        aggregates > 0 && (aggregates < self.upserts.len() || !self.in_flight.is_empty())
+        let is_new = |name: &Str| !self.sent.contains_key(name);
+        self.upserts.iter().any(|name| self.is_replaced_by_aggregate(name, resources))
+            && (self.upserts.iter().any(is_new) || !self.in_flight.is_empty())
     }
 
     fn next_retry(&mut self, now: Duration) -> Option<Vec<Str>> {

@@ -270,6 +270,20 @@ fn members_are_added_before_an_aggregate_cluster_and_removed_after_it() {
     }
 }
 
+#[test]
+fn aggregate_cluster_changes_together_with_its_existing_members() {
+    let mut pair = Pair::synced();
+    pair.set(Cluster, "member", Some(1));
+    pair.take_log();
+    pair.answer_all();
+    pair.take_log();
+    let aggregate = Resource { is_aggregate: true, ..Resource::new("a".into(), &2, Vec::new()) };
+    pair.resources.insert(Cluster, aggregate);
+    pair.session.invalidate(&Changes::from([(Cluster, "a".into())]), &pair.resources);
+    pair.set(Cluster, "member", Some(2));
+    assert_eq!(pair.take_log()[0], "Cluster +a +member");
+}
+
 /// Moves the route from cluster `a` to `b`, which Envoy does not acknowledge for 16 seconds.
 fn stalled_route_change() -> Pair {
     let mut pair = Pair::synced();

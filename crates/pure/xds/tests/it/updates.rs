@@ -1,6 +1,6 @@
 //! The resources that each kind of update changes.
 
-use mesh::plan::{ChainMatch, Forwarding, Route, Update};
+use mesh::plan::{ChainMatch, Cluster, Discovery, Forwarding, Route, Update, UpstreamTls};
 use serde_json::json;
 use xds::{
     ResourceType,
@@ -82,6 +82,32 @@ fn endpoints_change_only_the_clusters_that_use_them() {
 
     let (changes, cluster, has_eds) = set(&[]);
     assert_eq!((changes.len(), cluster.r#type(), has_eds), (4, DiscoveryType::Eds, true));
+}
+
+#[test]
+fn last_gateway_of_a_peer_is_ejected_only_for_a_fallback_that_works() {
+    let mut plan = plan();
+    plan.trust.peers.insert("east".into(), bundle("east", "east.consul", "", &[&root()]));
+    let tls = &mut plan.clusters.get_mut("db").unwrap().tls;
+    let Some(UpstreamTls::Mutual { peer, .. }) = tls else { panic!() };
+    *peer = "east".into();
+    let members = Discovery::Failover(vec!["db".into(), "cache".into()]);
+    plan.clusters.insert("both".into(), Cluster::new("both".into(), members));
+    let mut renderer = render(&plan);
+    let mut limit_after = |update: Update| {
+        renderer.apply(&update);
+        let cluster: proto::Cluster = decode(&renderer, ResourceType::Cluster, "db");
+        cluster.outlier_detection.unwrap().max_ejection_percent.unwrap()
+    };
+    let fallback = |addresses: &[&str]| Update {
+        endpoints: vec![endpoints("cache", addresses)],
+        ..Update::default()
+    };
+    assert_eq!(limit_after(fallback(&["10.0.0.1"])), 100);
+    assert_eq!(limit_after(fallback(&[])), 50);
+    assert_eq!(limit_after(fallback(&["10.0.0.1"])), 100);
+    plan.clusters.get_mut("cache").unwrap().is_last_resort = true;
+    assert_eq!(limit_after(with_plan(&plan)), 50);
 }
 
 #[test]
