@@ -174,7 +174,7 @@ fn a_proxy_that_does_not_apply_its_configuration_is_not_healthy() {
     let end = |opened: Result<Client, Status>| opened.and_then(|mut it| it.next()).unwrap_err();
     let unknown = "00000000-1111-2222-3333-444444444444";
     for (id, token, minor, code, text) in [
-        (&*picky.proxy_id, MANAGEMENT_TOKEN, 27, Code::InvalidArgument, "upgrade to 1.28"),
+        (&*picky.proxy_id, "", 20, Code::PermissionDenied, "service:write"),
         (
             &picky.proxy_id,
             &token.secret,
@@ -315,6 +315,33 @@ fn a_rejected_cluster_is_critical_only_in_the_first_configuration() {
     assert_eq!(reject(true, "after a reconnection"), "warning");
     assert_eq!(reject(false, "after a restart of Envoy"), "critical");
     assert_eq!(reject(true, "after another reconnection"), "critical");
+}
+
+#[test]
+fn envoy_whose_stream_is_rejected_loses_the_listeners_that_hold_its_intentions() {
+    let scratch = Scratch::new("ads-rejected").unwrap();
+    let cluster = ClusterSpec::new("dc").with_acls().start(&scratch);
+    let address = format!("http://127.0.0.1:{}", cluster.agent().spec.grpc_port.unwrap());
+    let proxy = cluster.register(ServiceSpec::client("web")).proxy_id;
+    // Consul's versions have 64 digits, and ours 32.
+    for (token, minor, digits, code) in [
+        ("", 40, 64, Code::PermissionDenied),
+        ("", 27, 32, Code::PermissionDenied),
+        (MANAGEMENT_TOKEN, 20, 32, Code::InvalidArgument),
+    ] {
+        let having = |kind, name: &str| DeltaDiscoveryRequest {
+            initial_resource_versions: [(name.to_owned(), "a".repeat(digits))].into(),
+            ..request(kind)
+        };
+        let metadata = [("x-consul-token", token)];
+        let first = having(Cluster, "local_app");
+        let mut client =
+            Client::resume(connect(&address), &proxy, &metadata, minor, first).unwrap();
+        client.send(having(Listener, "public"));
+        assert_eq!(client.next().unwrap().removed_resources, ["public"]);
+        assert_eq!(client.next().unwrap_err().code(), code);
+    }
+    assert_eq!(wait_for_problem(&cluster, &proxy, "too old; upgrade to 1.21"), "critical");
 }
 
 #[test]

@@ -190,7 +190,7 @@ fn explains_what_is_missing_and_never_refuses_a_new_envoy() {
     }
 
     let assert_error = |cluster: &MeshCluster, flags: &str, expected: &str| {
-        let variables = [("VERSION", "1.27.9"), ("PATH", "/nowhere")];
+        let variables = [("VERSION", "1.20.7"), ("PATH", "/nowhere")];
         let output = connect(cluster, &binary, &format!("envoy {flags}"), &variables);
         let error = String::from_utf8_lossy(&output.stderr);
         assert_eq!((output.status.code(), error.lines().count()), (Some(1), 1), "{flags}: {error}");
@@ -199,7 +199,7 @@ fn explains_what_is_missing_and_never_refuses_a_new_envoy() {
     for (flags, expected) in [
         ("", "One of -proxy-id, -sidecar-for, or -gateway"),
         ("-gateway mesh -register", "install Envoy or set -envoy-binary"),
-        ("-sidecar-for web -envoy-binary ./fake-envoy", "Envoy 1.27 is too old"),
+        ("-sidecar-for web -envoy-binary ./fake-envoy", "Envoy 1.20 is too old"),
         ("-bootstrap -sidecar-for db", "No sidecar proxy registered for db"),
         ("-bootstrap -proxy-id web", "not a Connect proxy or gateway"),
         ("-bootstrap -gateway mesh", "add -register"),

@@ -19,6 +19,7 @@ use product_tests::scratch::Scratch;
 use serde_json::json;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
+use xds::Release;
 
 use self::envoy::Envoy;
 use self::plans::*;
@@ -71,6 +72,10 @@ struct Inbound {
 
 impl Inbound {
     fn start() -> Self {
+        Self::start_as(Release::default())
+    }
+
+    fn start_as(release: Release) -> Self {
         let scratch = Scratch::new("inbound").unwrap();
         let (home, east) = (TestCa::new("home"), TestCa::new("east"));
         let (tcp_backend, http_backend) = (TcpBackend::start("tcp"), HttpBackend::start("http"));
@@ -93,7 +98,7 @@ impl Inbound {
             ("http".into(), application(http_backend.port)),
             ("export".into(), verified(http_port, gateway(), "", &service_uri(HOME, "API"))),
         ]);
-        let envoy = Envoy::start(&scratch, &update(&plan, &home));
+        let envoy = Envoy::start_as(release, &scratch, &update(&plan, &home), &[]);
         let _scratch = scratch;
         Self {
             envoy,
@@ -127,6 +132,23 @@ impl Inbound {
         };
         (is_echoed, status(self.http_port), status(self.gateway_port))
     }
+}
+
+#[test]
+fn resources_for_the_oldest_envoy_enforce_intentions_and_admit_no_forged_caller() {
+    let mut mesh = Inbound::start_as(Release::OLDEST);
+    let [web, spy] = ["web", "spy"].map(|name| service_uri(EAST, name));
+    let admin = service_uri(HOME, "admin");
+    let outcomes = |ca: &TestCa, names: &[&str]| mesh.outcomes(&ca.client(names), "");
+    assert_eq!(outcomes(&mesh.east, &[&web]), (true, 200, 200));
+    assert_eq!(outcomes(&mesh.home, &[&admin, "DNS=admin.example"]), (true, 200, 403));
+    assert_eq!(outcomes(&mesh.east, &[&spy]), (false, 403, 403));
+    assert_eq!(outcomes(&mesh.east, &[&format!("{web};DNS=x")]), (false, 403, 0));
+    assert_eq!(outcomes(&mesh.east, &[&spy, &admin]), (false, 0, 0));
+    assert_eq!(outcomes(&mesh.east, &[&spy, "DNS=a", &format!("DNS={web}")]), (false, 0, 0));
+
+    mesh.envoy.change(xds::Renderer::deny_all);
+    assert_eq!(mesh.outcomes(&mesh.home.client(&[&admin]), ""), (false, 403, 403));
 }
 
 /// Covers mesh/M-8.

@@ -21,6 +21,7 @@ pub use proxy_config::{BootstrapError, ProxyConfig};
 
 use admin::StaticResources;
 
+use crate::release::{Feature, Release};
 use crate::traffic::AGENT_CLUSTER;
 
 /// Key of [`Bootstrap::credential`] in the metadata of the xDS stream.
@@ -56,6 +57,8 @@ pub enum AgentTls {
 /// The inputs of a bootstrap configuration.
 #[derive(Debug, Clone)]
 pub struct Bootstrap {
+    /// The Envoy that reads it, which does not start if it has an unknown field.
+    pub envoy: Release,
     pub proxy_id: String,
     /// Envoy's local cluster name.
     pub cluster: String,
@@ -172,8 +175,12 @@ impl Bootstrap {
         // Without a timeout, Envoy is not ready until it has its configuration.
         let source =
             json!({"ads": {}, "initial_fetch_timeout": "0s", "resource_api_version": "V3"});
-        // Envoy's default maximum backoff is 30 s, during which its RBAC rules would be stale.
-        let retry = json!({"retry_back_off": {"base_interval": "0.25s", "max_interval": "2s"}});
+        let mut agent = json!({"cluster_name": AGENT_CLUSTER});
+        if self.envoy.has(Feature::XdsBackoff) {
+            // Envoy's default maximum backoff is 30 s, during which its RBAC rules would be stale.
+            agent["retry_policy"] =
+                json!({"retry_back_off": {"base_interval": "0.25s", "max_interval": "2s"}});
+        }
         let mut metadata = vec![json!({"key": "x-consul-token", "value": self.token.expose()})];
         if let Some(credential) = &self.credential {
             metadata.push(json!({"key": CREDENTIAL_KEY, "value": credential.expose()}));
@@ -186,7 +193,7 @@ impl Bootstrap {
                 "transport_api_version": "V3",
                 "grpc_services": {
                     "initial_metadata": metadata,
-                    "envoy_grpc": {"cluster_name": AGENT_CLUSTER, "retry_policy": retry},
+                    "envoy_grpc": agent,
                 },
             },
         })

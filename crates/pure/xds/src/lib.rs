@@ -3,6 +3,7 @@
 pub mod bootstrap;
 mod node_extensions;
 pub mod proto;
+mod release;
 mod resource;
 pub mod traffic;
 
@@ -10,6 +11,9 @@ mod render;
 mod session;
 
 pub use node_extensions::NodeExtensions;
+pub use release::{Feature, Release};
 pub use render::Renderer;
 pub use resource::{Changes, Fallback, Resource, ResourceType, Resources, Version};
-pub use session::{Progress, Receipt, RejectedResource, Rejection, Session, TooManySubscriptions};
+pub use session::{
+    Progress, Receipt, RejectedResource, Rejection, Session, TooManySubscriptions, remove_listeners,
+};

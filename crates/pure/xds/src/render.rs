@@ -21,6 +21,7 @@ mod cel;
 mod certificate;
 mod chain_match;
 mod client_cert;
+mod closed;
 mod cluster;
 mod extension;
 mod format;
@@ -30,6 +31,7 @@ mod inputs;
 mod jwt;
 mod listener;
 mod matcher;
+mod older;
 mod output;
 mod patch;
 mod rbac;
@@ -55,6 +57,7 @@ use secrets::Secrets;
 
 use crate::{
     proto::DeltaDiscoveryRequest,
+    release::Release,
     resource::{Changes, ResourceType, Resources, Version},
     traffic::Reporting,
 };
@@ -64,6 +67,7 @@ use crate::{
 /// Besides the encoded resources, a renderer holds only shared references to its inputs.
 #[derive(Debug, Default)]
 pub struct Renderer {
+    envoy: Release,
     plan: Option<Arc<Plan>>,
     inputs: Inputs,
     secrets: Secrets,
@@ -79,6 +83,11 @@ impl Renderer {
     /// `seed` must be random, so that the IDs of revocations differ from those of earlier streams.
     pub fn new(seed: u64) -> Self {
         Self { revocations: Revocations::new(seed), ..Self::default() }
+    }
+
+    /// Makes a new renderer use only the features of `envoy`.
+    pub fn for_release(self, envoy: Release) -> Self {
+        Self { envoy, ..self }
     }
 
     /// Adopts the revocations of an earlier stream from Envoy's first request for extensions, and
@@ -133,7 +142,7 @@ impl Renderer {
         let is_allowed = self.plan.as_ref().is_some_and(|plan| plan.destinations.is_some());
         match previous.zip(reporting) {
             Some((old, new)) if is_allowed && old.sampling == new.sampling => {
-                let mut output = Output::default();
+                let mut output = Output::new(self.envoy);
                 traffic_clusters::render(new, &mut output);
                 self.store(&output, &mut changes);
                 changes
@@ -151,7 +160,7 @@ impl Renderer {
     /// Like [`Self::deny_all`], for the extensions that an Envoy has from an earlier stream. It
     /// needs no plan, which a revoked token cannot read.
     pub fn deny_all_named(&mut self, extension_names: &[String]) -> Changes {
-        let mut output = Output::default();
+        let mut output = Output::new(self.envoy);
         let mut changes = Changes::new();
         for name in extension_names {
             rbac::add_denial(name, &mut output);
@@ -197,7 +206,7 @@ impl Renderer {
         self.inputs.leaves.retain(|identity, _| identities.contains(identity));
 
         // Secrets come first, because clusters and listeners may refer only to those that exist.
-        let mut output = Output::default();
+        let mut output = Output::new(self.envoy);
         self.secrets = Secrets::render(&plan, &self.inputs, &mut output);
         for (name, cluster) in &plan.clusters {
             cluster::render(name, cluster, &plan, &self.inputs, &self.secrets, &mut output);
@@ -210,6 +219,7 @@ impl Renderer {
         }
         listener::render_all(&plan, &self.secrets, denies_all, revocations, reporting, &mut output);
         revocations.apply_to_versions(&mut output.resources);
+        older::adapt(&mut output);
         extension::apply_all(&plan, &mut output);
 
         // Remove the resources that were not rendered again, and store the new and changed ones.
@@ -230,7 +240,7 @@ impl Renderer {
     fn render_parts(&mut self, update: &Update) -> Changes {
         let mut changes = Changes::new();
         let Some(plan) = &self.plan else { return changes };
-        let mut output = Output::default();
+        let mut output = Output::new(self.envoy);
         for (identity, _) in &update.leaves {
             self.secrets.render_leaf(identity, &self.inputs, &mut output);
         }

@@ -23,10 +23,12 @@
 
 mod certificate;
 mod extension;
+mod removal;
 mod subscription;
 
 use std::time::Duration;
 
+pub use self::removal::remove_listeners;
 use self::subscription::{Batch, Subscription};
 use crate::{
     proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},

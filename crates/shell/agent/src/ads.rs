@@ -26,15 +26,15 @@ use std::{
 use futures_util::{
     FutureExt, StreamExt,
     future::BoxFuture,
-    stream::{BoxStream, poll_fn},
+    stream::{self, BoxStream, poll_fn},
 };
 use mesh::planner::Implementation;
 use metrics::Metrics;
-use model::{Scope, Secret, acl::ANONYMOUS_SECRET};
+use model::{Scope, Secret, Str, acl::ANONYMOUS_SECRET};
 use pki::ListenerTls;
 use proxy_config::{
     AdsStream, CatalogProxy, EnvoyProxy, ProxyConfigs, ProxyRegistry, ProxySource, ReportKeys,
-    ReportingEnvoy,
+    ReportingEnvoy, close_listeners,
 };
 use server::{ReadOptions, Server};
 use state::query::NodeServices;
@@ -210,7 +210,16 @@ impl AdsContext {
         if is_unauthenticated && !client.is_local && !client.is_verified {
             let credential = metadata.get(CREDENTIAL_KEY).and_then(|value| value.to_str().ok());
             let credential = credential.map(|text| Secret::new(text.to_owned()));
-            Box::pin(self.admit_anonymous(client.ip.to_canonical(), &proxy, credential)).await?;
+            let ip = client.ip.to_canonical();
+            if let Err(status) = Box::pin(self.admit_anonymous(ip, &proxy, credential)).await {
+                // Only a deregistered proxy keeps its listeners, so that it can finish its calls.
+                if Box::pin(self.registered_address(&proxy.source)).await.is_none() {
+                    return Err(status);
+                }
+                let removal = Box::pin(close_listeners(first, &mut requests)).await;
+                let responses = removal.map(Ok).into_iter().chain([Err(status)]);
+                return Ok(Response::new(stream::iter(responses).boxed()));
+            }
         }
         if let ProxySource::Local(id) = &proxy.source {
             let mut changes = self.local.subscribe();
@@ -240,7 +249,12 @@ impl AdsContext {
             let tls = client.has_tls.then(|| Arc::clone(&self.tls));
             Some(ReportingEnvoy { keys: Arc::clone(&self.report_keys), minor, addresses, tls })
         });
-        let envoy = EnvoyProxy { id: proxy.id, drain_time: proxy.drain_time, reporting };
+        let envoy = EnvoyProxy {
+            id: proxy.id,
+            release: proxy.release,
+            drain_time: proxy.drain_time,
+            reporting,
+        };
         let stream =
             AdsStream::new(envoy, watch, requests, sender, metrics, opened_at, self.ack_timeout);
         let context = Arc::clone(&self);
@@ -325,7 +339,10 @@ impl AdsContext {
         credential: Option<Secret<String>>,
     ) -> Result<(), Status> {
         if self.access.admits(client, &proxy.digest, credential).await
-            || self.registered_address(&proxy.source).await == Some(client)
+            || self
+                .registered_address(&proxy.source)
+                .await
+                .is_some_and(|it| it.parse() == Ok(client))
         {
             return Ok(());
         }
@@ -342,8 +359,9 @@ impl AdsContext {
         Err(Status::permission_denied(text))
     }
 
-    async fn registered_address(&self, source: &ProxySource) -> Option<IpAddr> {
-        let address = match source {
+    /// Returns the address of a registered proxy, which may be empty or a host name.
+    async fn registered_address(&self, source: &ProxySource) -> Option<Str> {
+        Some(match source {
             ProxySource::Local(id) => self.local.service(&id.namespace, &id.id)?.address,
             ProxySource::Other(_) => return None,
             ProxySource::Catalog(CatalogProxy { partition, node, id }) => {
@@ -359,8 +377,7 @@ impl AdsContext {
                 let own = &services.iter().find(|service| service.id == id.id)?.address;
                 if own.is_empty() { node.address.clone() } else { own.clone() }
             }
-        };
-        address.parse().ok()
+        })
     }
 }
 

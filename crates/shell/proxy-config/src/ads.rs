@@ -1,7 +1,8 @@
 //! Runs one admitted xDS stream.
 //!
 //! Envoy keeps its configuration when a stream ends. A stream whose token is rejected therefore
-//! first replaces every authorization filter with one that denies all callers.
+//! first replaces every authorization filter with one that denies all callers. If the filters are
+//! part of listeners that the stream cannot render, it removes the listeners instead.
 
 mod rejections;
 pub(crate) mod report_keys;
@@ -21,7 +22,7 @@ use tokio::{
 };
 use tonic::{Code, Status, Streaming};
 use xds::{
-    Progress, Receipt, Rejection, Renderer, ResourceType, Session,
+    Feature, Progress, Receipt, Rejection, Release, Renderer, ResourceType, Session, Version,
     proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},
 };
 
@@ -44,6 +45,7 @@ type End = Option<Status>;
 #[derive(Debug)]
 pub struct EnvoyProxy {
     pub id: ScopedId,
+    pub release: Release,
     /// Envoy's `--drain-time-s`.
     pub drain_time: Duration,
     /// `None` if it cannot report its calls.
@@ -53,6 +55,7 @@ pub struct EnvoyProxy {
 /// Connects a [`ConfigWatch`], a renderer and the protocol's state machine.
 pub struct AdsStream {
     proxy: ScopedId,
+    release: Release,
     watch: ConfigWatch,
     requests: Streaming<DeltaDiscoveryRequest>,
     responses: Sender<Box<DeltaDiscoveryResponse>>,
@@ -100,9 +103,10 @@ impl AdsStream {
         opened_at: Instant,
         ack_timeout: Duration,
     ) -> Box<Self> {
-        let renderer = Renderer::new(rand::random());
+        let renderer = Renderer::new(rand::random()).for_release(proxy.release);
         Box::new(Self {
             proxy: proxy.id,
+            release: proxy.release,
             calls: proxy.reporting.map(|envoy| Reports::new(envoy, &watch)),
             is_reporting: false,
             is_current: false,
@@ -139,6 +143,9 @@ impl AdsStream {
                 () = self.responses.closed() => return None,
             };
             let error = match verdict {
+                Ok(_) if self.release < Release::OLDEST => {
+                    return Some(Box::pin(self.reject_release(first)).await);
+                }
                 Ok(update) => {
                     self.renderer.keep_omitted_leaves(&update);
                     self.apply(&update);
@@ -165,6 +172,27 @@ impl AdsStream {
                 StreamError::NotRegistered(text) => Status::not_found(text),
             })
         })
+    }
+
+    /// Ends the stream of an Envoy that is too old. Its check fails, which is why this waits until
+    /// the token is accepted.
+    async fn reject_release(&mut self, first: DeltaDiscoveryRequest) -> Status {
+        let text = format!(
+            "proxy \"{}\" runs Envoy {}, which is too old; upgrade to {} or later",
+            self.proxy,
+            self.release,
+            Release::OLDEST
+        );
+        self.watch.report(Delivery::Failed(Outcome::critical(text.clone())));
+        self.close_listeners(first).await;
+        Status::invalid_argument(text)
+    }
+
+    async fn close_listeners(&mut self, first: DeltaDiscoveryRequest) {
+        if let Some(removal) = close_listeners(first, &mut self.requests).await {
+            // The stream has sent nothing yet, so this fails only if Envoy has disconnected.
+            _ = self.responses.try_send(Box::new(removal));
+        }
     }
 
     /// Serves the stream until the watch fails, and returns its error.
@@ -214,6 +242,18 @@ impl AdsStream {
         if first.as_ref().is_some_and(|first| first.initial_resource_versions.is_empty()) {
             return;
         }
+        // Consul, whose versions do not parse, also puts the intentions into the listeners.
+        let has_discovered_filters = |first: &DeltaDiscoveryRequest| {
+            let mut versions = first.initial_resource_versions.values();
+            self.release.has(Feature::DiscoveredFilters)
+                && versions.any(|version| Version::parse(version).is_some())
+        };
+        let first = match first {
+            Some(first) if !has_discovered_filters(&first) => {
+                return self.close_listeners(first).await;
+            }
+            first => first,
+        };
         let changes = self.renderer.deny_all();
         self.session.invalidate(&changes, self.renderer.resources());
         let mut next = first;
@@ -255,7 +295,9 @@ impl AdsStream {
         if is_unauthorized {
             return;
         }
-        if !self.session.is_accepted(ResourceType::Extension) {
+        let is_discovered = self.release.has(Feature::DiscoveredFilters);
+        let denial = if is_discovered { ResourceType::Extension } else { ResourceType::Listener };
+        if !self.session.is_accepted(denial) {
             tracing::error!(proxy = %self.proxy, "Envoy did not confirm that it denies all callers; stop it");
         } else if !self.session.is_accepted(ResourceType::Listener) {
             tracing::warn!(proxy = %self.proxy, "Envoy denies new callers, but may keep its open connections; restart it");
@@ -420,6 +462,25 @@ impl AdsStream {
         };
         self.reported = Some(report);
         self.watch.report(delivery);
+    }
+}
+
+/// Returns the response that removes the listeners of an Envoy whose stream is rejected, once it has
+/// listed them. Returns `None` at once for an Envoy that has no configuration.
+pub async fn close_listeners(
+    first: DeltaDiscoveryRequest,
+    requests: &mut Streaming<DeltaDiscoveryRequest>,
+) -> Option<DeltaDiscoveryResponse> {
+    if first.initial_resource_versions.is_empty() {
+        return None;
+    }
+    let deadline = Instant::now() + DENIAL_TIMEOUT;
+    let mut request = first;
+    loop {
+        if let Some(removal) = xds::remove_listeners(&request) {
+            return Some(removal);
+        }
+        request = timeout_at(deadline, requests.message()).await.ok()?.ok()??;
     }
 }
 

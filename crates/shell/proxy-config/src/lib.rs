@@ -29,7 +29,7 @@ mod registry;
 mod wall_clock;
 
 pub use ads::{
-    AdsStream, EnvoyProxy,
+    AdsStream, EnvoyProxy, close_listeners,
     report_keys::{ReportKeys, ReportSink},
     reports::ReportingEnvoy,
 };

@@ -22,7 +22,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use xds::proto::{DeltaDiscoveryRequest, Message};
-use xds::{Changes, Progress, Renderer, Session};
+use xds::{Changes, Progress, Release, Renderer, Session};
 
 /// Name of a cluster in the bootstrap that nothing listens behind.
 pub(super) const STATIC_CLUSTER: &str = "operator";
@@ -63,7 +63,17 @@ impl Envoy {
 
     /// Like [`Self::start`], with additional flags.
     pub(super) fn start_with(scratch: &Scratch, update: &Update, flags: &[&str]) -> Self {
-        let mut renderer = Renderer::default();
+        Self::start_as(Release::default(), scratch, update, flags)
+    }
+
+    /// Like [`Self::start_with`], with the resources that `release` would get.
+    pub(super) fn start_as(
+        release: Release,
+        scratch: &Scratch,
+        update: &Update,
+        flags: &[&str],
+    ) -> Self {
+        let mut renderer = Renderer::default().for_release(release);
         renderer.apply(update);
         let (session, started) = (Session::default(), Instant::now());
         let server = Arc::new(Mutex::new(Server { renderer, session, started, responses: None }));

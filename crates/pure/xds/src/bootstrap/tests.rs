@@ -6,6 +6,7 @@ use super::*;
 
 fn bootstrap(config: Value) -> Bootstrap {
     Bootstrap {
+        envoy: Release::default(),
         proxy_id: "web-sidecar-proxy".to_owned(),
         cluster: "web".to_owned(),
         service: "web".to_owned(),
@@ -31,6 +32,14 @@ fn render(bootstrap: &Bootstrap) -> Result<Value, String> {
     let variables = [("HOST_IP", "10.0.0.1"), ("SINK", "unix:///run/sink"), ("TOKEN", "hidden")];
     let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
     bootstrap.render(&variables.into()).map_err(|error| error.to_string())
+}
+
+#[test]
+fn backoff_is_omitted_for_an_envoy_that_lacks_the_field() {
+    for (minor, has_backoff) in [(25, false), (26, true)] {
+        let rendered = render(&Bootstrap { envoy: Release(1, minor), ..bootstrap(json!({})) });
+        assert_eq!(rendered.unwrap().to_string().contains("retry_policy"), has_backoff);
+    }
 }
 
 fn names(list: &Value) -> Vec<&str> {

@@ -23,6 +23,11 @@ pub(super) fn request_lacks_header(name: &str) -> Expression {
     lacks(attribute("request", "headers"), &name.to_ascii_lowercase())
 }
 
+/// Returns the condition that the client's certificate has a DNS name.
+pub(super) fn caller_has_dns_name() -> Expression {
+    call("_!=_", attribute("connection", "dns_san_peer_certificate"), constant(""))
+}
+
 fn lacks(map: Expression, key: &str) -> Expression {
     let args = vec![call("@in", constant(key), map)];
     wrap(Kind::CallExpr(Call { function: "!_".into(), args }))

@@ -4,9 +4,15 @@
 //! matches any URI or DNS name. Without this filter, a peer's CA could add a local service's URI to
 //! a certificate, and a service could request a DNS name that spells another service's URI.
 
-use crate::proto::{
-    Any, Empty, FieldMatcher, Filter, Matcher, MatcherList, NetworkRbac, OnMatch, Predicate,
-    PredicateList, RbacAction, SinglePredicate, TypedExtensionConfig, ValueMatcher, ValueRegex,
+use mesh::Trust;
+
+use super::{older, rbac};
+use crate::{
+    proto::{
+        Any, Empty, FieldMatcher, Filter, Matcher, MatcherList, NetworkRbac, OnMatch, Predicate,
+        PredicateList, RbacAction, SinglePredicate, TypedExtensionConfig, ValueMatcher, ValueRegex,
+    },
+    release::{Feature, Release},
 };
 
 /// Pattern for exactly one SPIFFE ID. Envoy joins a certificate's URIs with commas, so a second ID
@@ -17,7 +23,23 @@ const ONE_ID: &str = r"spiffe:/(?:/[!-.0-~]+)+";
 const ONE_FORWARDABLE_ID: &str = r"spiffe:/(?:/[!#-+\-.0-:<-~]+)+";
 
 /// Returns the filter. `is_forwarded` is set if the next proxy authorizes the forwarded identity.
-pub(super) fn filter(is_forwarded: bool) -> Filter {
+pub(super) fn filter(is_forwarded: bool, trust: impl FnOnce() -> Trust, envoy: Release) -> Filter {
+    let mut config = NetworkRbac { stat_prefix: "connect_identity".into(), ..Default::default() };
+    if envoy.has(Feature::RbacMatcher) {
+        config.matcher = Some(one_id(is_forwarded));
+    } else {
+        // Principals cannot count names. They can still keep each CA to its own trust domain, in
+        // which it could sign any ID anyway.
+        let forbidden = if is_forwarded { r#"\s",;"# } else { r"\s" };
+        let mut rules = rbac::ambiguous_certificates(&trust(), forbidden);
+        older::adapt_rules(&mut rules, envoy);
+        config.rules = Some(rules);
+    }
+    let config = Any::pack("envoy.extensions.filters.network.rbac.v3.RBAC", &config);
+    Filter::inline("envoy.filters.network.rbac", config)
+}
+
+fn one_id(is_forwarded: bool) -> Matcher {
     let regex = if is_forwarded { ONE_FORWARDABLE_ID } else { ONE_ID }.into();
     let safe_regex = Some(ValueRegex { google_re2: Some(Empty {}), regex });
     let has_one_id = field("UriSanInput", ValueMatcher { safe_regex, contains: None });
@@ -33,13 +55,7 @@ pub(super) fn filter(is_forwarded: bool) -> Filter {
         }),
         on_match: Some(OnMatch { action: Some(action) }),
     }];
-    let config = NetworkRbac {
-        stat_prefix: "connect_identity".into(),
-        matcher: Some(Matcher { matcher_list: Some(MatcherList { matchers }) }),
-        rules: None,
-    };
-    let config = Any::pack("envoy.extensions.filters.network.rbac.v3.RBAC", &config);
-    Filter::inline("envoy.filters.network.rbac", config)
+    Matcher { matcher_list: Some(MatcherList { matchers }) }
 }
 
 fn field(input: &str, matcher: ValueMatcher) -> Predicate {

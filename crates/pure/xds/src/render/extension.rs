@@ -12,12 +12,13 @@ use model::{
     envoy_extension::{Change, EnvoyConfig, PatchedResource, Position},
 };
 
-use super::{http, output::Output, patch, traffic};
+use super::{closed::closed, http, older, output::Output, patch, traffic};
 use crate::{
     proto::{
-        AccessLog, Any, Filter, FilterChain, HttpConnectionManager, Listener, Message, TcpProxy,
-        TypedStruct, json_struct,
+        AccessLog, Any, Filter, HttpConnectionManager, Listener, Message, TcpProxy, TypedStruct,
+        json_struct,
     },
+    release::Release,
     resource::{Fallback, Resource, ResourceType},
 };
 
@@ -68,24 +69,9 @@ fn extend_with_fallbacks(
     let reduced = if protective.is_empty() {
         base.clone()
     } else {
-        extend_with_fallbacks(kind, base, &protective, &mut Output::default())?
+        extend_with_fallbacks(kind, base, &protective, &mut Output::new(output.envoy))?
     };
     Some(complete.with_fallback(Fallback::WithoutOptional, reduced))
-}
-
-/// Returns a version of the resource through which no call passes.
-fn closed(kind: ResourceType, base: &Resource) -> Resource {
-    if kind != ResourceType::Listener {
-        // Render an empty resource that has only its name. A bare string encodes as field 1, which
-        // is the name field of a cluster, of endpoints and of routes.
-        return Resource::new(base.name.clone(), &base.name.to_string(), Vec::new());
-    }
-    let listener = Listener {
-        filter_chains: vec![FilterChain::default()],
-        default_filter_chain: None,
-        ..Listener::decode(base.encoded.clone()).unwrap_or_default()
-    };
-    Resource::new(base.name.clone(), &listener, Vec::new())
 }
 
 fn extend(
@@ -123,9 +109,10 @@ fn extend_chain(
     extensions: &[&Extension],
     output: &mut Output,
 ) -> Option<()> {
+    let envoy = output.envoy;
     let logs = extensions.iter().filter_map(|extension| {
         let Change::AccessLog(config) = &extension.change else { return None };
-        let typed_config = Some(pack(config));
+        let typed_config = Some(pack(config, envoy));
         Some(AccessLog { name: config.name.clone(), filter: None, typed_config })
     });
     let last = filters.last_mut()?;
@@ -142,7 +129,7 @@ fn extend_chain(
     manager.access_log.extend(logs);
     // Authorization servers, scripts and log formats expect the caller in Consul's metadata.
     if let Some(index) = manager.http_filters.iter().rposition(|it| it.name == HTTP_RBAC) {
-        manager.http_filters.insert(index + 1, http::caller_metadata_filter());
+        manager.http_filters.insert(index + 1, http::caller_metadata_filter(envoy));
     }
     insert_filters(&mut manager.http_filters, extensions, true, output);
     *config = manager.encode_to_vec().into();
@@ -170,7 +157,7 @@ fn insert_filters(
         });
         // Envoy requires that the filter which forwards the call stays last.
         let index = index.min(filters.len().saturating_sub(1));
-        filters.insert(index, Filter::inline(&config.name, pack(config)));
+        filters.insert(index, Filter::inline(&config.name, pack(config, output.envoy)));
     }
 }
 
@@ -196,8 +183,9 @@ fn envoy_name(filter: &Filter) -> &str {
     found.map_or(filter.name.as_str(), |(_, name)| name)
 }
 
-fn pack(config: &EnvoyConfig) -> Any {
+fn pack(config: &EnvoyConfig, envoy: Release) -> Any {
     let type_url = format!("type.googleapis.com/{}", config.message_type);
-    let json = TypedStruct { type_url, value: Some(json_struct(&config.fields)) };
+    let fields = older::extension_fields(config, envoy);
+    let json = TypedStruct { type_url, value: Some(json_struct(&fields)) };
     Any::pack("xds.type.v3.TypedStruct", &json)
 }

@@ -22,6 +22,7 @@ use crate::{
         self, Any, ConfigSource, DataSource, Empty, Expression, ExtensionConfigSource, Filter,
         JwtAuthentication, JwtRequirementList, TypedExtensionConfig, jwt_requirement::RequiresType,
     },
+    release::Feature,
     resource::{ResourceType, Version},
 };
 
@@ -153,10 +154,12 @@ fn render(provider: &Provider, marker: &str, output: &mut Output) -> proto::JwtP
         pad_forward_payload_header: provider.pads_payload,
         payload_in_metadata: payload_key(&provider.name),
         header_in_metadata: header_key(&provider.name, marker),
-        failed_status_in_metadata: failure::key(&provider.name),
         clock_skew_seconds: provider.clock_skew_seconds,
         ..Default::default()
     };
+    if output.envoy.has(Feature::JwtFailureStatus) {
+        message.failed_status_in_metadata = failure::key(&provider.name);
+    }
     match &provider.keys {
         Keys::Inline(jwks) => message.local_jwks = Some(inline_keys(jwks)),
         Keys::File(path) => message.local_jwks = Some(DataSource::file(path)),

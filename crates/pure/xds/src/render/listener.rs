@@ -28,6 +28,7 @@ use super::{
 };
 use crate::{
     proto::{self, Address, Any, Empty, Filter, Metadata, TrafficDirection, TransportSocket},
+    release::Feature,
     resource::{Resource, ResourceType},
     traffic::Reporting,
 };
@@ -152,9 +153,11 @@ impl<'a> ListenerRenderer<'a> {
         // Envoy makes the same replacement in the statistics of clusters.
         let stat_prefix = chain.stat_prefix.replace(':', "_");
         let mut filters = Vec::new();
-        if let Some(DownstreamTls::Mutual { .. }) = chain.tls {
-            filters.push(client_cert::filter(matches!(&chain.forwarding, Forwarding::Http(http)
-                if http.client_cert_header == ClientCertHeader::SanitizeSet)));
+        if let Some(DownstreamTls::Mutual { peers, .. }) = &chain.tls {
+            let is_forwarded = matches!(&chain.forwarding, Forwarding::Http(http)
+                if http.client_cert_header == ClientCertHeader::SanitizeSet);
+            let trust = || self.plan.trust_for(peers);
+            filters.push(client_cert::filter(is_forwarded, trust, self.output.envoy));
         }
         filters.extend(chain.max_connections.filter(|max| *max > 0).map(connection_limit));
         let (transport_socket, metadata) = match &chain.forwarding {
@@ -183,6 +186,7 @@ impl<'a> ListenerRenderer<'a> {
                 let reply = chain
                     .authorization
                     .as_ref()
+                    .filter(|_| self.output.envoy.has(Feature::JwtFailureStatus))
                     .and_then(|it| jwt::failure::local_reply(&it.jwt_providers));
                 filters.push(http::filter(
                     settings,

@@ -9,7 +9,11 @@ pub(super) type PatternKind = fn(String) -> MatchPattern;
 
 /// Returns a pattern that must match the whole string.
 pub(super) const fn regex(regex: String) -> MatchPattern {
-    MatchPattern::SafeRegex(RegexMatcher { regex })
+    MatchPattern::SafeRegex(expression(regex))
+}
+
+pub(super) const fn expression(regex: String) -> RegexMatcher {
+    RegexMatcher { regex, google_re2: None }
 }
 
 pub(super) const fn string(pattern: MatchPattern, ignore_case: bool) -> StringMatcher {

@@ -6,16 +6,23 @@ use model::Str;
 
 use crate::{
     proto::Message,
+    release::Release,
     resource::{Resource, ResourceType, Resources},
 };
 
 #[derive(Debug, Default)]
 pub(super) struct Output {
+    /// The Envoy for which the resources are rendered.
+    pub(super) envoy: Release,
     pub(super) resources: Resources,
     pub(super) warnings: BTreeSet<String>,
 }
 
 impl Output {
+    pub(super) fn new(envoy: Release) -> Self {
+        Self { envoy, ..Self::default() }
+    }
+
     pub(super) fn add(&mut self, kind: ResourceType, name: &Str, message: &impl Message) {
         self.resources.insert(kind, Resource::new(name.clone(), message, Vec::new()));
     }

@@ -20,7 +20,7 @@ use self::{
     caller::{Callers, Pattern},
     grants::Grant,
 };
-use super::{cel, jwt, output::Output};
+use super::{cel, jwt, older, output::Output};
 use crate::{
     proto::{
         Any, ConfigSource, ExtensionConfigSource, Filter, HttpRbac, Message, NetworkRbac,
@@ -75,11 +75,12 @@ impl Layer {
 /// version.
 pub(super) fn filters(
     destination: &str,
-    rules: Rbac,
+    mut rules: Rbac,
     layer: Layer,
     output: &mut Output,
 ) -> (Str, Vec<Filter>) {
     let base = format!("{}{destination}", layer.prefix());
+    older::adapt_rules(&mut rules, output.envoy);
     let config = layer.pack(rules);
     let name = output.add_shared(ResourceType::Extension, &base, |name| TypedExtensionConfig {
         name: name.into(),
@@ -95,6 +96,20 @@ pub(super) fn filters(
         Filter { name: name.to_string(), typed_config: None, config_discovery: Some(source) };
     let enforcing = (layer == Layer::Http).then(enforcement::filter);
     (name, [discovered].into_iter().chain(enforcing).collect())
+}
+
+/// Returns rules that deny a certificate with IDs in several trust domains, or with one of the
+/// characters `forbidden` in an ID. They also deny a peer's certificate with any DNS name, because
+/// only the local CA is known not to sign one that spells an ID.
+pub(super) fn ambiguous_certificates(trust: &Trust, forbidden: &str) -> Rbac {
+    let bundles = trust.inbound_bundles();
+    let domains = bundles.iter().map(|bundle| bundle.trust_domain.to_ascii_lowercase()).collect();
+    let ambiguous = policy(permission::any(), caller::ambiguous(&domains, forbidden));
+    let peers = vec![caller::not(caller::in_domain(&trust.local.trust_domain))];
+    let condition = Some(cel::caller_has_dns_name());
+    let with_dns_name = Policy { condition, ..policy(permission::any(), peers) };
+    let policies = [("ambiguous".into(), ambiguous), ("dns-name".into(), with_dns_name)].into();
+    Rbac { policies, denies: true }
 }
 
 /// Adds an extension that denies everything, if [`filters`] could have given `name`.
@@ -196,7 +211,7 @@ pub(super) fn rules(
             *condition = cel::join(cel::AND, all.collect());
         }
     }
-    (Rbac { policies }, grants)
+    (Rbac { policies, denies: false }, grants)
 }
 
 /// Returns the policies of an intention that decides requests, without their principals. A policy

@@ -132,7 +132,8 @@ impl RouteRenderer<'_> {
             targets => {
                 let clusters = targets.iter().map(|target| self.cluster_weight(target));
                 let clusters = clusters.collect::<Result<_, _>>()?;
-                action.weighted_clusters = Some(proto::WeightedCluster { clusters });
+                action.weighted_clusters =
+                    Some(proto::WeightedCluster { clusters, total_weight: None });
             }
         }
         let (request, response) =
@@ -198,7 +199,7 @@ impl RouteRenderer<'_> {
                 return Err(format!("the value of {name:?} has a line break, or is over 16 KiB"));
             }
             let header = Some(proto::HeaderValue { key: name.to_string(), value });
-            added.push(HeaderValueOption { header, append_action: action.into() });
+            added.push(HeaderValueOption { header, append: None, append_action: action.into() });
         }
         Ok((added, remove.iter().map(Str::to_string).collect()))
     }
@@ -253,7 +254,7 @@ fn route_match(matching: &HttpRouteMatch) -> proto::RouteMatch {
     };
     match (&*matching.path_exact, &*matching.path_prefix, &*matching.path_regex) {
         ("", "", "") => message.prefix = Some("/".into()),
-        ("", "", regex) => message.safe_regex = Some(proto::RegexMatcher { regex: regex.into() }),
+        ("", "", regex) => message.safe_regex = Some(matcher::expression(regex.into())),
         ("", prefix, _) => message.prefix = Some(prefix.into()),
         (path, ..) => message.path = Some(path.into()),
     }

@@ -43,7 +43,7 @@ pub(super) fn rules(
         principals: vec![Principal { identifier: Some(Identifier::Any(true)) }],
         condition: Some(condition.ok_or("its JWT requirement has no provider")?),
     };
-    let rules = Some(Rbac { policies: [("jwt".into(), policy)].into() });
+    let rules = Some(Rbac { policies: [("jwt".into(), policy)].into(), denies: false });
     let config = RbacPerRoute { rbac: Some(HttpRbac { rules, ..Default::default() }) };
     let config = Any::pack("envoy.extensions.filters.http.rbac.v3.RBACPerRoute", &config);
     Ok([(FILTER_NAME.to_owned(), config)].into())

@@ -7,7 +7,10 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::output::Output;
-use crate::proto::{self, Any, Empty, Percent};
+use crate::{
+    proto::{self, Any, Empty, Percent},
+    release::Feature,
+};
 
 /// Protobuf's JSON mapping takes each field under two spellings.
 #[derive(Default, Deserialize)]
@@ -100,10 +103,16 @@ struct MetadataKey {
 
 /// Without valid settings, only the requests that ask for it are traced, as in Consul.
 pub(super) fn render(json: Option<&str>, output: &mut Output) -> proto::Tracing {
-    let parsed = json.map(parse).transpose().unwrap_or_else(|problem| {
+    let mut parsed = json.map(parse).transpose().unwrap_or_else(|problem| {
         output.warn(format!("envoy_listener_tracing_json is ignored: {problem}"));
         None
     });
+    if !output.envoy.has(Feature::UpstreamSpans)
+        && parsed.as_mut().and_then(|it| it.spawn_upstream_span.take()) == Some(true)
+    {
+        let since = Feature::UpstreamSpans.since();
+        output.warn(format!("spawn_upstream_span has no effect: it needs Envoy {since}"));
+    }
     let never = Some(Percent { value: 0.0 });
     parsed.unwrap_or_else(|| proto::Tracing { random_sampling: never, ..Default::default() })
 }

@@ -16,6 +16,7 @@ use crate::{
         self, AccessLog, AccessLogFilter, Any, Filter, Message, comparison_filter::Op,
         fractional_percent::Denominator, string_matcher::MatchPattern,
     },
+    release::{Feature, Release},
     resource::ResourceType,
     traffic::{
         Log, Reporting, Sampling,
@@ -46,9 +47,13 @@ pub(super) fn listener_log(
     // These conditions exclude TCP health checks, which send no server name and cause no error in
     // the TLS library.
     let unmatched = all(vec![flags(&["NR"]), cel("connection.requested_server_name!=''")]);
+    let handshake = if Release(1, reporting.envoy_minor).has(Feature::HandshakeFailureAttribute) {
+        "connection.transport_failure_reason.contains('SSL routines')||"
+    } else {
+        ""
+    };
     let refused = cel(&format!(
-        "connection.transport_failure_reason.contains('SSL routines')\
-         ||xds.filter_chain_name.startsWith('{CLOSED_CHAIN}')\
+        "{handshake}xds.filter_chain_name.startsWith('{CLOSED_CHAIN}')\
          ||xds.filter_chain_name.startsWith('{LIMITED_CHAIN}')&&!connection.mtls"
     ));
     let format = Format { envoy_minor: reporting.envoy_minor, ..Format::default() };

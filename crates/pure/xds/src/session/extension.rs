@@ -55,7 +55,8 @@ mod tests {
 
     #[test]
     fn each_offer_has_other_bytes_and_the_same_rules() {
-        let shadow_rules = Some(Rbac { policies: [("a".into(), Policy::default())].into() });
+        let shadow_rules =
+            Some(Rbac { policies: [("a".into(), Policy::default())].into(), denies: false });
         let rules = HttpRbac { rules: None, shadow_rules };
         let typed_config = Some(Any::pack("envoy.extensions.filters.http.rbac.v3.RBAC", &rules));
         let extension = TypedExtensionConfig { name: "a".into(), typed_config };

@@ -4,6 +4,7 @@ mod fixture;
 
 mod invalid_input;
 mod names;
+mod older;
 mod rbac;
 mod revocations;
 mod traffic;

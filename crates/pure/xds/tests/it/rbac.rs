@@ -98,7 +98,7 @@ impl Filter {
             MatchPattern::Prefix(text) => fold(value).starts_with(&fold(text)),
             MatchPattern::Suffix(text) => fold(value).ends_with(&fold(text)),
             MatchPattern::Contains(text) => fold(value).contains(&fold(text)),
-            MatchPattern::SafeRegex(proto::RegexMatcher { regex }) => {
+            MatchPattern::SafeRegex(proto::RegexMatcher { regex, .. }) => {
                 let mut compiled = self.compiled.borrow_mut();
                 let compile =
                     || RegexBuilder::new(&format!("^(?:{regex})$")).unicode(false).build();

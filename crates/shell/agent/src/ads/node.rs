@@ -6,13 +6,10 @@ use model::{agent::ScopedId, tenancy::DEFAULT};
 use prost_types::value::Kind;
 use proxy_config::{CatalogProxy, ProxySource};
 use tonic::Status;
-use xds::{NodeExtensions, bootstrap::DRAIN_TIME_KEY, proto::Node};
+use xds::{Feature, NodeExtensions, Release, bootstrap::DRAIN_TIME_KEY, proto::Node};
 
 use crate::xds_access::ProxyDigest;
 
-/// The oldest major and minor version of Envoy that has every field that is rendered. There is no
-/// upper limit, because Envoy keeps its v3 API compatible.
-const MIN_ENVOY: (u32, u32) = (1, 28);
 /// Maximum length of a name from the node, in bytes. The names reach the log.
 const MAX_NAME_BYTES: usize = 1_024;
 /// The default of `--drain-time-s`, which is assumed unless the node reports its own.
@@ -24,6 +21,7 @@ pub(super) struct ConnectedProxy {
     pub(super) digest: ProxyDigest,
     pub(super) source: ProxySource,
     pub(super) software: String,
+    pub(super) release: Release,
     pub(super) drain_time: Duration,
     /// Envoy's minor version, if it has the extensions that it needs to report its calls.
     pub(super) reporting_minor: Option<u32>,
@@ -49,19 +47,19 @@ pub(super) fn identify(node: Option<Node>, agent: &model::Node) -> Result<Connec
     }
     let id = ScopedId::new(namespace, &node.id);
     let mut software = node.user_agent_name.clone();
+    let mut release = Release::default();
     let mut reporting_minor = None;
     if let Some(version) = node.user_agent_build_version.as_ref().and_then(|build| build.version) {
         let major = version.major_number;
         let minor = version.minor_number;
-        reporting_minor =
-            (major == 1 && node.extensions == Some(NodeExtensions::ALL)).then_some(minor);
-        software = format!("{software} {major}.{minor}.{}", version.patch);
-        if node.user_agent_name == "envoy" && (major, minor) < MIN_ENVOY {
-            return Err(Status::invalid_argument(format!(
-                "proxy \"{id}\" runs {software}, which is too old; upgrade to {}.{} or later",
-                MIN_ENVOY.0, MIN_ENVOY.1
-            )));
+        // The version of another xDS client says nothing about Envoy's features.
+        if node.user_agent_name == "envoy" {
+            release = Release(major, minor);
         }
+        let can_report =
+            release.has(Feature::CallReports) && node.extensions == Some(NodeExtensions::ALL);
+        reporting_minor = (major == 1 && can_report).then_some(minor);
+        software = format!("{software} {major}.{minor}.{}", version.patch);
     }
     // Consul's bootstrap says `default` if no partition was named.
     let is_local = agent.node.matches_ascii(node_name)
@@ -75,7 +73,7 @@ pub(super) fn identify(node: Option<Node>, agent: &model::Node) -> Result<Connec
     let drain_time = Duration::from_secs(seconds.unwrap_or(ENVOY_DRAIN_SECONDS).into());
     let partition = if is_local { &*agent.partition } else { partition };
     let digest = ProxyDigest::new(partition, node_name, &id);
-    Ok(ConnectedProxy { id, digest, source, software, drain_time, reporting_minor })
+    Ok(ConnectedProxy { id, digest, source, software, release, drain_time, reporting_minor })
 }
 
 #[cfg(test)]
@@ -94,15 +92,17 @@ mod tests {
             }),
             user_agent_name: "envoy".into(),
             user_agent_build_version: Some(BuildVersion { version: Some(version) }),
+            extensions: Some(NodeExtensions::ALL),
             ..Node::default()
         };
         identify(Some(node), &serde_json::from_value(agent).unwrap())
     }
 
     #[test]
-    fn rejects_only_envoys_that_are_too_old() {
-        let error = identify_envoy("p", 27, "").unwrap_err();
-        assert!(error.message().ends_with("too old; upgrade to 1.28 or later"), "{error}");
+    fn envoy_reports_its_calls_from_1_28() {
+        let old = identify_envoy("p", 27, "").unwrap();
+        assert_eq!((old.release, old.reporting_minor), (Release(1, 27), None));
+        assert_eq!(identify_envoy("p", 28, "").unwrap().reporting_minor, Some(28));
         assert_eq!(identify_envoy("p", 28, "").unwrap().software, "envoy 1.28.2");
         assert_eq!(identify_envoy("p", 999, "").unwrap().software, "envoy 1.999.2");
     }

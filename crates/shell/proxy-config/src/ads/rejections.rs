@@ -60,7 +60,7 @@ impl InboundResources {
         let Rejection { kind, message } = worst.rejection;
         let consequence = match worst.fallback {
             Some(Fallback::WithoutOptional) => "it runs without its optional Envoy extensions",
-            Some(Fallback::Closed) => "it is closed until its Envoy extensions can be applied",
+            Some(Fallback::Closed) => "it is closed until Envoy accepts it",
             None => "the calls that need it fail or follow its previous version",
         };
         let output =

@@ -1,6 +1,9 @@
 //! The sources of intentions as RBAC principals, which are regular expressions over SPIFFE IDs.
 
-use std::{collections::BTreeMap, fmt::Write};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write,
+};
 
 use mesh::{
     Rule, Trust,
@@ -159,7 +162,6 @@ impl<'a> Callers<'a> {
     /// Returns a principal for the services of `pattern` that are in none of `exceptions`.
     pub(super) fn principal_except(&self, pattern: &Pattern, exceptions: &[&Pattern]) -> Principal {
         let included = combine(Identifier::OrIds, self.principals(&[pattern]));
-        let not = |excluded| wrap(Identifier::NotId(Box::new(excluded)));
         let excluded = self.principals(exceptions).into_iter().map(not);
         combine(Identifier::AndIds, [included].into_iter().chain(excluded).collect())
     }
@@ -220,6 +222,28 @@ impl IdSource {
             Self::Header => "/?#;,\"",
         }
     }
+}
+
+/// Returns principals of which one matches a certificate with IDs in two of `domains`, or with one
+/// of the characters `forbidden` in an ID.
+pub(super) fn ambiguous(domains: &BTreeSet<String>, forbidden: &str) -> Vec<Principal> {
+    let all: Vec<Principal> = domains.iter().map(|domain| in_domain(domain)).collect();
+    let mut principals = vec![authenticated(format!("(?is:spiffe:.*[{forbidden}].*)"))];
+    for (index, one) in all.iter().enumerate().skip(1) {
+        let earlier = combine(Identifier::OrIds, all.iter().take(index).cloned().collect());
+        principals.push(combine(Identifier::AndIds, vec![one.clone(), earlier]));
+    }
+    principals
+}
+
+/// Matches every ID that an intention's principal for this trust domain could match.
+pub(super) fn in_domain(domain: &str) -> Principal {
+    let domain = segment_regex(Some(domain), false, IdSource::Certificate);
+    authenticated(format!("(?i:spiffe://{domain})/(?s:.*)"))
+}
+
+pub(super) fn not(excluded: Principal) -> Principal {
+    wrap(Identifier::NotId(Box::new(excluded)))
 }
 
 fn datacenter_regex(datacenter: Option<&Str>, source: IdSource) -> String {

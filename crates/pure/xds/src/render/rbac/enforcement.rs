@@ -21,7 +21,7 @@ pub(super) fn filter() -> Filter {
         principals: vec![Principal { identifier: Some(Identifier::Any(true)) }],
         condition: Some(is_allowed),
     };
-    let rules = Rbac { policies: [("consul-intentions".into(), policy)].into() };
+    let rules = Rbac { policies: [("consul-intentions".into(), policy)].into(), denies: false };
     let config = HttpRbac { rules: Some(rules), shadow_rules: None };
     Filter::inline(NAME, Any::pack(HTTP_FILTER_TYPE, &config))
 }

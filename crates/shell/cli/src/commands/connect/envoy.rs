@@ -11,6 +11,7 @@ mod listeners;
 use model::catalog::AccessLogs;
 use model::{Secret, Tenancy};
 use serde::Deserialize;
+use xds::Release;
 use xds::bootstrap::{Bootstrap, ProxyConfig};
 
 use self::binary::{EnvoyBinary, drain_seconds};
@@ -95,11 +96,15 @@ impl Subcommand for Envoy {
         );
         set.switch(&mut self.register, "register", "Register the gateway with the local agent.");
         set.string(&mut self.binary, "envoy-binary", "Path to Envoy. Default: envoy in the PATH.");
-        set.string(&mut self.version, "envoy-version", "Deprecated, and without effect.");
+        set.string(
+            &mut self.version,
+            "envoy-version",
+            "Version of the Envoy that will read the output of -bootstrap. Needed before 1.26.",
+        );
         set.switch(
             &mut self.ignore_compatibility,
             "ignore-envoy-compatibility",
-            "Skip the check for an Envoy older than 1.28. A newer Envoy is never refused.",
+            "Skip the check for an Envoy older than 1.21. A newer Envoy is never refused.",
         );
         set.switch(
             &mut self.bootstrap,
@@ -164,10 +169,12 @@ impl Envoy {
         let prometheus = self.listeners.prometheus()?;
         let admin_address = self.listeners.admin_address().await?;
         let ready_address = self.listeners.ready_address(gateway.as_ref(), call)?;
-        let binary = if self.bootstrap {
-            None
+        let (binary, release) = if self.bootstrap {
+            (None, None)
         } else {
-            Some(EnvoyBinary::find(&self.binary, self.ignore_compatibility, call)?)
+            let (binary, release) =
+                EnvoyBinary::find(&self.binary, self.ignore_compatibility, call)?;
+            (Some(binary), release)
         };
         let client = call.client(&self.http)?;
         lookup::warn_of_empty_token_file(&self.http, call);
@@ -199,6 +206,7 @@ impl Envoy {
         };
         let tenancy = self.tenancy(&registered, call);
         let bootstrap = Bootstrap {
+            envoy: release.or_else(|| Release::parse(&self.version)).unwrap_or_default(),
             credential: fetch_credential(&client, &tenancy, &self.node_name, &proxy_id, call).await,
             drain_seconds: drain_seconds(&call.args, binary.is_some()),
             proxy_id,
@@ -275,7 +283,10 @@ impl Envoy {
         let has_prometheus = bootstrap.config.text("envoy_prometheus_bind_addr") != Ok(None);
         let has_admin_log = self.admin_log_path().is_some();
         let own = [
-            (!self.version.is_empty(), "-envoy-version has no effect"),
+            (
+                !self.version.is_empty() && Release::parse(&self.version).is_none(),
+                "-envoy-version has no effect; give a version such as 1.25.11",
+            ),
             (
                 has_admin_log && bootstrap.access_logs.enabled,
                 "-admin-access-log-path has no effect, because proxy-defaults sets AccessLogs",

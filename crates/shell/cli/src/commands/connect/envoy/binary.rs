@@ -6,12 +6,11 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use xds::Release;
+
 use crate::input::describe_io_error;
 use crate::report::Failure;
 use crate::subcommand::Invocation;
-
-/// Major and minor number of the oldest Envoy that has every field which the agent renders.
-const MIN_VERSION: (u32, u32) = (1, 28);
 
 /// Options that show that the user manages hot restarts. Otherwise hot restart is disabled, so
 /// that several instances of Envoy can run on one host.
@@ -26,12 +25,13 @@ const DEFAULT_DRAIN_SECONDS: &str = "30";
 pub(super) struct EnvoyBinary(PathBuf);
 
 impl EnvoyBinary {
-    /// Locates the value of `-envoy-binary`, which may be empty, a name or a path.
+    /// Locates the value of `-envoy-binary`, which may be empty, a name or a path. Also returns the
+    /// binary's release, if it is checked and known.
     pub(super) fn find(
         flag: &str,
         skip_version_check: bool,
         call: &mut Invocation<'_>,
-    ) -> Result<Self, Failure> {
+    ) -> Result<(Self, Option<Release>), Failure> {
         let name = if flag.is_empty() { "envoy" } else { flag };
         let path = if name.contains('/') {
             Some(call.environment.resolve_path(name)).filter(|path| path.is_file())
@@ -47,21 +47,20 @@ impl EnvoyBinary {
                  the built-in `consul connect proxy`"
             ))
         })?);
-        if !skip_version_check {
-            binary.check_version(call)?;
-        }
-        Ok(binary)
+        let release = if skip_version_check { None } else { binary.check_version(call)? };
+        Ok((binary, release))
     }
 
-    fn check_version(&self, call: &mut Invocation<'_>) -> Result<(), Failure> {
+    fn check_version(&self, call: &mut Invocation<'_>) -> Result<Option<Release>, Failure> {
         let output = Command::new(&self.0).arg("--version").stdin(Stdio::null()).output();
         let output = output.map_err(|error| self.start_error(&error))?;
-        match parse_version(&String::from_utf8_lossy(&output.stdout)) {
-            Some((major, minor)) if (major, minor) < MIN_VERSION => {
+        let release = parse_version(&String::from_utf8_lossy(&output.stdout));
+        match release {
+            Some(release) if release < Release::OLDEST => {
                 return Err(Failure::new(format!(
-                    "Envoy {major}.{minor} is too old; install {}.{} or newer, or add \
+                    "Envoy {release} is too old; install {} or newer, or add \
                      -ignore-envoy-compatibility",
-                    MIN_VERSION.0, MIN_VERSION.1
+                    Release::OLDEST
                 )));
             }
             Some(_) => {}
@@ -70,7 +69,7 @@ impl EnvoyBinary {
                 self.0.display()
             )),
         }
-        Ok(())
+        Ok(release)
     }
 
     /// Replaces this process with Envoy. Returns only on failure.
@@ -128,12 +127,9 @@ pub(super) fn drain_seconds(extra: &[String], runs_envoy: bool) -> Option<u32> {
 }
 
 /// Extracts the major and minor number from `envoy  version: COMMIT/1.35.2/Clean/RELEASE/…`.
-fn parse_version(output: &str) -> Option<(u32, u32)> {
+fn parse_version(output: &str) -> Option<Release> {
     let (_, build) = output.split_once("version:")?;
-    build.split(['/', ' ']).find_map(|word| {
-        let mut numbers = word.split('.');
-        Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
-    })
+    build.split(['/', ' ']).find_map(Release::parse)
 }
 
 #[cfg(test)]
@@ -143,7 +139,7 @@ mod tests {
     #[test]
     fn parses_version_after_the_program_path() {
         let output = "\n/opt/3.11/envoy  version: 0123abc/1.35.2-dev/Clean/RELEASE/BoringSSL\n";
-        assert_eq!(parse_version(output), Some((1, 35)));
+        assert_eq!(parse_version(output), Some(Release(1, 35)));
         assert_eq!(parse_version("envoy version: unknown"), None);
     }
 
