@@ -465,8 +465,8 @@ impl AdsStream {
     }
 }
 
-/// Returns the response that removes the listeners of an Envoy whose stream is rejected, once it has
-/// listed them. Returns `None` at once for an Envoy that has no configuration.
+/// Returns the response that removes the listeners of an Envoy whose stream is rejected, once it
+/// has listed them. Returns `None` at once for an Envoy that has no configuration.
 pub async fn close_listeners(
     first: DeltaDiscoveryRequest,
     requests: &mut Streaming<DeltaDiscoveryRequest>,
