@@ -1,13 +1,13 @@
 //! Records the peerings whose stream is down, and the services that a working stream cannot update.
 //!
-//! Stream status is otherwise not replicated. Lookups that fail over need this part of it in the
-//! store, because only a write raises their index and wakes their blocking queries.
+//! Stream status is otherwise not replicated. Lookups and plans that fail over need this part of
+//! it in the store, because only a write raises their index and wakes their blocking queries.
 
 use std::collections::BTreeSet;
 
 use model::{
     QualifiedName, Str,
-    config_entry::{Entries, EntryKind, SamenessGroup},
+    config_entry::{Entries, EntryKind, SamenessGroup, ServiceResolver},
 };
 
 use super::transaction::Transaction;
@@ -36,9 +36,11 @@ pub fn recorded(store: &Store) -> BTreeSet<Str> {
     keys.map(|[id]| id.into()).collect()
 }
 
-/// Returns `true` if a sameness group or a prepared query could fail over to a peer.
+/// Returns `true` if a sameness group, a resolver or a prepared query could fail over to a peer.
 pub fn affect_lookups(store: &Store) -> bool {
+    let reader = Reader::new(store);
     store.has_peerings()
         && (!store.prepared_queries.rows.is_empty()
-            || !Reader::new(store).entries(SamenessGroup::KIND).is_empty())
+            || !reader.entries(SamenessGroup::KIND).is_empty()
+            || reader.all_of_kind::<ServiceResolver>().iter().any(|it| !it.failover.is_empty()))
 }

@@ -171,7 +171,7 @@ impl ServiceRows for Option<Vec<MemberInstances>> {
 
 impl Reader<'_> {
     /// Returns `true` if `scope` is that of a peering that has ended or has a recorded outage.
-    pub(crate) fn is_disconnected(&self, scope: &Scope) -> bool {
+    pub fn is_disconnected(&self, scope: &Scope) -> bool {
         !scope.is_local()
             && self.peering(&scope.partition, &scope.peer).is_some_and(|row| {
                 let outage = self.get(&self.store.peering_outages, &Key::of(&[&row.peering.id]));

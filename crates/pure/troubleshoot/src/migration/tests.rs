@@ -190,8 +190,8 @@ fn each_fault_in_the_snapshot_has_its_finding() {
         ("0 server-session", vec![session("s1", "")]),
         ("0 session-ttl", vec![session("c1", "10s")]),
         ("0", vec![session("c1", "15s")]),
-        ("1 proxy-unsupported server-service", vec![sidecar("s1", custom.clone())]),
-        ("0 proxy-needs-consul", vec![sidecar("c1", custom)]),
+        ("1 proxy-unsupported server-service old-envoy", vec![sidecar("s1", custom.clone())]),
+        ("0 proxy-needs-consul old-envoy", vec![sidecar("c1", custom)]),
         (
             "0 intention-precedence",
             vec![deny_all, intentions("*", &json!({"Name": "a", "Action": "allow"}))],
@@ -218,7 +218,11 @@ fn peer_that_relies_on_the_default_policy_is_a_blocker() {
         entry(&json!({"Kind": "exported-services", "Name": "default", "Services": services}));
     let allowing = |name: &str, peer: &str| {
         let source = json!({"Name": name, "Peer": peer, "Action": "allow"});
-        cluster(&[export.clone(), sidecar("c1", json!({})), intentions("db", &source)])
+        let mut facts =
+            cluster(&[export.clone(), sidecar("c1", json!({})), intentions("db", &source)]);
+        // This release accepts no old Envoy, so the sidecar causes no finding.
+        facts.members[3].tags.insert("build".into(), "1.19.0:abc".into());
+        facts
     };
     assert_eq!(verdict(&allowing("*", "east")), "0");
     assert_eq!(verdict(&allowing("web", "east")), "0 peer-intention-partial");

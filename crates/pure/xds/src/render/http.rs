@@ -3,12 +3,15 @@
 use mesh::plan::{ClientCertHeader, Http, Protocol};
 use model::config_entry::RequestNormalization;
 
-use super::{access_log::AccessLogs, output::Output, tracing};
-use crate::proto::{
-    self, Any, ClientCertDetails, ConfigSource, Empty, Filter, HeaderRule, HttpConnectionManager,
-    MetadataEntry,
-    http_connection_manager::{ForwardClientCertDetails, PathWithEscapedSlashesAction},
-    http_protocol_options::HeadersWithUnderscoresAction,
+use super::{access_log::AccessLogs, matcher, older, output::Output, tracing};
+use crate::{
+    proto::{
+        self, Any, ClientCertDetails, ConfigSource, Empty, Filter, HeaderRule,
+        HttpConnectionManager, MetadataEntry,
+        http_connection_manager::{ForwardClientCertDetails, PathWithEscapedSlashesAction},
+        http_protocol_options::HeadersWithUnderscoresAction,
+    },
+    release::Release,
 };
 
 /// Envoy rejects a listener whose limit on request headers is 0 or exceeds this.
@@ -51,7 +54,7 @@ pub(super) fn filter(
     }
     let mut request_rules = Vec::new();
     if !rbac.is_empty() && logs.reads_caller_metadata() {
-        request_rules.extend(CALLER_METADATA.iter().zip(1..).map(caller_metadata));
+        request_rules = caller_metadata(output.envoy);
     }
     let everything =
         ClientCertDetails { subject: Some(true), cert: true, chain: true, dns: true, uri: true };
@@ -91,8 +94,8 @@ pub(super) fn filter(
 }
 
 /// Returns a filter that stores the caller's identity in the dynamic metadata `consul`.
-pub(super) fn caller_metadata_filter() -> Filter {
-    let request_rules = CALLER_METADATA.iter().zip(1..).map(caller_metadata).collect();
+pub(super) fn caller_metadata_filter(envoy: Release) -> Filter {
+    let request_rules = caller_metadata(envoy);
     http_filter("header_to_metadata", "Config", &proto::HeaderToMetadata { request_rules })
 }
 
@@ -114,9 +117,16 @@ fn set_normalization(manager: &mut HttpConnectionManager, settings: &RequestNorm
     });
 }
 
-fn caller_metadata((key, group): (&&str, u8)) -> HeaderRule {
+fn caller_metadata(envoy: Release) -> Vec<HeaderRule> {
+    let mut pattern = matcher::expression(LAST_SERVICE_ID.into());
+    older::adapt_regex(&mut pattern, envoy);
+    let keys = CALLER_METADATA.into_iter().zip(1..);
+    keys.map(|(key, group)| caller_rule(key, group, &pattern)).collect()
+}
+
+fn caller_rule(key: &str, group: u8, pattern: &proto::RegexMatcher) -> HeaderRule {
     let rewrite = proto::RegexMatchAndSubstitute {
-        pattern: Some(proto::RegexMatcher { regex: LAST_SERVICE_ID.into() }),
+        pattern: Some(pattern.clone()),
         substitution: format!("\\{group}"),
     };
     let entry = MetadataEntry { regex_value_rewrite: Some(rewrite), ..metadata_entry(key) };
