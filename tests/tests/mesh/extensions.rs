@@ -245,7 +245,10 @@ fn check_code_and_logs(system: &System) {
     system.wait_for_denial("x-deny", Some(403));
 
     let cluster = patch("cluster", "/alt_stat_name", &json!("patched"));
-    system.set("web", &[cluster, patch("listener", "/stat_prefix", &json!("patched"))]);
+    let listener = patch("listener", "/stat_prefix", &json!("patched"));
+    let policy = patch("cluster", "/lb_policy", &json!("RANDOM"));
+    let http = patch("cluster", "/common_http_protocol_options/idle_timeout/seconds", &json!(9));
+    system.set("web", &[cluster, listener, policy, http]);
     system.call_until("x-call", |_, status| {
         let counts = |prefix| system.proxies[0].stat(prefix, "_cx_total").is_ok_and(|it| it > 0);
         status == Some(200) && counts("cluster.patched.") && counts("listener.patched.")

@@ -14,8 +14,8 @@ pub(super) enum Kind {
     /// A `double` from 0 to 100.
     Percentage,
     Flag,
-    /// The names of the values, which are numbered from 0.
-    Enumeration(&'static [&'static str]),
+    /// The name and number of each value.
+    Enumeration(&'static [(&'static str, u64)]),
     Text,
     TextList,
 }
@@ -31,21 +31,61 @@ const DURATION: Kind =
 pub(super) const CLUSTER: Kind = Message(&[
     ("connect_timeout", 4, DURATION),
     ("per_connection_buffer_limit_bytes", 5, COUNT),
+    ("lb_policy", 6, LB_POLICY),
     ("max_requests_per_connection", 9, COUNT),
+    ("http_protocol_options", 13, HTTP1_OPTIONS),
+    ("http2_protocol_options", 14, HTTP2_OPTIONS),
     ("dns_refresh_rate", 16, DURATION),
     ("dns_lookup_family", 17, DNS_FAMILY),
     ("outlier_detection", 19, OUTLIER_DETECTION),
     ("cleanup_interval", 20, DURATION),
     ("common_lb_config", 27, BALANCING),
     ("alt_stat_name", 28, Text),
+    ("common_http_protocol_options", 29, COMMON_HTTP_OPTIONS),
     ("upstream_connection_options", 30, CONNECTION_OPTIONS),
     ("close_connections_on_host_health_failure", 31, Flag),
     ("ignore_health_on_host_removal", 32, Flag),
+    ("least_request_lb_config", 37, Message(&[("choice_count", 1, COUNT)])),
     ("respect_dns_ttl", 39, Flag),
     ("connection_pool_per_downstream_connection", 51, Flag),
     ("round_robin_lb_config", 56, ROUND_ROBIN),
 ]);
-const DNS_FAMILY: Kind = Enumeration(&["AUTO", "V4_ONLY", "V6_ONLY", "V4_PREFERRED", "ALL"]);
+const LB_POLICY: Kind = Enumeration(&[
+    ("ROUND_ROBIN", 0),
+    ("LEAST_REQUEST", 1),
+    ("RING_HASH", 2),
+    ("RANDOM", 3),
+    ("MAGLEV", 5),
+    ("CLUSTER_PROVIDED", 6),
+]);
+const HTTP1_OPTIONS: Kind = Message(&[
+    ("header_key_format", 4, Message(&[("proper_case_words", 1, Message(&[]))])),
+    ("enable_trailers", 5, Flag),
+]);
+const HTTP2_OPTIONS: Kind = Message(&[
+    ("hpack_table_size", 1, COUNT),
+    ("max_concurrent_streams", 2, COUNT),
+    ("initial_stream_window_size", 3, COUNT),
+    ("initial_connection_window_size", 4, COUNT),
+    ("allow_connect", 5, Flag),
+    ("max_outbound_frames", 7, COUNT),
+    ("max_outbound_control_frames", 8, COUNT),
+    ("connection_keepalive", 15, HTTP2_KEEPALIVE),
+]);
+const HTTP2_KEEPALIVE: Kind = Message(&[
+    ("interval", 1, DURATION),
+    ("timeout", 2, DURATION),
+    ("connection_idle_interval", 4, DURATION),
+]);
+const COMMON_HTTP_OPTIONS: Kind = Message(&[
+    ("idle_timeout", 1, DURATION),
+    ("max_headers_count", 2, COUNT),
+    ("max_connection_duration", 3, DURATION),
+    ("max_stream_duration", 4, DURATION),
+    ("max_requests_per_connection", 6, COUNT),
+]);
+const DNS_FAMILY: Kind =
+    Enumeration(&[("AUTO", 0), ("V4_ONLY", 1), ("V6_ONLY", 2), ("V4_PREFERRED", 3), ("ALL", 4)]);
 const OUTLIER_DETECTION: Kind = Message(&[
     ("consecutive_5xx", 1, COUNT),
     ("interval", 2, DURATION),

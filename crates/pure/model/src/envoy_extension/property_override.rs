@@ -111,10 +111,12 @@ impl Field {
                 value.as_bool().map(|flag| FieldValue::Varint(flag.into())),
                 "a boolean".to_owned(),
             ),
-            (Kind::Enumeration(names), _) => {
-                let index = names.iter().position(|name| value.as_str() == Some(*name));
-                let named = index.map(|index| FieldValue::Varint(index as u64));
-                (named.or_else(|| whole_number(value, names.len() as u64 - 1)), names.join(" or "))
+            (Kind::Enumeration(members), _) => {
+                let found = members.iter().find(|(name, number)| {
+                    value.as_str() == Some(*name) || value.as_f64() == Some(*number as f64)
+                });
+                let names: Vec<&str> = members.iter().map(|member| member.0).collect();
+                (found.map(|member| FieldValue::Varint(member.1)), names.join(" or "))
             }
             (Kind::Text, _) => (strings(std::slice::from_ref(value)), "a string".to_owned()),
             (Kind::TextList, _) => (strings(items), "a list of strings".to_owned()),

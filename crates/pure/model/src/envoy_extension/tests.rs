@@ -56,6 +56,22 @@ fn unsupported_extension_may_be_stored() {
 }
 
 #[test]
+fn balancing_and_http_options_can_be_patched() {
+    for (path, value, numbers, expected) in [
+        ("/lb_policy", json!("MAGLEV"), &[6][..], 5),
+        ("/lb_policy", json!(1), &[6], 1),
+        ("/common_http_protocol_options/idle_timeout/seconds", json!(9), &[29, 1, 1], 9),
+        ("/http2_protocol_options/max_concurrent_streams", json!(7), &[14, 2, 1], 7),
+    ] {
+        let parsed = extension("property-override", &patch(path, &value)).actions().unwrap();
+        let Change::Patch { edits, .. } = &parsed.actions[0].change else { panic!() };
+        assert_eq!((&edits[0].path[..], &edits[0].value), (numbers, &FieldValue::Varint(expected)));
+    }
+    let reserved = extension("property-override", &patch("/lb_policy", &json!(4)));
+    assert!(validate_arguments(&[reserved]).is_err());
+}
+
+#[test]
 fn hcl_blocks_equal_objects_and_unknown_keys_are_listed() {
     let target = json!([{"uri": "tcp://:9191", "timeout": "0.5s"}]);
     let blocks = json!({"config": [{"grpc_service": [{"target": target}]}], "Colour": "red"});

@@ -5,6 +5,33 @@ use prost::encoding::{
     DecodeContext, WireType, bytes, decode_key, decode_varint, fixed64, skip_field, string, uint64,
 };
 
+use super::cluster::HTTP_OPTIONS;
+use crate::proto::{Cluster, Message, UpstreamHttpOptions};
+
+/// Numbers of the fields of a cluster that configure HTTP.
+const HTTP1_OPTIONS: u32 = 13;
+const HTTP2_OPTIONS: u32 = 14;
+const PROTOCOL_SELECTION: u32 = 26;
+const COMMON_HTTP_OPTIONS: u32 = 29;
+const TYPED_OPTIONS: u32 = 36;
+const USE_DOWNSTREAM_PROTOCOL: u64 = 1;
+
+/// Prepares a cluster for an edit at `path`. Envoy ignores a cluster's own HTTP options if it has
+/// typed ones, so an edit of the former first replaces the latter with their equivalent.
+pub(super) fn prepare_cluster(cluster: &[u8], path: &[u32]) -> Option<Vec<u8>> {
+    let is_http = matches!(*path.first()?, HTTP1_OPTIONS | HTTP2_OPTIONS | COMMON_HTTP_OPTIONS);
+    let decoded = is_http.then(|| Cluster::decode(cluster).ok()).flatten();
+    let typed = decoded.and_then(|mut it| it.typed_extension_protocol_options.remove(HTTP_OPTIONS));
+    let Some(typed) = typed else { return Some(cluster.to_vec()) };
+    let options = UpstreamHttpOptions::decode(typed.value).ok()?;
+    let edited = set_field(cluster, &[TYPED_OPTIONS], &FieldValue::Absent)?;
+    let edited = set_field(&edited, &[HTTP2_OPTIONS], &FieldValue::EmptyMessage)?;
+    if options.use_downstream_protocol_config.is_none() {
+        return Some(edited);
+    }
+    set_field(&edited, &[PROTOCOL_SELECTION], &FieldValue::Varint(USE_DOWNSTREAM_PROTOCOL))
+}
+
 /// Replaces the field at `path`, creating the messages that lead to it unless `value` is absent.
 /// Returns `None` if the message is malformed or the path is empty.
 pub(super) fn set_field(message: &[u8], path: &[u32], value: &FieldValue) -> Option<Vec<u8>> {
@@ -44,7 +71,18 @@ pub(super) fn set_field(message: &[u8], path: &[u32], value: &FieldValue) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proto::{Cluster, Message, OutlierDetection};
+    use crate::proto::{Any, OutlierDetection};
+
+    #[test]
+    fn edit_of_http_options_replaces_the_typed_ones() {
+        let mut cluster = Cluster::default();
+        let options = Any::pack(HTTP_OPTIONS, &UpstreamHttpOptions::default());
+        cluster.typed_extension_protocol_options.insert(HTTP_OPTIONS.into(), options);
+        let encoded = cluster.encode_to_vec();
+        assert_eq!(prepare_cluster(&encoded, &[6]).unwrap(), encoded);
+        // Only an empty `http2_protocol_options` remains.
+        assert_eq!(prepare_cluster(&encoded, &[29, 1, 1]).unwrap(), [(14 << 3) | 2, 0]);
+    }
 
     #[test]
     fn edit_changes_only_its_field() {
