@@ -43,6 +43,7 @@ mod service_splitter;
 mod tcp_route;
 mod terminating_gateway;
 
+mod altered;
 mod chain_budget;
 mod entries;
 mod entry_tenancy;

@@ -14,7 +14,7 @@ use super::{
 use crate::{Nullable, ServiceName, Str, shape::is_zero, stored_times::duration_text};
 
 /// Valid Envoy retry conditions.
-const RETRY_CONDITIONS: [&str; 12] = [
+pub(super) const RETRY_CONDITIONS: [&str; 12] = [
     "5xx",
     "gateway-error",
     "reset",

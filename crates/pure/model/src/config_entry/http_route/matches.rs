@@ -27,7 +27,7 @@ settings! {
 
     /// A condition on the request path.
     pub struct HttpPathMatch {
-        /// Match type: `exact`, `prefix` or `regex`.
+        /// Match type: `exact`, `regex`, or the default, `prefix`.
         kind: Str as "Match",
         value: Str as "Value",
     }
@@ -47,7 +47,11 @@ impl HttpMatch {
     pub(super) fn normalize(&mut self) {
         self.method = self.method.to_uppercase().into();
         if self.path.kind.is_empty() {
-            self.path = HttpPathMatch { kind: "prefix".into(), value: "/".into() };
+            self.path.kind = "prefix".into();
+            // Keep a written value. Consul replaces it too, which publishes every path.
+            if self.path.value.is_empty() {
+                self.path.value = "/".into();
+            }
         }
     }
 

@@ -163,6 +163,18 @@ fn routes_serialize_with_consul_keys_and_defaults() {
 }
 
 #[test]
+fn path_without_a_match_type_is_a_prefix() {
+    let route = |value: &str| {
+        let rule = json!({"Matches": [{"Path": {"Value": value}}]});
+        json!({"Kind": "http-route", "Name": "x", "Rules": [rule]})
+    };
+    let stored = json!(super::valid_entry(route("/public")));
+    let expected = json!({"Match": "prefix", "Value": "/public"});
+    assert_eq!(stored["Rules"][0]["Matches"][0]["Path"], expected);
+    assert!(validation_error(route("public")).contains("doesn't start with '/'"));
+}
+
+#[test]
 fn private_key_is_serialized_but_redacted_in_debug() {
     let entry = decode_hcl(INLINE_CERTIFICATE).unwrap();
     let key = "bm90IGEgcmVhbCBrZXk=";
