@@ -97,7 +97,7 @@ fn routes_reach_local_backends_and_a_peer() {
             {"Name": "raw", "Port": tcp, "Protocol": "tcp"},
         ]),
     );
-    let mut filtered = rule("/v1/", "api");
+    let mut filtered = rule("/v1", "api");
     filtered["Filters"] = json!({
         "URLRewrite": {"Path": "/"},
         "Headers": [{"Set": {"x-via": "edge"}, "Remove": ["x-internal"]}],
@@ -108,7 +108,12 @@ fn routes_reach_local_backends_and_a_peer() {
     slow["Filters"] = json!({"TimeoutFilter": {"RequestTimeout": "50ms"}});
     let mut weighted = rule("/split", "api");
     weighted["Services"] = json!([{"Name": "api"}, {"Name": "both", "Weight": 2}]);
-    write_http_route(&east, "first", &[], &[rule("/v", "docs")]);
+    east.write_config(&json!({"Kind": "service-router", "Name": "virtual", "Routes": [
+        {"Match": {"HTTP": {"PathRegex": ".*[.]md"}}, "Destination": {"Service": "docs"}},
+        {"Destination": {"Service": "api"}},
+    ]}));
+    let first = [rule("/v", "docs"), rule("/vault", "db"), rule("/routed", "virtual")];
+    write_http_route(&east, "first", &[], &first);
     write_http_route(&east, "second", &[], &[filtered, slow, weighted, rule("/far", "remote")]);
     write_http_route(&east, "host", &["docs.example"], &[rule("/", "docs")]);
     write_tcp_route(&east, "db");
@@ -118,11 +123,15 @@ fn routes_reach_local_backends_and_a_peer() {
     for (path, backend) in [("/v1/", "api"), ("/v2", "docs"), ("/far", "far")] {
         call::wait_for_http(http, path, backend);
     }
+    for (path, backend) in [("/routed/a.md", "docs"), ("/routed/a", "api")] {
+        call::wait_for_http(http, path, backend);
+    }
+    wait_for_rejection(&HttpCall::get("/vault"), http, 503, &docs);
     for host in ["docs.example", "docs.example:443", "Docs.example."] {
         let request = HttpCall::get("/v1/").header("host", host);
         mesh::wait_eq(host, "docs", || Ok(request.send(http)?.body));
     }
-    wait_for_rejection(&HttpCall::get("/other"), http, 404, &docs);
+    wait_for_rejection(&HttpCall::get("/other.md"), http, 404, &docs);
     let mut reached = BTreeSet::new();
     mesh::wait_eq("every split gets requests", 3, || {
         reached.insert(call::http(http, "/split")?);

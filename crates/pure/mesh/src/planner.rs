@@ -49,6 +49,7 @@ use state::{
     query::{KeyListPolicy, LeaderView, Query},
 };
 
+pub use api_gateway::invalid_matches;
 use builder::Builder;
 pub use proxy_ref::{LocalProxy, ProxyRef};
 

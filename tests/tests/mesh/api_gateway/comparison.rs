@@ -84,6 +84,7 @@ impl Generator {
             let mut generated = self.filters();
             generated["Services"] = json!([backend]);
             generated["Matches"] = (0..count).map(|_| self.matching(taken)).collect();
+            keep_comparable_rewrite(&mut generated);
             rules.push(generated);
         }
         rules.extend(SERVICES.map(|service| rule(&readiness_path(index, service), service)));
@@ -116,6 +117,21 @@ impl Generator {
     }
 }
 
+/// Removes the rewrites at which Consul doubles or drops a slash, which is a listed difference.
+fn keep_comparable_rewrite(rule: &mut Value) {
+    let ends_in_slash = |path: &Value| path.as_str().map(|it| it.ends_with('/'));
+    let paths = rule["Matches"].as_array().unwrap().iter().map(|it| &it["Path"]);
+    let prefixes: Vec<_> =
+        paths.filter(|it| it["Match"] == "prefix").map(|it| ends_in_slash(&it["Value"])).collect();
+    for pointer in ["/Filters/URLRewrite", "/Services/0/Filters/URLRewrite"] {
+        let rewrite = rule.pointer_mut(pointer).unwrap();
+        let own = ends_in_slash(&rewrite["Path"]);
+        if prefixes.iter().any(|prefix| *prefix != own) {
+            *rewrite = Value::Null;
+        }
+    }
+}
+
 fn readiness_path(route: usize, service: &str) -> String {
     format!("/ready/{route}/{service}")
 }
@@ -135,9 +151,6 @@ impl Deployment {
         cluster.write_config(
             &json!({"Kind": "service-resolver", "Name": "alias", "Redirect": {"Service": "docs"}}),
         );
-        cluster.write_config(&json!({"Kind": "service-router", "Name": "api", "Routes": [
-            {"Match": {"HTTP": {"PathPrefix": "/a"}}, "Destination": {"Service": "docs"}},
-        ]}));
         let mut proxies = Vec::new();
         let backends = ["api", "docs"].map(|name| {
             let backend = HttpBackend::start(name);

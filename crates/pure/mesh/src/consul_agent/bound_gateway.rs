@@ -64,11 +64,11 @@ impl BoundGateways {
     fn bind(&self, reader: &Reader<'_>, gateway: &ApiGateway) -> BoundGateway {
         let mut checker = RouteChecker::new(reader);
         let mut routes = gateway_routes(reader, gateway);
+        let with_jwt = routes.iter().filter(|route| requires_jwt(route));
+        let protected: Vec<_> = with_jwt.flat_map(|route| route.listeners.clone()).collect();
         routes.retain(|route| match RouteVerdict::stored(route.entry) {
-            None | Some(RouteVerdict::Pending { .. }) => {
-                checker.check(route.entry) == RouteVerdict::Accepted
-            }
-            Some(verdict) => verdict == RouteVerdict::Accepted,
+            None | Some(RouteVerdict::Pending { .. }) => checker.check(route.entry).is_accepted(),
+            Some(verdict) => verdict.is_accepted(),
         });
         routes.sort_by_key(|route| route.entry.indexes().0);
         let bind = |listener: &ApiGatewayListener| {
@@ -79,7 +79,7 @@ impl BoundGateways {
             // the agent cannot apply. Omitting only a route that requires a JWT would let a broader
             // route serve its requests without one.
             if has_conflict
-                || attached.iter().copied().any(requires_jwt)
+                || protected.contains(&listener)
                 || !self.can_protect(reader, gateway, listener)
             {
                 attached.clear();

@@ -6,6 +6,7 @@
 
 mod backends;
 mod hosts;
+mod router;
 mod rule;
 mod tls;
 
@@ -31,11 +32,20 @@ use super::{
 use crate::{
     builtin::API_GATEWAY,
     plan::{Direction, FilterChain, Forwarding, Protocol},
+    request::route_problem,
     sidecar::HostPort,
 };
 
-/// A route, and `true` if its backends are valid.
+/// A route, and `true` if it is accepted.
 type CheckedRoute<'e> = (GatewayRoute<'e>, bool);
+
+/// Returns the reasons that matches of a route cannot be evaluated, by the index of their rule.
+pub fn invalid_matches(route: &HttpRoute) -> Vec<(usize, String)> {
+    let problems = route.rules.iter().enumerate().filter_map(|(index, settings)| {
+        Some((index, rule::matches(settings).iter().find_map(route_problem)?))
+    });
+    problems.collect()
+}
 
 pub(super) fn plan(builder: &mut Builder<'_>, proxy: &LocalProxy) {
     // Require permission to read routes, because the plan reveals them, and their header values may
@@ -121,7 +131,7 @@ fn checked_routes<'r>(builder: &mut Builder<'r>, entry: &'r ApiGateway) -> Vec<C
                 "{subject}: no listener has its SectionName, its protocol and one of its Hostnames"
             ));
         }
-        (route, verdict == RouteVerdict::Accepted)
+        (route, verdict.is_accepted())
     };
     routes.into_iter().map(check).collect()
 }
@@ -134,8 +144,9 @@ fn http(
     route_bytes: &mut usize,
 ) -> Result<Forwarding, String> {
     let mut hosts = Hosts::new(listener, *route_bytes);
-    for (route, is_accepted) in routes {
-        hosts.add(builder, backends, route, *is_accepted)?;
+    // A route that is not accepted keeps its rules, so that their requests reach no other route.
+    for (route, _) in routes {
+        hosts.add(builder, backends, route)?;
     }
     *route_bytes = hosts.bytes;
     Ok(Forwarding::Http(Box::new(hosts.into_http(builder))))
@@ -165,6 +176,6 @@ fn tcp(
             other.id.to_string()
         ));
     }
-    let targets = route.services.iter().map(|id| backends.route_to(builder, id)).collect();
+    let targets = route.services.iter().map(|id| backends.tcp(builder, id)).collect();
     Ok(builder.forwarding(Protocol::Tcp, &Str::default(), targets))
 }

@@ -40,6 +40,7 @@ pub struct CompiledRoute {
     matcher: RouteMatcher,
     /// The length of the matched prefix, and its replacement.
     rewrite: Option<(usize, Str)>,
+    rewrite_absorbs_slash: bool,
     destinations: Vec<Destination>,
     hash_policies: Vec<HashPolicy>,
     pub rewrites_host: bool,
@@ -145,6 +146,7 @@ impl CompiledRoute {
         let matched = path_exact.len().max(path_prefix.len()).max(1);
         Self {
             rewrite: Some((matched, route.prefix_rewrite.clone())).filter(|(_, to)| !to.is_empty()),
+            rewrite_absorbs_slash: route.rewrite_absorbs_slash(),
             destinations: destinations.filter(|_| matcher.problem.is_none()).collect(),
             matcher,
             hash_policies: route.hash_policies.clone(),
@@ -178,6 +180,7 @@ impl CompiledRoute {
         let Some((matched, replacement)) = &self.rewrite else { return Ok(()) };
         let path = unmask(head.uri.path());
         let rest = path.get(*matched..).unwrap_or_default();
+        let rest = rest.strip_prefix('/').filter(|_| self.rewrite_absorbs_slash).unwrap_or(rest);
         let target = with_query(format!("{replacement}{rest}"), head.uri.query())?;
         if let Ok(original) = HeaderValue::from_str(&unmask(&head.uri.to_string())) {
             head.headers.insert(ORIGINAL_PATH, original);

@@ -3,6 +3,7 @@
 use mesh::{
     plan::{DownstreamTls, FilterChain, Forwarding, Plan, Route},
     planner::{self, Implementation, PlanQuery},
+    request::Router,
 };
 use model::Tenancy;
 use serde_json::{Value, json};
@@ -147,6 +148,7 @@ fn weights_multiply_with_a_splitter_and_the_router_is_skipped() {
     assert_eq!(shares(&plan, &routes(&plan)[0]), [("v1", 6750), ("v2", 750), ("docs", 2500)]);
     assert_eq!(shares(&plan, &routes(&plan)[1]), [("v1", 9000), ("v2", 1000), ("docs", 1)]);
     assert_eq!(plan.clusters.len(), 3);
+    assert!(warns(&plan, "skips the service-router of api"));
 
     let plan = plan_with_rules(&cluster, "mesh = \"read\"\nservice \"docs\" { policy = \"read\" }");
     assert_eq!(shares(&plan, &routes(&plan)[0]), [("api", 7500), ("docs", 2500)]);
@@ -277,5 +279,120 @@ fn size_of_the_routes_is_limited() {
     let mut rule = to("api");
     rule["Filters"] = json!({"Headers": [{"Set": {"x": "y".repeat(100_000)}}]});
     add_route(&mut cluster, "large", &hostnames, &[rule]);
+    add_route(&mut cluster, "small", &[], &[to("docs")]);
+    let limited = plan(&cluster);
+    assert!(warns(&limited, "exceed 32 MiB at Rules[0] of http-route \"large\""));
+    assert_eq!(send(&limited, "GET /", "h1.test"), "503");
+    assert_eq!(send(&limited, "GET /", "other.test"), "docs /");
+
+    // Failing routes count too.
+    let long = prefix(&"/a".repeat(50_000), "api", "");
+    add_route(&mut cluster, "large", &hostnames, &[long]);
     assert_closed(&plan(&cluster), "exceed 32 MiB at Rules[0] of http-route \"large\"");
+}
+
+fn prefix(path: &str, service: &str, rewrite: &str) -> Value {
+    json!({
+        "Matches": [{"Path": {"Value": path}}], "Services": [{"Name": service}],
+        "Filters": {"URLRewrite": {"Path": rewrite}},
+    })
+}
+
+/// Returns the backend that gets a request and the path that it sees, or else the status.
+fn send(plan: &Plan, line: &str, host: &str) -> String {
+    let (method, path) = line.split_once(' ').unwrap();
+    let request = http::Request::builder().method(method).uri(path).header("host", host);
+    let (mut head, ()) = request.body(()).unwrap().into_parts();
+    let router = Router::new(http(only_chain(plan)));
+    let Some(route) = router.route(&head) else { return "404".into() };
+    let Some(destination) = route.destination(|| 0) else { return "503".into() };
+    route.rewrite_path(&mut head).unwrap();
+    format!("{} {}", plan.clusters[&destination.cluster].description, head.uri)
+}
+
+#[track_caller]
+fn assert_requests(plan: &Plan, cases: &[(&str, &str)]) {
+    let found: Vec<String> = cases.iter().map(|(line, _)| send(plan, line, "any.test")).collect();
+    assert_eq!(found, cases.iter().map(|case| case.1).collect::<Vec<_>>());
+}
+
+#[test]
+fn faulty_backend_fails_only_its_own_requests() {
+    let mut cluster = gateway(&[json!({})]);
+    add_route(&mut cluster, "site", &[], &[to("site")]);
+    add_route(&mut cluster, "shop", &[], &[prefix("/rpc", "rpc", ""), prefix("/shop", "shop", "")]);
+    add_route(&mut cluster, "rejected", &[], &[prefix("/db", "db", "")]);
+    let mut weighted = prefix("/both", "", "");
+    weighted["Services"] = json!([{"Name": "db"}, {"Name": "shop"}]);
+    add_route(&mut cluster, "weighted", &[], &[weighted]);
+    set_protocol(&mut cluster, "rpc", "grpc");
+    let plan = plan(&cluster);
+    assert_requests(
+        &plan,
+        &[
+            ("GET /rpc", "503"),
+            ("GET /shop", "shop /shop"),
+            ("GET /db", "503"),
+            ("GET /", "site /"),
+        ],
+    );
+    assert!(warns(&plan, "rpc is not served: its protocol is grpc"));
+    assert_eq!(shares(&plan, &routes(&plan)[1]), [("db", 5000), ("shop", 5000)]);
+    assert!(plan.clusters.contains_key("unavailable~db"));
+}
+
+#[test]
+fn rewrite_neither_doubles_nor_drops_a_slash() {
+    let mut cluster = gateway(&[json!({})]);
+    let rules = [prefix("/v1", "api", "/"), prefix("/svc/", "api", "/api/svc")];
+    add_route(&mut cluster, "route", &[], &rules);
+    assert_requests(
+        &plan(&cluster),
+        &[
+            ("GET /v1/count?a", "api /count?a"),
+            ("GET /v1/", "api /"),
+            ("GET /v1", "api /"),
+            ("GET /svc/version", "api /api/svc/version"),
+        ],
+    );
+}
+
+#[test]
+fn router_of_an_only_backend_sees_the_rewritten_path() {
+    let mut cluster = gateway(&[json!({})]);
+    let route = |matching: Value, service: &str, rewrite: &str| {
+        let destination = json!({"Service": service, "PrefixRewrite": rewrite});
+        json!({"Match": {"HTTP": matching}, "Destination": destination})
+    };
+    let router = [
+        route(json!({"PathPrefix": "/admin", "CaseInsensitive": true}), "admin", "/"),
+        route(json!({"PathExact": "/status"}), "status", ""),
+        route(json!({"PathRegex": ".*[.]png"}), "images", ""),
+        route(json!({"Methods": ["POST"]}), "writer", ""),
+    ];
+    cluster.write_config_entry(&json!({"Kind": "service-router", "Name": "api", "Routes": router}));
+    let mut protected = prefix("/v1", "api", "/");
+    protected["Filters"]["JWT"] = jwt("sso", &[])["JWT"].clone();
+    let rules = [protected, prefix("/admin/x", "api", ""), prefix("/raw", "api", "")];
+    add_route(&mut cluster, "route", &[], &rules);
+    let plan = plan(&cluster);
+    assert_requests(
+        &plan,
+        &[
+            ("GET /v1/Admin/users", "admin /users"),
+            ("GET /V1/admin/users", "404"),
+            ("GET /v1/status", "status /status"),
+            ("GET /v1/status/x", "api /status/x"),
+            ("POST /v1/orders", "writer /orders"),
+            ("GET /admin/x/y", "admin /x/y"),
+            ("GET /admin/y", "404"),
+            ("GET /raw/a.png", "images /raw/a.png"),
+            ("GET /other/a.png", "404"),
+            ("POST /other", "404"),
+        ],
+    );
+    assert!(warns(&plan, "Rules[0] of http-route \"route\" skips Routes[2]"));
+    let rewritten =
+        routes(&plan).iter().filter(|it| json!(it.matching).to_string().contains("/v1"));
+    assert_eq!(rewritten.map(|route| route.jwt.len()).collect::<Vec<_>>(), [1; 6]);
 }

@@ -154,6 +154,10 @@ fn a_listener_that_the_agent_would_leave_unprotected_has_no_routes() {
     let rule = json!({"Filters": jwt("sso", &[]), "Services": [{"Name": "web"}]});
     add_route(&mut cluster, "admin", &[], &[rule]);
     assert_eq!(routes(&cluster, "1.22.0"), [0, 0, 0]);
+    // The protected requests must not reach another route while theirs is not accepted.
+    let rule = json!({"Filters": jwt("sso", &[]), "Services": [{"Name": "db"}]});
+    add_route(&mut cluster, "admin", &[], &[rule]);
+    assert_eq!(routes(&cluster, "1.22.0"), [0, 0, 0]);
 }
 
 #[test]

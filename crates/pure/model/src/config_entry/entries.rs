@@ -21,6 +21,12 @@ pub trait Entries {
         10_000
     }
 
+    /// Returns `false` while the status of routes must be computed as release 0.4 did: one faulty
+    /// backend rejects the whole route, and a route binds to a gateway in another partition.
+    fn has_precise_route_status(&self) -> bool {
+        true
+    }
+
     /// Returns the work budget shared by all discovery chains compiled from these entries.
     fn chain_budget(&self) -> Option<&ChainBudget> {
         None

@@ -25,7 +25,7 @@ impl HeaderModifiers {
 
     /// Merges two sets of header modifications. If both modify the same header, the value in
     /// `later` wins.
-    pub(crate) fn merged(first: Option<&Self>, later: Option<&Self>) -> Option<Self> {
+    pub fn merged(first: Option<&Self>, later: Option<&Self>) -> Option<Self> {
         let is_non_empty = |changes: &&Self| **changes != Self::default();
         let first = first.filter(is_non_empty);
         let later = later.filter(is_non_empty);

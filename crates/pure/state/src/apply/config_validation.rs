@@ -12,7 +12,7 @@ use model::{
 
 use crate::{
     ApplyError, Key, Store,
-    apply_version::{CHAIN_LIMITS_VERSION, GATEWAY_STATUS_VERSION},
+    apply_version::{CHAIN_LIMITS_VERSION, GATEWAY_STATUS_VERSION, PRECISE_ROUTE_STATUS_VERSION},
     config_index::ConfigIndex,
     keys::{config_key, config_prefix},
     table::Table,
@@ -80,6 +80,10 @@ impl Entries for ConfigView<'_> {
         } else {
             self.table.max_failovers_and_redirects()
         }
+    }
+
+    fn has_precise_route_status(&self) -> bool {
+        self.apply_version >= PRECISE_ROUTE_STATUS_VERSION
     }
 
     fn chain_budget(&self) -> Option<&ChainBudget> {

@@ -6,10 +6,7 @@ use mesh::{
     BindAddress, HostPort,
     plan::{Forwarding, Listener, Plan, Protocol, ProxyKind, Route},
 };
-use model::{
-    CheckServiceNode, ServiceKind, Str,
-    mesh::discovery_chain::{Chain, ChainNode},
-};
+use model::{CheckServiceNode, ServiceKind, Str};
 
 use super::{
     listener::Entrance, route::Branch, sidecar::dialable, target::Target, upstream::Found,
@@ -46,32 +43,6 @@ pub fn probe_address(
             bound.port,
         )
     })
-}
-
-/// Removes the nodes and targets that only the routes of a `service-router` lead to, because an API
-/// gateway ignores that router.
-pub fn without_router(mut chain: Chain) -> Chain {
-    let mut pending = vec![chain.start_node.clone()];
-    let mut unused = std::mem::take(&mut chain.nodes);
-    let mut targets = Vec::new();
-    while let Some(key) = pending.pop() {
-        let Some(node) = unused.remove(&key) else { continue };
-        match &node {
-            ChainNode::Router { routes, .. } => {
-                pending.extend(routes.last().map(|default| default.next_node.clone()));
-            }
-            ChainNode::Splitter { splits, .. } => {
-                pending.extend(splits.iter().map(|split| split.next_node.clone()));
-            }
-            ChainNode::Resolver { resolver, .. } => {
-                targets.push(resolver.target.clone());
-                targets.extend(resolver.failover.iter().flat_map(|it| it.targets.clone()));
-            }
-        }
-        chain.nodes.insert(key, node);
-    }
-    chain.targets.retain(|id, _| targets.contains(id));
-    chain
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -11,7 +11,7 @@ use model::{
     },
     intention::iter_intentions,
     mesh::central_config::merge_central_config,
-    mesh::config_graph::{RouteVerdict, gateway_routes},
+    mesh::config_graph::{RouteChecker, RouteVerdict, gateway_routes},
     mesh::discovery_chain::{Chain, ChainError, ChainNode, ChainRequest, Overrides, ServiceId},
     tenancy::default_name,
 };
@@ -19,7 +19,6 @@ use serde::{Deserialize, Serialize};
 use state::{Reader, query};
 
 use super::directory::{ServiceRef, WILDCARD};
-use crate::call::gateway::without_router;
 
 /// Kinds of the config entries that can send a service's traffic elsewhere.
 pub const ROUTING_KINDS: [&str; 3] = ["service-router", "service-splitter", "service-resolver"];
@@ -172,7 +171,8 @@ impl Links {
 
 /// Returns the links from the partition's API gateways to the backends of their routes.
 fn api_gateway_links(reader: &Reader<'_>, partition: &Str, datacenter: &Str) -> Vec<Link> {
-    let mut chains = Chains { skips_routers: true, ..Chains::new(datacenter) };
+    let mut chains = Chains::new(datacenter);
+    let mut checker = RouteChecker::new(reader);
     let local = |ServiceId { tenancy, name }: &ServiceId| {
         ServiceRef::new("", &tenancy.partition, &tenancy.namespace, name)
     };
@@ -195,7 +195,9 @@ fn api_gateway_links(reader: &Reader<'_>, partition: &Str, datacenter: &Str) -> 
                 .flat_map(HttpRouteRule::jwt_requirements)
                 .chain(route.listeners.iter().flat_map(|it| it.jwt_requirements()))
                 .any(|it| !it.providers.is_empty());
-            let problem = match RouteVerdict::stored(route.entry) {
+            let verdict = RouteVerdict::stored(route.entry);
+            let is_partial = matches!(verdict, Some(RouteVerdict::PartiallyInvalid { .. }));
+            let problem = match verdict {
                 Some(RouteVerdict::Rejected { message, .. }) => Some(message),
                 _ if route.listeners.is_empty() => {
                     Some("its route entry fits no listener of the gateway".into())
@@ -204,8 +206,10 @@ fn api_gateway_links(reader: &Reader<'_>, partition: &Str, datacenter: &Str) -> 
             };
             for backend in &route.services {
                 let link = Link::new(source.clone(), local(backend), Origin::Upstream);
-                if let Some(reason) = &problem {
-                    links.push(Link { origin: Origin::BrokenChain(reason.clone()), ..link });
+                let own =
+                    is_partial.then(|| checker.backend_problem(backend, &model::Protocol::Http));
+                if let Some(reason) = problem.clone().or_else(|| own.flatten()) {
+                    links.push(Link { origin: Origin::BrokenChain(reason), ..link });
                 } else {
                     links.extend(chains.expand(reader, Link { needs_jwt, ..link }));
                 }
@@ -304,12 +308,11 @@ pub struct Chains {
     datacenter: Str,
     /// Links from each upstream to the targets of its chain.
     reach: BTreeMap<ServiceRef, Vec<Link>>,
-    skips_routers: bool,
 }
 
 impl Chains {
     pub fn new(datacenter: &Str) -> Self {
-        Self { datacenter: datacenter.clone(), reach: BTreeMap::new(), skips_routers: false }
+        Self { datacenter: datacenter.clone(), reach: BTreeMap::new() }
     }
 
     /// Returns a link to each service that can receive an upstream's traffic.
@@ -347,10 +350,8 @@ impl Chains {
             return vec![link];
         }
         let datacenter = &self.datacenter;
-        let targets = self
-            .reach
-            .entry(upstream.key())
-            .or_insert_with(|| reach(reader, upstream, datacenter, self.skips_routers));
+        let targets =
+            self.reach.entry(upstream.key()).or_insert_with(|| reach(reader, upstream, datacenter));
         let to_link = |target: &Link| Link {
             source: link.source.clone(),
             needs_jwt: link.needs_jwt,
@@ -367,12 +368,7 @@ impl Chains {
     }
 }
 
-fn reach(
-    reader: &Reader<'_>,
-    upstream: &ServiceRef,
-    datacenter: &Str,
-    skips_router: bool,
-) -> Vec<Link> {
+fn reach(reader: &Reader<'_>, upstream: &ServiceRef, datacenter: &Str) -> Vec<Link> {
     // Fast path: skip compiling the chain if the service is its only target.
     let tenancy = upstream.tenancy();
     let has_entry = |kind: &str| Entries::entry(reader, &tenancy, kind, &upstream.name).is_some();
@@ -382,7 +378,6 @@ fn reach(
         return vec![Link::new(upstream.clone(), upstream.clone(), Origin::Upstream)];
     }
     let chain = match compile(reader, upstream, datacenter) {
-        Ok(chain) if skips_router => without_router(chain),
         Ok(chain) => chain,
         Err(error) => {
             let origin = Origin::BrokenChain(error.to_string().into());

@@ -517,7 +517,8 @@ fn topology_shows_the_routes_of_an_api_gateway() {
             "Rules": [{"Filters": filters, "Services": [{"Name": "db"}]}]}));
         let row = call(&sample.html("fra1/services/db/topology"), "edge → calls db");
         assert!(row.starts_with(state), "{row}");
-        assert!(!sample.html("fra1/services/edge/topology").contains("routed from db"));
+        let is_routed = sample.html("fra1/services/edge/topology").contains("routed from db");
+        assert_eq!(is_routed, listener == "http");
     }
 }
 

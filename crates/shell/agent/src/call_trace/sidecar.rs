@@ -66,9 +66,7 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     let tenancy = request.source.tenancy.clone();
     let name = request.source.name.clone();
     let query = ProxyStatusQuery { tenancy, service: Some(name) };
-    let is_gateway = matches!(&next, Next::Sidecars(rows)
-        if rows.iter().any(|row| row.service.kind == ServiceKind::ApiGateway));
-    let routing = routing(tracer, is_gateway).await;
+    let routing = routing(tracer).await;
     let rows = match next {
         Next::Sidecars(rows) => rows,
         Next::Destination { follows_chain } => {
@@ -290,7 +288,7 @@ fn own_sidecars(tracer: &Tracer<'_>, source: &Target) -> Vec<CheckServiceNode> {
     sidecars.map(row).collect()
 }
 
-async fn routing(tracer: &mut Tracer<'_>, is_gateway: bool) -> Routing {
+async fn routing(tracer: &mut Tracer<'_>) -> Routing {
     let destination = &tracer.request.destination;
     let tenancy = &destination.service.tenancy;
     let name = &destination.service.name;
@@ -311,7 +309,6 @@ async fn routing(tracer: &mut Tracer<'_>, is_gateway: bool) -> Routing {
     // The plan reports a chain that the token may not read.
     match tracer.try_read(&chain).await {
         Ok(Ok(chain)) => {
-            let chain = if is_gateway { gateway::without_router(chain) } else { chain };
             routing.targets.extend(chain.targets.values().map(Target::of_chain));
             routing.protocol = Some(Protocol::from(&chain.protocol));
         }

@@ -1,6 +1,7 @@
 //! `/v1/config…`: config entries.
 
 mod jwt_check;
+mod route_check;
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use model::{
 };
 use state::{Command, query};
 
-use self::jwt_check::JwtCheck;
+use self::{jwt_check::JwtCheck, route_check::RouteCheck};
 use super::exports;
 use crate::{
     call::Call,
@@ -42,6 +43,7 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
             entry_tenancy.namespace(),
         )])?
     };
+    let altered_values = entry.altered_values(&value);
     let mut command = Command::ConfigPut { tenancy, entry, cas: call.number_param("cas")? };
     // Validate first, so that the warnings describe the normalized entry.
     command.validate(None)?;
@@ -55,11 +57,21 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
         Command::ConfigPut { tenancy, entry, .. } => JwtCheck::of(entry, tenancy),
         _ => None,
     };
+    let route_check = match &command {
+        Command::ConfigPut { tenancy, entry, .. } => {
+            RouteCheck::begin(&call, tenancy, entry.kind(), entry.name()).await
+        }
+        _ => None,
+    };
     let applied = call.apply_command(command).await?.is_success();
     let mut warnings = match exports.filter(|_| applied) {
         Some(exports) => exports::ineffective_export_warnings(&call, &exports).await,
         None => no_effect_warning.filter(|_| applied).into_iter().collect(),
     };
+    warnings.extend(altered_values.into_iter().filter(|_| applied));
+    if let Some(check) = route_check.filter(|_| applied) {
+        warnings.extend(check.warnings(&call).await);
+    }
     if let Some(check) = jwt_check.filter(|_| applied) {
         warnings.extend(check.warning(&call).await);
     }
@@ -165,8 +177,15 @@ async fn delete(call: &Call, kind: Str, name: Str) -> Result<Reply, HttpError> {
     }
     call.require_datacenter()?;
     let cas = call.number_param("cas")?;
-    let command =
-        Command::ConfigDelete { tenancy: tenancy_for_kind(call, &kind)?, kind, name, cas };
+    let tenancy = tenancy_for_kind(call, &kind)?;
+    let route_check = RouteCheck::begin(call, &tenancy, &kind, &name).await;
+    let command = Command::ConfigDelete { tenancy, kind, name, cas };
     let applied = call.apply_command(command).await?.is_success();
-    if cas.is_some() { call.json(&applied) } else { call.json(&serde_json::Map::new()) }
+    let reply =
+        if cas.is_some() { call.json(&applied)? } else { call.json(&serde_json::Map::new())? };
+    let warnings = match route_check.filter(|_| applied) {
+        Some(check) => check.warnings(call).await,
+        None => Vec::new(),
+    };
+    Ok(warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
 }

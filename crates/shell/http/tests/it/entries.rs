@@ -123,3 +123,37 @@ async fn gateways_and_routes_report_status_conditions() {
     assert_eq!(cluster.put("/v1/config", &read.to_string()).await.status, 200);
     assert_eq!(cluster.get("/v1/config/api-gateway/edge").await.json(), read);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn change_that_fails_a_gateway_rule_warns_once() {
+    let cluster = Cluster::with_config("").await;
+    let write = async |entry: serde_json::Value| {
+        let written = cluster.put("/v1/config", &entry.to_string()).await;
+        assert_eq!(written.status, 200, "{}", written.body);
+        written.headers.get("x-consul-warning").cloned().unwrap_or_default()
+    };
+    let defaults = |name: &str, protocol: &str| json!({"Kind": "service-defaults", "Name": name, "Protocol": protocol});
+    let route =
+        |rules: serde_json::Value| json!({"Kind": "http-route", "Name": "all", "Rules": rules});
+    for name in ["rpc", "shop"] {
+        assert_eq!(write(defaults(name, "http")).await, "");
+    }
+    let shop = json!([{"Name": "shop"}]);
+    for (mut rule, expected) in [
+        (json!({"Matches": [{"Path": {"Match": "regex", "Value": "("}}]}), "regular expression"),
+        (json!({"Filters": {"JWT": {"Providers": [{"Name": "sso"}]}}}), "no jwt-provider"),
+        (json!({"Filters": {"RetryFilter": {"NumRetries": 2}}}), "retries nothing"),
+    ] {
+        rule["Services"] = shop.clone();
+        let warning = write(route(json!([rule]))).await;
+        assert!(warning.contains(expected), "{warning}");
+    }
+    let rules = json!([{"Services": [{"Name": "rpc"}]}, {"Services": shop}]);
+    assert_eq!(write(route(rules)).await, "");
+    let warning = write(defaults("rpc", "grpc")).await;
+    assert!(warning.contains("calls through http-route") && warning.contains("rpc"), "{warning}");
+    assert_eq!(write(defaults("other", "grpc")).await, "");
+    let deleted = cluster.call("DELETE", "/v1/config/service-defaults/shop", "").await;
+    assert!(deleted.headers.contains_key("x-consul-warning"));
+    cluster.agent.shutdown().await;
+}

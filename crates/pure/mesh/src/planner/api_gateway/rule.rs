@@ -99,6 +99,21 @@ pub(super) fn route(rule: &HttpRouteRule, targets: &[Route]) -> Result<Route, &'
     Ok(route)
 }
 
+/// Returns the route for one match of a rule.
+pub(super) fn with_match(template: &Route, matching: HttpRouteMatch) -> Route {
+    let mut route = Route { matching, ..template.clone() };
+    // As in the Kubernetes Gateway API, a rewrite replaces whole segments, so it keeps the slash
+    // that separates the prefix from the rest of the path.
+    let replacement = &route.prefix_rewrite;
+    if route.matching.path_prefix.ends_with('/')
+        && !replacement.is_empty()
+        && !replacement.ends_with('/')
+    {
+        route.prefix_rewrite = format!("{replacement}/").into();
+    }
+    route
+}
+
 fn only_backend(rule: &HttpRouteRule) -> Option<&HttpService> {
     rule.services.first().filter(|_| rule.services.len() == 1)
 }
@@ -119,7 +134,7 @@ pub(super) fn ignored_filter(rule: &HttpRouteRule) -> Option<&'static str> {
 
 /// Converts the rule's filters to a router's settings. If the rule has a single backend, that
 /// backend's filters apply too, and take precedence.
-fn destination(rule: &HttpRouteRule) -> RouteDestination {
+pub(super) fn destination(rule: &HttpRouteRule) -> RouteDestination {
     let mut destination = RouteDestination::default();
     let of_backend = only_backend(rule).map(|it| (&it.filters, &it.response_filters));
     for (filters, response) in

@@ -1,6 +1,6 @@
 //! Binds routes to API gateways and computes the resulting `Status` of both.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +16,11 @@ use crate::{
 const ACCEPTED: &str = "Accepted";
 const BOUND: &str = "Bound";
 const PENDING: &str = "Pending";
+/// The Kubernetes Gateway API's condition for an accepted route of which some rules fail.
+const PARTIALLY_INVALID: &str = "PartiallyInvalid";
+const INVALID_CHAIN: &str = "InvalidDiscoveryChain";
+/// Maximum number of backends that a condition names.
+const MAX_NAMED_BACKENDS: usize = 5;
 
 /// The result of checking a route's backends, from which its `Accepted` condition follows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +32,10 @@ pub enum RouteVerdict {
     },
     /// Checking the route was too costly while a write was applied, so the leader checks it later.
     Pending {
+        message: Str,
+    },
+    /// The route is accepted, but some of its backends cannot be called.
+    PartiallyInvalid {
         message: Str,
     },
 }
@@ -41,13 +50,27 @@ impl RouteVerdict {
         Self::Pending { message: message.into() }
     }
 
+    pub const fn is_accepted(&self) -> bool {
+        matches!(self, Self::Accepted | Self::PartiallyInvalid { .. })
+    }
+
+    /// Returns the reason that some or all of the route's requests fail.
+    pub const fn problem(&self) -> Option<&Str> {
+        match self {
+            Self::Rejected { message, .. } | Self::PartiallyInvalid { message } => Some(message),
+            Self::Accepted | Self::Pending { .. } => None,
+        }
+    }
+
     /// Returns the verdict in a route's status.
     pub fn stored(route: &ConfigEntry) -> Option<Self> {
         let conditions = &route.status()?.conditions;
-        let Condition { reason, message, .. } =
-            conditions.iter().find(|condition| &*condition.kind == ACCEPTED)?;
+        let find = |kind: &str| conditions.iter().find(|condition| &*condition.kind == kind);
+        let Condition { reason, message, .. } = find(ACCEPTED)?;
         Some(match &**reason {
-            ACCEPTED => Self::Accepted,
+            ACCEPTED => find(PARTIALLY_INVALID).map_or(Self::Accepted, |partial| {
+                Self::PartiallyInvalid { message: partial.message.clone() }
+            }),
             PENDING => Self::Pending { message: message.clone() },
             _ => Self::Rejected { reason: reason.clone(), message: message.clone() },
         })
@@ -73,20 +96,41 @@ impl<'e, E: Entries> RouteChecker<'e, E> {
                 message: "route must target at least one upstream service".into(),
             };
         };
-        let entries = self.entries;
-        let service_problem = |service: &ServiceId| {
-            let compile = || compile_for_validation(entries, service).map(|chain| chain.protocol);
-            match self.protocols.entry(service.clone()).or_insert_with(compile) {
-                Err(problem) => Some(problem.0.as_str().into()),
-                Ok(protocol) if *protocol != route.protocol => {
-                    Some("route protocol does not match targeted service protocol".into())
-                }
-                Ok(_) => None,
+        let backends: BTreeSet<&ServiceId> = route.services.iter().collect();
+        let mut problems = BTreeMap::new();
+        let mut first = None;
+        for service in &route.services {
+            let Some(problem) = self.backend_problem(service, &route.protocol) else { continue };
+            first.get_or_insert_with(|| problem.clone());
+            problems.insert(service, problem);
+            if !self.entries.has_precise_route_status() {
+                break;
             }
-        };
-        route.services.iter().find_map(service_problem).map_or(RouteVerdict::Accepted, |message| {
-            RouteVerdict::Rejected { reason: "InvalidDiscoveryChain".into(), message }
-        })
+        }
+        let Some(message) = first else { return RouteVerdict::Accepted };
+        if problems.len() == backends.len() || !self.entries.has_precise_route_status() {
+            return RouteVerdict::Rejected { reason: INVALID_CHAIN.into(), message };
+        }
+        let named = problems.iter().take(MAX_NAMED_BACKENDS);
+        let mut parts: Vec<String> =
+            named.map(|(id, problem)| format!("backend {:?}: {problem}", id.to_string())).collect();
+        if problems.len() > parts.len() {
+            parts.push(format!("and {} more", problems.len() - parts.len()));
+        }
+        RouteVerdict::PartiallyInvalid { message: parts.join("; ").into() }
+    }
+
+    /// Returns the reason that a route of `protocol` cannot call `service`.
+    pub fn backend_problem(&mut self, service: &ServiceId, protocol: &Protocol) -> Option<Str> {
+        let entries = self.entries;
+        let compile = || compile_for_validation(entries, service).map(|chain| chain.protocol);
+        match &*self.protocols.entry(service.clone()).or_insert_with(compile) {
+            Err(problem) => Some(problem.0.as_str().into()),
+            Ok(found) if found != protocol => {
+                Some("route protocol does not match targeted service protocol".into())
+            }
+            Ok(_) => None,
+        }
     }
 }
 
@@ -111,7 +155,11 @@ pub fn bind_routes(
     for kind in [HttpRoute::KIND, TcpRoute::KIND] {
         for entry in entries.entries(kind) {
             let Some(route) = Route::from_entry(entry) else { continue };
-            let conditions = route.bind_and_build_conditions(&verdict(entry), &mut gateways);
+            let conditions = route.bind_and_build_conditions(
+                &verdict(entry),
+                &mut gateways,
+                entries.has_precise_route_status(),
+            );
             updated.extend(entry.with_conditions(conditions, now));
         }
     }
@@ -357,10 +405,11 @@ impl<'e> Route<'e> {
         &self,
         verdict: &RouteVerdict,
         gateways: &mut [Gateway<'_>],
+        checks_partition: bool,
     ) -> Vec<Condition> {
         let entry_ref = ResourceReference::default();
         let mut conditions = vec![match verdict {
-            RouteVerdict::Accepted => {
+            RouteVerdict::Accepted | RouteVerdict::PartiallyInvalid { .. } => {
                 condition(ACCEPTED, true, ACCEPTED, "route is valid", entry_ref)
             }
             RouteVerdict::Rejected { reason, message } => {
@@ -371,20 +420,27 @@ impl<'e> Route<'e> {
                 return vec![Condition { status: "Unknown".into(), ..pending }];
             }
         }];
+        if let RouteVerdict::PartiallyInvalid { message } = verdict {
+            let entry_ref = ResourceReference::default();
+            conditions.push(condition(PARTIALLY_INVALID, true, INVALID_CHAIN, message, entry_ref));
+        }
         for parent in self.parents {
             let target = parent.target(&self.id);
             let gateway = gateways.iter_mut().find(|gateway| gateway.id == target);
             let bound_condition = |is_true, reason: &str, message: &str| {
                 condition(BOUND, is_true, reason, message, parent.clone())
             };
+            let is_foreign = target.tenancy.partition != self.id.tenancy.partition;
             conditions.push(match gateway {
-                None => bound_condition(false, "GatewayNotFound", "gateway was not found"),
-                Some(gateway) => {
-                    match self.bind(parent, gateway, *verdict == RouteVerdict::Accepted) {
-                        Ok(()) => bound_condition(true, BOUND, "successfully bound route"),
-                        Err(message) => bound_condition(false, "FailedToBind", &message),
-                    }
+                _ if checks_partition && is_foreign => {
+                    let message = "a route must be in the partition of its gateway";
+                    bound_condition(false, "FailedToBind", message)
                 }
+                None => bound_condition(false, "GatewayNotFound", "gateway was not found"),
+                Some(gateway) => match self.bind(parent, gateway, verdict.is_accepted()) {
+                    Ok(()) => bound_condition(true, BOUND, "successfully bound route"),
+                    Err(message) => bound_condition(false, "FailedToBind", &message),
+                },
             });
         }
         conditions

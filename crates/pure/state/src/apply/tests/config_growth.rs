@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::*;
 use crate::{
     APPLY_VERSION,
-    apply_version::{CHAIN_LIMITS_VERSION, ROUTE_BUDGET_VERSION},
+    apply_version::{CHAIN_LIMITS_VERSION, PRECISE_ROUTE_STATUS_VERSION, ROUTE_BUDGET_VERSION},
     table::visits,
 };
 
@@ -195,6 +195,48 @@ fn route_reason<'s>(store: &'s Store, name: &str) -> &'s str {
     &route.status().unwrap().conditions[0].reason
 }
 
+fn route_conditions(store: &Store, name: &str) -> String {
+    let route = store.config.entry(&Tenancy::default(), "http-route", name).unwrap();
+    let conditions = route.status().unwrap().conditions.iter();
+    let lines: Vec<String> =
+        conditions.map(|it| format!("{} {} ({})", it.status, it.kind, it.reason)).collect();
+    lines.join(", ")
+}
+
+#[test]
+fn route_status_becomes_precise_with_the_apply_version() {
+    let mut store = store_with_http_default(PRECISE_ROUTE_STATUS_VERSION - 1);
+    put(&mut store, &json!({"Kind": "service-defaults", "Name": "rpc", "Protocol": "grpc"}));
+    let route = json!({
+        "Kind": "http-route", "Name": "r", "Parents": [{"Name": "gw", "Partition": "team"}],
+        "Rules": [{"Services": [{"Name": "shop"}]}, {"Services": [{"Name": "rpc"}]}],
+    });
+    assert_eq!(put(&mut store, &route), Reply::Bool(true));
+    assert_eq!(
+        route_conditions(&store, "r"),
+        "False Accepted (InvalidDiscoveryChain), False Bound (GatewayNotFound)"
+    );
+    apply(&mut store, Command::RaiseApplyVersion { version: PRECISE_ROUTE_STATUS_VERSION });
+    assert_eq!(
+        route_conditions(&store, "r"),
+        "True Accepted (Accepted), True PartiallyInvalid (InvalidDiscoveryChain), False Bound \
+         (FailedToBind)"
+    );
+}
+
+#[test]
+fn import_names_the_routes_that_consul_serves_differently() {
+    let mut store = store_with_http_default(APPLY_VERSION);
+    put_route(&mut store, "r", &["shop", "rpc"]);
+    let warnings = crate::chain_warnings::imported_route_warnings;
+    assert_eq!(warnings(&store), [""; 0]);
+    put(&mut store, &json!({"Kind": "service-defaults", "Name": "rpc", "Protocol": "grpc"}));
+    put(&mut store, &json!({"Kind": "service-router", "Name": "shop", "Routes": [{}]}));
+    let [failing, routed] = &warnings(&store)[..] else { panic!("{:?}", warnings(&store)) };
+    assert!(failing.contains("\"r\" will respond with 503") && failing.contains("\"rpc\""));
+    assert!(routed.contains("service-router \"shop\""), "{routed}");
+}
+
 fn store_with_large_route(version: u32) -> Store {
     let mut store = store_with_http_default(version);
     put_splitters_to_shared(&mut store, 8);
@@ -215,7 +257,7 @@ fn costly_route_is_checked_outside_the_log_and_only_when_affected() {
     assert_eq!(apply(&mut store, current).reply, Reply::Bool(true));
     // Checking the large route again would exhaust the budget.
     put_route(&mut store, "small", &["other"]);
-    assert_eq!(route_reason(&store, "large"), "InvalidDiscoveryChain");
+    assert!(route_conditions(&store, "large").contains("True PartiallyInvalid"));
     assert!(!route_status::has_pending_routes(&store));
 }
 

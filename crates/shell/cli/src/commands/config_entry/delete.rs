@@ -57,7 +57,7 @@ impl Subcommand for Delete {
         if self.cas.enabled && !response.json::<bool>().unwrap_or(false) {
             return Err(Failure::new(format!("Config entry not deleted: {entry_id}")));
         }
-        Ok(Report::line(format!("Config entry deleted: {entry_id}")))
+        Ok(Report::line(format!("Config entry deleted: {entry_id}")).warnings(response.warnings()))
     }
 }
 

@@ -128,6 +128,23 @@ fn status_explains_why_route_is_not_bound() {
 }
 
 #[test]
+fn faulty_backend_is_named_and_its_route_stays_bound() {
+    let mut store = TestEntries::default();
+    store.put_and_reconcile(NOON, &api_gateway_entry(&json!([])));
+    assert_eq!(store.put_service_defaults("shop", &json!({"Protocol": "http"})), "fine");
+    let rules = ["rpc", "shop"].map(|name| json!({"Services": [{"Name": name}]}));
+    let route =
+        json!({"Kind": "http-route", "Name": "r", "Parents": [{"Name": "edge"}], "Rules": rules});
+    store.put_and_reconcile(NOON, &route);
+    assert_eq!(
+        store.status("http-route", "r"),
+        "True Accepted : route is valid\n\
+         True InvalidDiscoveryChain : backend \"rpc\": route protocol does not match targeted service protocol\n\
+         True Bound : successfully bound route\n"
+    );
+}
+
+#[test]
 fn transition_time_changes_only_with_the_condition() {
     let mut store = TestEntries::default();
     store.put_and_reconcile(Timestamp(1), &api_gateway_entry(&json!([])));
