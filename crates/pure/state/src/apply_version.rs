@@ -2,7 +2,7 @@
 //! if it encounters an unknown command, so a command is proposed only once all servers support its
 //! version.
 
-use model::ConfigEntry;
+use model::{ConfigEntry, mesh::config_graph::RouteVerdict};
 
 use crate::{Command, Store};
 
@@ -37,6 +37,10 @@ pub(crate) const GATEWAY_STATUS_VERSION: u32 = 4;
 
 /// First version in which a write checks only the routes that it affects, within a budget.
 pub(crate) const ROUTE_BUDGET_VERSION: u32 = 7;
+
+/// First version in which a route stays accepted while one of its backends can be called, and does
+/// not bind to a gateway in another partition.
+pub(crate) const PRECISE_ROUTE_STATUS_VERSION: u32 = 9;
 
 /// First version in which a mesh gateway can be registered without being used.
 pub const UNVERIFIED_GATEWAYS_VERSION: u32 = 7;
@@ -208,6 +212,9 @@ impl Command {
         if matches!(self, Self::CaInitialise(ca) | Self::CaReplace { ca, .. } if ca.vault.is_some())
         {
             return VAULT_CA_VERSION;
+        }
+        if let Self::RouteVerdictPut { verdict: RouteVerdict::PartiallyInvalid { .. }, .. } = self {
+            return PRECISE_ROUTE_STATUS_VERSION;
         }
         let uses_groups = match self {
             Self::ConfigPut { entry: ConfigEntry::SamenessGroup(_), .. } => true,

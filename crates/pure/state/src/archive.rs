@@ -133,7 +133,10 @@ impl Archive {
     /// changed or invalid rows.
     pub fn to_store(&self) -> Result<Restored, ArchiveError> {
         if self.is_from_consul() {
-            return import_consul_snapshot(self.meta.index, &*self.state);
+            let mut restored = import_consul_snapshot(self.meta.index, &*self.state)?;
+            let routes = crate::chain_warnings::imported_route_warnings(&restored.store);
+            restored.warnings.extend(routes);
+            return Ok(restored);
         }
         let store = read_store(&*self.state)?;
         // An archive from a newer release may contain rows that this release would drop.

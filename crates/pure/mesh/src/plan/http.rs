@@ -105,6 +105,13 @@ impl Route {
         let only = WeightedCluster { cluster, weight: 10_000, ..WeightedCluster::default() };
         Self { clusters: vec![only], ..Self::default() }
     }
+
+    /// Returns `true` if the rewrite also replaces a slash that follows the matched prefix, which
+    /// it would otherwise double: with `/v1` rewritten to `/`, `/v1/a` becomes `/a`.
+    pub fn rewrite_absorbs_slash(&self) -> bool {
+        let prefix = &self.matching.path_prefix;
+        self.prefix_rewrite.ends_with('/') && !prefix.is_empty() && !prefix.ends_with('/')
+    }
 }
 
 impl Http {

@@ -1,6 +1,7 @@
 //! The settings of config entries that are stored, but that not every proxy applies.
 
 use serde_json::Value;
+use syntax::decoder::is_spelling_of;
 
 use super::ConfigEntry;
 use crate::catalog::EnvoyExtension;
@@ -160,16 +161,24 @@ impl ConfigEntry {
     }
 }
 
-fn any_at(json: &Value, path: &str, test: fn(&Value) -> bool) -> bool {
+pub(super) fn any_at(json: &Value, path: &str, test: fn(&Value) -> bool) -> bool {
+    values(json, path).into_iter().any(test)
+}
+
+/// Returns the values at the path of a setting, in any spelling of its keys.
+pub(super) fn values<'v>(json: &'v Value, path: &str) -> Vec<&'v Value> {
     match (json, path.split_once('.').unwrap_or((path, ""))) {
-        (Value::Array(items), _) => items.iter().any(|item| any_at(item, path, test)),
-        (_, ("", _)) => test(json),
-        (Value::Object(map), ("*", rest)) => map.values().any(|value| any_at(value, rest, test)),
-        (_, (field, rest)) => json.get(field).is_some_and(|value| any_at(value, rest, test)),
+        (Value::Array(items), _) => items.iter().flat_map(|item| values(item, path)).collect(),
+        (_, ("", _)) => vec![json],
+        (Value::Object(map), (field, rest)) => {
+            let found = map.iter().filter(|(key, _)| field == "*" || is_spelling_of(key, field));
+            found.flat_map(|(_, value)| values(value, rest)).collect()
+        }
+        _ => Vec::new(),
     }
 }
 
-fn is_set(json: &Value) -> bool {
+pub(super) fn is_set(json: &Value) -> bool {
     match json {
         Value::Null => false,
         Value::Bool(flag) => *flag,

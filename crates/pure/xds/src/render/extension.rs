@@ -96,6 +96,9 @@ fn extend(
     for extension in extensions {
         let Change::Patch { edits, .. } = &extension.change else { continue };
         for edit in edits {
+            if kind == ResourceType::Cluster {
+                encoded = patch::prepare_cluster(&encoded, &edit.path)?.into();
+            }
             encoded = patch::set_field(&encoded, &edit.path, &edit.value)?.into();
         }
     }

@@ -81,7 +81,16 @@ impl RouteRenderer<'_> {
                 {
                     message.routes.push(deny_unresolved_paths());
                 }
-                message.routes.extend(host.routes.iter().map(|route| self.route(route)));
+                for route in &host.routes {
+                    // Envoy replaces a prefix as text, so match the slash as a part of the prefix.
+                    if route.rewrite_absorbs_slash() {
+                        let mut longer = route.clone();
+                        let prefix = format!("{}/", route.matching.path_prefix);
+                        longer.matching.path_prefix = prefix.into();
+                        message.routes.push(self.route(&longer));
+                    }
+                    message.routes.push(self.route(route));
+                }
             }
             Err(problem) => {
                 message.routes = vec![self.failing(&HttpRouteMatch::default(), &problem)]

@@ -8,12 +8,16 @@ use std::{
 use model::{
     Str,
     config_entry::{
-        ApiGatewayListener, EntryKind, HeaderModifiers, HttpRoute, HttpRouteMatch, JwtRequirement,
+        ApiGatewayListener, EntryKind, HeaderModifiers, HttpRoute, HttpRouteMatch, HttpRouteRule,
+        JwtRequirement,
     },
-    mesh::config_graph::GatewayRoute,
+    mesh::{config_graph::GatewayRoute, discovery_chain::ServiceId},
 };
 
-use super::{backends::Backends, rule};
+use super::{
+    backends::{Backends, Usage},
+    router, rule,
+};
 use crate::{
     jwt::{self, Provider},
     plan::{Http, Protocol, Route, VirtualHost},
@@ -25,14 +29,27 @@ use crate::{
 /// matches and hostnames, so a small entry could otherwise exhaust a server's memory.
 const MAX_ROUTE_BYTES: usize = 32 << 20;
 
+type Ranked = ([usize; 5], Route);
+
 pub(super) struct Hosts<'e> {
     /// One of the listeners that share the port. They all have the same protocol and hostname.
     listener: &'e ApiGatewayListener,
-    /// Routes by lowercase hostname.
-    routes: BTreeMap<String, Vec<Route>>,
+    /// Routes by lowercase hostname, each with the precedence of the rule's match that it is for.
+    routes: BTreeMap<String, Vec<Ranked>>,
     providers: BTreeMap<Str, Provider>,
     /// Size of the routes, including those of the earlier ports.
     pub(super) bytes: usize,
+}
+
+/// A rule on one port.
+struct Rule<'r> {
+    settings: &'r HttpRouteRule,
+    /// The rule's name in messages.
+    subject: String,
+    services: Vec<&'r ServiceId>,
+    jwt: Vec<JwtRequirement>,
+    /// Number of virtual hosts that get a copy of the rule's routes.
+    host_count: usize,
 }
 
 impl<'e> Hosts<'e> {
@@ -40,14 +57,13 @@ impl<'e> Hosts<'e> {
         Self { listener, routes: BTreeMap::new(), providers: BTreeMap::new(), bytes }
     }
 
-    /// Adds the rules of a route that attaches to the port. Fails if the plan's routes would exceed
-    /// `MAX_ROUTE_BYTES`.
+    /// Adds the rules of a route that attaches to the port. A rule that cannot be planned keeps its
+    /// matches and responds with 503. Fails if even those would exceed `MAX_ROUTE_BYTES`.
     pub(super) fn add(
         &mut self,
         builder: &mut Builder<'_>,
         backends: &mut Backends,
         route: &GatewayRoute<'_>,
-        is_accepted: bool,
     ) -> Result<(), String> {
         let mut listeners = route.listeners.clone();
         listeners.retain(|listener| listener.port == self.listener.port);
@@ -57,50 +73,102 @@ impl<'e> Hosts<'e> {
         let hostnames = self.hostnames(entry);
         let mut services = route.services.iter();
         for (index, settings) in entry.rules.iter().enumerate() {
-            let subject = format!("Rules[{index}] of http-route {:?}", route.id.to_string());
-            let planned = if is_accepted {
-                let mut targets = Vec::new();
-                for (backend, id) in settings.services.iter().zip(&mut services) {
-                    let target = backends.route_to(builder, id);
-                    // Count the backend's size once for each of its clusters, because each gets a
-                    // copy of the backend's filters.
-                    let copies = size(backend).saturating_mul(target.clusters.len());
-                    self.reserve(copies.saturating_add(size(&target)), &subject)?;
-                    targets.push(target);
-                }
-                if let Some(filter) = rule::ignored_filter(settings) {
-                    builder.warn(format!(
-                        "{subject} ignores the {filter} of its Services, because it has several; \
-                         move it to the rule's Filters"
-                    ));
-                }
-                let jwt = rule::jwt_requirements(settings, &listeners);
-                self.add_providers(builder, &jwt)
-                    .and_then(|()| Ok(Route { jwt, ..rule::route(settings, &targets)? }))
-            } else if settings.jwt_requirements().next().is_some() {
-                // Keep the rule as one that fails. If it were omitted, its requests could match
-                // another rule that requires no JWT.
-                Err("it requires a JWT, and the route is not accepted".to_owned())
-            } else {
-                continue;
+            let rule = Rule {
+                settings,
+                subject: format!("Rules[{index}] of http-route {:?}", route.id.to_string()),
+                services: services.by_ref().take(settings.services.len()).collect(),
+                jwt: rule::jwt_requirements(settings, &listeners),
+                host_count: hostnames.len(),
             };
-            let template = planned
-                .unwrap_or_else(|reason| Route { failure: Some(reason), ..Route::default() });
-            for matching in rule::matches(settings) {
-                let failure = template.failure.clone().or_else(|| route_problem(&matching));
-                let planned = if let Some(reason) = &failure {
-                    builder.warn(format!("{subject} gives 503: {reason}"));
-                    Route { matching, failure, ..Route::default() }
-                } else {
-                    Route { matching, ..template.clone() }
-                };
-                self.reserve(size(&planned).saturating_mul(hostnames.len()), &subject)?;
-                for hostname in &hostnames {
-                    self.routes.entry(hostname.clone()).or_default().push(planned.clone());
-                }
+            let bytes_before = self.bytes;
+            let planned = self.plan_rule(builder, backends, &rule).or_else(|reason| {
+                self.bytes = bytes_before;
+                let matches = rule::matches(settings).into_iter();
+                let failing = matches.map(|it| self.fail(builder, &rule, it, reason.clone()));
+                failing.collect::<Result<Vec<_>, String>>()
+            })?;
+            for hostname in &hostnames {
+                self.routes.entry(hostname.clone()).or_default().extend(planned.iter().cloned());
             }
         }
         Ok(())
+    }
+
+    fn plan_rule(
+        &mut self,
+        builder: &mut Builder<'_>,
+        backends: &mut Backends,
+        rule: &Rule<'_>,
+    ) -> Result<Vec<Ranked>, String> {
+        let Rule { settings, subject, services, jwt, host_count } = rule;
+        let usage = if services.len() == 1 { Usage::Only } else { Usage::Weighted };
+        let mut targets = Vec::new();
+        let mut routed = Vec::new();
+        let mut problems = Vec::new();
+        for (service, id) in settings.services.iter().zip(services) {
+            let backend = backends.get(builder, id, usage);
+            for target in backend.routed.iter().chain([&backend.default]) {
+                // Count the service's size once for each cluster, because each gets a copy of its
+                // filters.
+                let copies = size(service).saturating_mul(target.clusters.len());
+                self.reserve(copies.saturating_add(size(target)), subject)?;
+            }
+            targets.push(backend.default.clone());
+            routed.extend(backend.routed.iter().cloned());
+            problems.extend(backend.problem.clone());
+        }
+        if let Some(problem) = problems.pop().filter(|_| problems.len() + 1 == services.len()) {
+            return Err(problem);
+        }
+        if let Some(filter) = rule::ignored_filter(settings) {
+            builder.warn(format!(
+                "{subject} ignores the {filter} of its Services, because it has several; move it \
+                 to the rule's Filters"
+            ));
+        }
+        self.add_providers(builder, jwt)?;
+        let template = Route { jwt: jwt.clone(), ..rule::route(settings, &targets)? };
+        let mut planned = Vec::new();
+        for matching in rule::matches(settings) {
+            if let Some(problem) = route_problem(&matching) {
+                planned.push(self.fail(builder, rule, matching, problem)?);
+                continue;
+            }
+            let rank = precedence(&matching);
+            let own = rule::with_match(&template, matching);
+            for (index, inner) in routed.iter().enumerate() {
+                // Charge for each pair, even one without a common request, to bound the work too.
+                self.reserve(size(&inner.matching), subject)?;
+                let Some(combined) = router::combine(&own, settings, inner) else {
+                    builder.warn(format!(
+                        "{subject} skips Routes[{index}] of its backend's service-router, whose \
+                         path condition cannot be combined with its own; use prefixes"
+                    ));
+                    continue;
+                };
+                for route in combined {
+                    self.reserve(size(&route).saturating_mul(*host_count), subject)?;
+                    planned.push((rank, route));
+                }
+            }
+            self.reserve(size(&own).saturating_mul(*host_count), subject)?;
+            planned.push((rank, own));
+        }
+        Ok(planned)
+    }
+
+    /// Returns a route that responds with 503 to the requests of one match.
+    fn fail(
+        &mut self,
+        builder: &mut Builder<'_>,
+        rule: &Rule<'_>,
+        matching: HttpRouteMatch,
+        reason: String,
+    ) -> Result<Ranked, String> {
+        builder.warn(format!("{} gives 503: {reason}", rule.subject));
+        let route = Route { matching, failure: Some(reason), ..Route::default() };
+        self.reserve(size(&route).saturating_mul(rule.host_count), &rule.subject)?;
+        Ok((precedence(&route.matching), route))
     }
 
     /// Returns the intersection of a route's hostnames with the listener's.
@@ -149,11 +217,11 @@ impl<'e> Hosts<'e> {
         let port = self.listener.port;
         let virtual_hosts = self.routes.into_iter().map(|(hostname, mut routes)| {
             // The sort is stable, so ties go to the older entry, and then to its earlier rule.
-            routes.sort_by_key(|route| Reverse(precedence(&route.matching)));
+            routes.sort_by_key(|(rank, _)| Reverse(*rank));
             VirtualHost {
                 name: hostname.as_str().into(),
                 domains: domains(&hostname, port),
-                routes,
+                routes: routes.into_iter().map(|(_, route)| route).collect(),
                 request_headers: HeaderModifiers::default(),
                 response_headers: HeaderModifiers::default(),
             }
