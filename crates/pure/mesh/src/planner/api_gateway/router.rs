@@ -119,7 +119,7 @@ fn paths(outer: &Route, inner: &Route) -> Option<Vec<PathRule>> {
         } else {
             HttpRouteMatch { path_prefix: path, ..HttpRouteMatch::default() }
         };
-        // The rule's own prefix stays case-sensitive, or the route would take other rules' requests.
+        // Keep the rule's prefix case-sensitive, or the route would take other rules' requests.
         if wanted.case_insensitive {
             matching = HttpRouteMatch { case_insensitive: true, ..with_prefix(matching, matched) };
         }

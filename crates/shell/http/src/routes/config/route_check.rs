@@ -26,7 +26,7 @@ const DEPENDENCIES: [&str; 7] = [
 const MAX_WARNINGS: usize = 5;
 const MAX_WARNING_CHARS: usize = 1000;
 
-/// The state of a partition's routes before a change. It covers the routes that the caller may read.
+/// The state, before a change, of the routes that the caller may read.
 pub(super) struct RouteCheck {
     tenancy: Tenancy,
     /// The kind and name of the changed entry, if it is a route.
