@@ -20,7 +20,8 @@ pub enum Phase {
     NotStarted,
     /// A minority of the servers are standbys.
     Standby,
-    /// Consul has lost its majority to standbys or to stopped servers. Starting Consul on a standby still aborts without loss.
+    /// Consul has lost its majority to standbys or to stopped servers. Starting Consul on a standby
+    /// still aborts without loss.
     Fenced,
     Committing,
     /// Proconsul has the data, and some servers have yet to join.

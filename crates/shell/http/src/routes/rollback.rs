@@ -13,7 +13,7 @@ use crate::{call::Call, error::HttpError, response::reply::Reply};
 /// Reports on `GET`, begins on `PUT` and cancels on `DELETE`. A server that has exported its data
 /// cannot check tokens, so its report needs none.
 ///
-/// The dry run is a `GET`, because 0.4.0 would ignore the parameter of a `PUT`, and stop all writes.
+/// The dry run is a `GET`, because 0.4.0 would ignore the parameter of a `PUT` and stop writes.
 pub(super) async fn handle(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let standby = call.api.agent().server().map(server::Server::standby).ok_or_else(|| {
