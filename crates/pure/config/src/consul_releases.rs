@@ -3,7 +3,7 @@
 
 use model::standby::ForeignSetting;
 
-use crate::settings::Settings;
+use crate::{keys, settings::Settings};
 
 /// Keys and sections that Consul 1.22 lacks.
 const ADDED_BY_PROCONSUL: &[&str] = &[
@@ -52,6 +52,9 @@ impl ConsulReleases {
         if ADDED_BY_PROCONSUL.iter().any(|entry| covers(entry)) {
             return Self::None;
         }
+        if keys::newer::KEYS.iter().any(|key| covers(key.path)) {
+            return Self::Since("1.22.1");
+        }
         let added = ADDED_BY_CONSUL.iter().find(|(entry, _)| covers(entry));
         added.map_or(Self::All, |&(_, release)| Self::Since(release))
     }
@@ -76,7 +79,7 @@ impl Settings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{flags::parse_args, keys, merge::assemble};
+    use crate::{flags::parse_args, merge::assemble};
 
     #[test]
     fn lists_only_explicit_settings_that_a_release_lacks() {
