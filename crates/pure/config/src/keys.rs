@@ -14,7 +14,7 @@ mod http;
 mod join;
 mod limits;
 mod logging;
-mod newer;
+pub(crate) mod newer;
 mod raft;
 mod telemetry;
 mod tls;

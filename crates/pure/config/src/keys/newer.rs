@@ -8,7 +8,7 @@ const VIRTUAL_RANGE: &str = "other ranges of virtual IPs; use the default";
 const EXPIRY_REPORTS: &str = "settings for expiry reports; use `consul doctor` and the alert rules";
 const CURVES: &str = "the key exchange cannot be restricted, although X25519MLKEM768 is preferred";
 
-pub(super) const KEYS: &[Key] = &[
+pub(crate) const KEYS: &[Key] = &[
     key("feature_gates.bootstrap", Any, "Initial state of Consul's feature gates.")
         .unimplemented("feature gates; remove the setting"),
     key("tls.defaults.tls_ecdh_curves", String, "Key exchange groups of all `tls` sections.")
