@@ -33,7 +33,7 @@ mod kv;
 mod leaf;
 mod membership;
 mod metrics_proxy;
-mod operator;
+pub(crate) mod operator;
 mod peering;
 mod peering_diagnostics;
 mod plan;

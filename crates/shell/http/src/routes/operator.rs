@@ -1,15 +1,20 @@
 //! `/v1/operator/…`: diagnosis, Raft membership and catalog usage counts.
 
-use model::tenancy::ALL_NAMESPACES;
-use server::{ApproveServer, RemoveServer, TransferLeadership};
+use std::time::Duration;
+
+use model::{
+    Caller, Tenancy,
+    acl::{Access, Permission, Resource},
+    tenancy::ALL_NAMESPACES,
+};
+use server::{ApproveServer, ClusterClient, RemoveServer, RpcError, TransferLeadership};
 use state::query::{CatalogOverview, CatalogRows};
 
 use crate::{
     call::{Call, read::with_effective_consistency},
     error::HttpError,
-    operator_logic::read_raft_configuration,
     response::reply::Reply,
-    shape::usage::Usage,
+    shape::{raft::RaftConfiguration, usage::Usage},
 };
 
 /// `GET /v1/operator/raft/configuration`: with `?stale`, returns the view of the responding server,
@@ -18,6 +23,37 @@ pub(super) async fn raft_configuration(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let is_stale = call.params.has("stale");
     call.json(&read_raft_configuration(call.cluster(), &call.caller, is_stale).await?)
+}
+
+/// Maximum time for which a stale read of the Raft configuration waits for the leader's view.
+const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Returns the Raft configuration. A stale read needs no leader, but takes the log indexes from one
+/// that responds promptly, because a follower knows only its own.
+///
+/// # Errors
+/// Fails without `operator:read`, or without a leader unless the read is stale.
+pub async fn read_raft_configuration(
+    cluster: &ClusterClient,
+    caller: &Caller,
+    is_stale: bool,
+) -> Result<RaftConfiguration, RpcError> {
+    if !is_stale {
+        return Ok(cluster.raft_configuration(caller).await?.into());
+    }
+    let permission = Permission::unnamed(Resource::Operator, Access::Read, &Tenancy::default());
+    cluster.require(caller, &permission)?;
+    let mut status = cluster.status().await?;
+    if status.leader.is_some()
+        && let Ok(Ok(led)) =
+            tokio::time::timeout(LEADER_TIMEOUT, cluster.raft_configuration(caller)).await
+    {
+        for server in &mut status.servers {
+            let known = led.servers.iter().find(|it| it.id == server.id);
+            server.last_index = known.map_or(server.last_index, |it| it.last_index);
+        }
+    }
+    Ok(status.into())
 }
 
 /// `GET /v1/operator/doctor`: diagnoses the cluster. The status is 200 whatever the findings are.

@@ -27,8 +27,8 @@ struct RaftServer {
 
 impl From<ClusterStatus> for RaftConfiguration {
     fn from(status: ClusterStatus) -> Self {
-        // A follower knows only its own index, which is a lower bound for the leader's. Consul's CLI
-        // subtracts each index from the leader's, and would print an underflow.
+        // A follower knows only its own index, which is a lower bound for the leader's. Consul's
+        // CLI subtracts each index from the leader's, and would print an underflow.
         let highest = status.servers.iter().map(|server| server.last_index).max().unwrap_or(0);
         let row = |server: ServerStatus| RaftServer {
             id: server.id,
