@@ -82,7 +82,7 @@ impl Query for ExecutionWatch {
         for target in query_targets(reader, &query, (!self.connect).then_some(&self.aliases)) {
             reader.is_disconnected(&target.scope);
             let lookup = target.lookup(&query.service, self.connect);
-            reader.is_outdated(&lookup);
+            lookup.is_outdated(reader);
             reader.query_unfiltered(&lookup);
         }
     }
@@ -217,7 +217,7 @@ impl Reader<'_> {
         failover_targets.sort_by_key(|target| {
             !target.scope.is_local()
                 && (!is_healthy(&target.scope)
-                    || self.is_outdated(&target.lookup(&query.service, execution.connect)))
+                    || target.lookup(&query.service, execution.connect).is_outdated(self))
         });
         let mut failovers = 0;
         let mut tried = None;

@@ -113,7 +113,7 @@ impl GroupInstances {
         // index does not depend on the caller's permissions.
         let exists = !instances.is_empty() || instances.hidden_count() > 0;
         let is_disconnected =
-            exists && (reader.is_disconnected(&scope) || reader.is_outdated(&query));
+            exists && (reader.is_disconnected(&scope) || query.is_outdated(reader));
         (!instances.is_empty()).then_some(MemberInstances { scope, is_disconnected, instances })
     }
 
@@ -178,17 +178,19 @@ impl Reader<'_> {
                 outage.is_some() || !row.peering.state.is_live()
             })
     }
+}
 
-    /// Returns `true` if `query` reads an imported service that has a recorded outage of its own.
-    pub(crate) fn is_outdated(&self, query: &ServiceQuery) -> bool {
-        let ServiceQuery { scope, namespace, name, connect, .. } = query;
+impl ServiceQuery {
+    /// Returns `true` if this reads an imported service that has a recorded outage of its own.
+    pub(crate) fn is_outdated(&self, reader: &Reader<'_>) -> bool {
+        let Self { scope, namespace, name, connect, .. } = self;
         !scope.is_local()
-            && self.peering(&scope.partition, &scope.peer).is_some_and(|row| {
+            && reader.peering(&scope.partition, &scope.peer).is_some_and(|row| {
                 let suffix = if *connect { SIDECAR_SUFFIX } else { "" };
                 let name = format!("{name}{suffix}").into();
                 let service = QualifiedName { namespace: namespace.clone(), name };
                 let id = peering_outages::service_id(&row.peering.id, &service);
-                self.get(&self.store.peering_outages, &Key::of(&[&id])).is_some()
+                reader.get(&reader.store.peering_outages, &Key::of(&[&id])).is_some()
             })
     }
 }
