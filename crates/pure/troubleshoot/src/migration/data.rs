@@ -12,6 +12,9 @@ use state::{Key, Restored};
 use super::facts::{Facts, listing};
 use crate::report::Finding;
 
+/// Start of the name that Consul gives to a sidecar's default alias check.
+const SIDECAR_ALIAS_PREFIX: &str = "Connect Sidecar Aliasing ";
+
 pub(super) fn findings(facts: &Facts, pause_secs: u64) -> Vec<Finding> {
     let Restored { store, warnings, losses, .. } = &facts.restored;
     let tables = facts.tables();
@@ -35,9 +38,10 @@ pub(super) fn findings(facts: &Facts, pause_secs: u64) -> Vec<Finding> {
             && !agents.contains(&*node.node.key())
     });
     // The catalog does not show an alias's target. That of a sidecar's default alias is local.
-    let aliases = tables.checks.rows().filter(|check| {
-        &*check.kind == "alias" && !check.name.starts_with("Connect Sidecar Aliasing ")
-    });
+    let aliases = tables
+        .checks
+        .rows()
+        .filter(|check| &*check.kind == "alias" && !check.name.starts_with(SIDECAR_ALIAS_PREFIX));
     let found = [
         listing(
             Finding::broken("migration.data-lost", "the import would lose data; change or delete it in Consul first"),

@@ -159,7 +159,7 @@ fn remove_field(fields: &mut Json, path: &str) -> Option<Json> {
 }
 
 /// Returns intentions that deny all local callers of an entry's destination, and all callers of the
-/// peers that it names. Skipping the entry would leave them to the wildcards and the default policy.
+/// peers that it names. Without the entry, wildcards or the default policy could admit them.
 fn denials(entry: &Json) -> Json {
     let sources = entry["Sources"].as_array().into_iter().flatten();
     let peers: BTreeSet<&str> = sources.filter_map(|it| it["Peer"].as_str()).chain([""]).collect();
