@@ -20,6 +20,10 @@ pub struct Status {
     /// The server that responded.
     pub node: String,
     pub servers: Vec<ServerStatus>,
+    /// On the server that copied the state: the records that the cutover skipped or changed,
+    /// because they were written after the rehearsal.
+    #[serde(default)]
+    pub losses: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,7 +93,7 @@ impl Status {
             };
             ServerStatus { node, address, state, was_active: false }
         });
-        Self { node: node.into(), servers: servers.collect() }
+        Self { node: node.into(), servers: servers.collect(), losses: Vec::new() }
     }
 }
 

@@ -28,6 +28,8 @@ pub struct Coordinator {
 #[derive(Debug, Default)]
 struct Shared {
     session: Mutex<Session>,
+    /// The losses of the import that this server has committed.
+    losses: Mutex<Vec<String>>,
     /// Held during a rehearsal, so that only one imported state is in memory at a time.
     rehearsal: AsyncMutex<()>,
     /// Held during a status request, so that one runs at a time. Status requests need no token, and
@@ -165,6 +167,15 @@ impl Coordinator {
             tracing::warn!(%error, "no longer prepared for the cutover; run `consul migrate run`");
             self.update(|session| drop(session.token.take_if(|held| *held == token)));
         }
+    }
+
+    /// Returns the losses of a committed cutover. They name stored data, so a caller needs a token.
+    pub fn losses(&self) -> Vec<String> {
+        self.shared.losses.lock().clone()
+    }
+
+    pub(super) fn set_losses(&self, losses: Vec<String>) {
+        *self.shared.losses.lock() = losses;
     }
 
     pub(super) fn token(&self) -> Option<Secret<String>> {

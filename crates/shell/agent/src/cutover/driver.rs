@@ -157,8 +157,11 @@ impl Driver<'_> {
         reports.retain(|report| voters.contains(&Voter::of(report)));
         self.coordinator.check_voters(source, &token, &reports).await?;
         imported.token = token;
+        let losses = imported.losses.clone();
         let formed = self.coordinator.standby.form(imported, reports).await;
-        formed.map_err(|error| format!("failed to form the cluster: {error}"))
+        formed.map_err(|error| format!("failed to form the cluster: {error}"))?;
+        self.coordinator.set_losses(losses);
+        Ok(())
     }
 
     fn publish(&mut self) {

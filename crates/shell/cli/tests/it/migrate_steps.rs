@@ -125,6 +125,15 @@ fn complete_migration_deletes_the_lock() {
 }
 
 #[test]
+fn run_names_the_records_that_the_cutover_skipped() {
+    let state = json!({"Kind": "active", "HasLeader": true, "IsVoter": true});
+    let server = json!({"Node": "s1", "Address": "127.0.0.1:29", "State": state});
+    let status = json!({"Node": "s1", "Servers": [server], "Losses": ["skipped: x"]});
+    let cluster = Cluster::new(29, "", vec![MockResponse::get(STATUS, status)]);
+    assert_eq!(cluster.expect(&["run"], 0, &[]).stderr, "Warning: skipped: x\n");
+}
+
+#[test]
 fn failures_and_status_state_the_harm_before_the_next_step() {
     let cluster = Cluster::new(23, "aaf", vec![]);
     let advice = ["Harm:  Consul on s3 answers stale reads", "Next:  stop Consul on s3 now"];

@@ -14,7 +14,15 @@ use server::RpcError;
 use crate::{call::Call, error::HttpError, response::reply::Reply};
 
 pub(super) async fn status(call: Call) -> Result<Reply, HttpError> {
-    call.json(&coordinator(&call, Access::Read).await?.status().await)
+    let coordinator = coordinator(&call, Access::Read).await?;
+    let mut status = coordinator.status().await;
+    // The losses name stored data of any kind, so they need the permission of a snapshot.
+    let permission = Permission::unnamed(Resource::Acl, Access::Write, &Tenancy::default());
+    let losses = coordinator.losses();
+    if !losses.is_empty() && call.cluster().require(&call.caller, &permission).is_ok() {
+        status.losses = losses;
+    }
+    call.json(&status)
 }
 
 pub(super) async fn prepare(call: Call) -> Result<Reply, HttpError> {

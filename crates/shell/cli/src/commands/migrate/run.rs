@@ -50,7 +50,8 @@ impl Subcommand for Run {
             &mut self.max_pause,
             "max-pause",
             "Stop while Consul still accepts writes, if the first restart shows that they would \
-             pause for longer than this. Default: no limit.",
+             pause for longer than this. It also stops a command that has timed no restart, as \
+             with a single server. Default: no limit.",
         );
     }
 

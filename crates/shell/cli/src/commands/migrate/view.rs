@@ -27,6 +27,7 @@ pub(super) struct View {
     /// A Proconsul server that the operator should ask instead. Set if the responding agent knows
     /// that server's state only through gossip.
     pub(super) better_source: Option<String>,
+    losses: Vec<String>,
 }
 
 impl View {
@@ -41,8 +42,8 @@ impl View {
             }
             let hint = if response.status == 500 { hint } else { "" };
             let status = response.require_ok().and_then(|it| it.json()).context(READ_ERROR);
-            let Status { node, servers } = status.map_err(|error| error.append(hint))?;
-            Ok(Self { node, servers, better_source: None })
+            let Status { node, servers, losses } = status.map_err(|error| error.append(hint))?;
+            Ok(Self { node, servers, better_source: None, losses })
         };
         let view = tokio::time::timeout(READ_TIMEOUT, read).await.context(READ_ERROR)?;
         let mut view = view.map_err(for_existing_agent)?;
@@ -70,7 +71,7 @@ impl View {
         }
         let request = client.get("/v1/operator/raft/configuration").query("stale", "");
         let raft: RaftConfiguration = request.fetch().await.context(READ_ERROR)?;
-        let mut view = Self { node, servers: Vec::new(), better_source: None };
+        let mut view = Self { node, servers: Vec::new(), better_source: None, losses: Vec::new() };
         let has_leader = raft.servers.iter().any(|server| server.leader);
         for RaftServer { node, address, leader, voter } in raft.servers {
             let state = match members.iter().find(|member| member.name == node) {
@@ -93,7 +94,7 @@ impl View {
 
     /// Returns the final report of a command, with a warning for each server that only gossip
     /// lists. Autopilot has removed such a server while it was down, so the command has not
-    /// replaced it.
+    /// replaced it. The losses of the cutover are warnings too.
     pub(super) async fn conclude(&self, client: &Client, text: &str) -> Report {
         let members = client.get("/v1/agent/members").fetch::<Vec<Member>>().await;
         let absent = members.into_iter().flatten().filter(|member| {
@@ -106,7 +107,7 @@ impl View {
                  removed it, start it as Proconsul and run this command there"
             )
         }).collect();
-        Report::text(text).warnings(warnings.iter().map(String::as_str))
+        Report::text(text).warnings(warnings.iter().chain(&self.losses).map(String::as_str))
     }
 
     /// Returns the agent that responded, if it is a server.
