@@ -22,16 +22,24 @@ fn path() -> String {
 }
 
 /// Takes the lock for the responding server. Succeeds if an interrupted command has left it to that
-/// server. A single server needs no lock.
-pub(super) async fn acquire(client: &Client, view: &View) -> Result<(), Failure> {
+/// server. A single server needs no lock, and a token that may not write it only gets a warning.
+pub(super) async fn acquire(driver: &mut Driver<'_, '_>) -> Result<(), Failure> {
+    let client = &driver.client;
+    let view = &driver.view;
     if view.servers.len() == 1 {
         return Ok(());
     }
-    let failed = |error: ClientError| {
-        Failure::new(format!("Error writing the key {KEY}, which needs key:write: {error}"))
-    };
+    let failed = |error: ClientError| Failure::new(format!("Error writing the key {KEY}: {error}"));
     let create = client.put(&path()).query("cas", "0").bytes(view.node.clone().into_bytes());
-    if create.fetch::<bool>().await.map_err(failed)? {
+    let created = create.fetch::<bool>().await;
+    if matches!(created, Err(ClientError::Status { code: 403, .. })) {
+        driver.call.print(&Report::silent().notice(format!(
+            "Warning: a second operator is not excluded; make sure that there is none, or give \
+             the token key:write on {KEY}"
+        )));
+        return Ok(());
+    }
+    if created.map_err(failed)? {
         return Ok(());
     }
     match holder(client).await.map_err(failed)? {
@@ -61,7 +69,8 @@ pub(super) async fn release_if_idle(driver: &mut Driver<'_, '_>) {
         client.delete(&path()).query("cas", index.to_string()).fetch::<bool>().await
     };
     let released = tokio::time::timeout(RELEASE_TIMEOUT, release).await;
-    if !matches!(released, Ok(Ok(true))) {
+    // A token without access to the key has not taken the lock.
+    if !matches!(released, Ok(Ok(true) | Err(ClientError::Status { code: 403, .. }))) {
         let notice = format!("Warning: the lock may remain; run `consul kv delete {KEY}`");
         driver.call.print(&Report::silent().notice(notice));
     }

@@ -75,7 +75,7 @@ impl Subcommand for Run {
                     "Nothing was changed; fix the blockers, and run this again",
                 ));
             }
-            lock::acquire(&driver.client, &driver.view).await?;
+            lock::acquire(&mut driver).await?;
         }
         let outcome = async {
             if phase == Phase::NotStarted && driver.view.servers.len() > 1 {
