@@ -249,13 +249,18 @@ fn rollback_names_foreign_settings_and_keeps_stale_reads_on_the_last_server() {
     let [last, other, third] = SERVERS;
     let portable = cluster.specs[third].extra_hcl.clone();
     cluster.specs.get_mut(third).unwrap().extra_hcl +=
-        "\nbackup { retain = 3 }\ndefault_intention_policy = \"deny\"\n";
+        "\nxds { allowed_cidrs = [\"10.0.0.0/8\"] }\ndefault_intention_policy = \"deny\"\n";
     cluster.launch_all();
     cluster.wait_for_voters(3);
     let dry_run = &format!("GET {ROLLBACK}?dry-run");
     let (begin, older) = (&format!("PUT {ROLLBACK}"), &format!("{dry_run}&consul-version=1.17"));
-    expect(cluster.agent(last), dry_run, 409, "with backup.retain on");
-    expect(cluster.agent(last), older, 409, "with backup.retain and default_intention_policy on");
+    expect(cluster.agent(last), dry_run, 409, "with xds.allowed_cidrs on");
+    expect(
+        cluster.agent(last),
+        older,
+        409,
+        "with default_intention_policy and xds.allowed_cidrs on",
+    );
     expect(cluster.agent(last), begin, 409, third);
     cluster.kill(third);
     cluster.specs.get_mut(third).unwrap().extra_hcl = portable;

@@ -28,6 +28,7 @@ use crate::{
     archives::SnapshotRestorer,
     ca::CaManager,
     initial_state::InitialState,
+    links::NEW_LEADER_EVENT,
     membership::{
         autopilot::{Autopilot, maintain_autopilot_config},
         catalog::reconcile_members,
@@ -45,9 +46,6 @@ use route_status::check_pending_routes;
 use tenancy::purge_deleted_tenancies;
 use tombstones::reap_tombstones;
 use unverified_gateways::watch_unverified_gateways;
-
-/// The gossip event that makes every agent run anti-entropy. Its payload is the leader's name.
-const NEW_LEADER_EVENT: &str = "consul:new-leader";
 
 /// Spawns the leader's background tasks at the start of each term.
 #[derive(Debug)]

@@ -26,6 +26,7 @@ use super::{
 };
 use crate::{
     RpcError,
+    links::NEW_LEADER_EVENT,
     replica::{gate::GateState, uuid_from_request},
 };
 
@@ -206,7 +207,14 @@ impl Shared {
                 let reports = self.survey().await;
                 let local = &self.replica.options().node_id;
                 let is_draining = last_server(&reports).is_some_and(|it| it.node_id != *local);
-                self.facts.lock().is_draining = is_draining;
+                let was_draining =
+                    std::mem::replace(&mut self.facts.lock().is_draining, is_draining);
+                // An agent moves only when a call fails. This event makes an idle one sync, and so
+                // make a call, within 3 s.
+                if is_draining && !was_draining {
+                    let options = self.replica.options();
+                    options.links.gossip.fire_event(NEW_LEADER_EVENT, options.node_name.as_bytes());
+                }
                 rt::sleep(ROUND_INTERVAL).await;
             }
         };

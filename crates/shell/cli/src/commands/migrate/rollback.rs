@@ -17,10 +17,13 @@ use crate::help::HelpPage;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
-/// Delay before rolled-back servers are restarted. In it, the first ones send Consul's agents to
-/// the last server, and the last one relays the session renewals that it has held.
-const DRAIN_TIME: Duration = Duration::from_secs(2);
-const PAUSE: &str = "Writes will pause for one restart, plus about 10 s until Consul has a leader";
+/// Delay before the other servers are restarted, in which they send Consul's agents to the last
+/// one. An idle agent takes up to 3 s to make a call, and 1 s more for its retries.
+const DRAIN_TIME: Duration = Duration::from_secs(5);
+/// Delay before the last server is restarted, so that it can relay the session renewals that it has
+/// held.
+const RELAY_TIME: Duration = Duration::from_secs(2);
+const PAUSE: &str = "Writes will pause for one restart, plus about 15 s until Consul has a leader";
 
 #[derive(Default)]
 pub(crate) struct Rollback {
@@ -136,7 +139,8 @@ impl Rollback {
                     if driver.view.servers.len() > 1
                         && servers.iter().all(|server| server.state == State::RolledBack)
                     {
-                        tokio::time::sleep(DRAIN_TIME).await;
+                        let is_last = servers.iter().any(|it| it.node == driver.view.node);
+                        tokio::time::sleep(if is_last { RELAY_TIME } else { DRAIN_TIME }).await;
                         let last = rollback_step::other_last_server(&driver.client, &driver.view);
                         if let Some(last) = last.await {
                             return Err(run_elsewhere(
