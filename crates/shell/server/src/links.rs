@@ -19,6 +19,9 @@ use raft::rt::channel::watch;
 
 use crate::node_dials::NodeDials;
 
+/// The gossip event that makes every agent run anti-entropy. Its payload is the sender's name.
+pub(crate) const NEW_LEADER_EVENT: &str = "consul:new-leader";
+
 /// The result of contacting all addresses at which an agent may find its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JoinOutcome {
