@@ -304,6 +304,9 @@ impl Hosts {
         let mut command = self.command(&follower);
         command.args(["migrate", "run", "-config-dir"]).arg(self.config_dir(&follower));
         self.replace_servers(command, &ours());
+        let server = self.cluster.datacenter.agent(SERVER);
+        let lock = server.request("GET", "/v1/kv/consul-migrate/lock", "").unwrap();
+        assert_eq!(lock.status, 404, "the command has left its lock");
     }
 
     pub(super) fn roll_back(&mut self) {
