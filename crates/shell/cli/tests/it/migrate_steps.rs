@@ -118,7 +118,8 @@ fn max_pause_stops_before_the_fence() {
 
 #[test]
 fn complete_migration_deletes_the_lock() {
-    let lock = MockResponse::new("GET", LOCK, 200, "s1").index(7);
+    let entry = json!({"Key": "consul-migrate/lock", "Value": "czE=", "ModifyIndex": 7});
+    let lock = MockResponse::get(LOCK, json!([entry])).index(9_000);
     let cluster = Cluster::new(22, "aaa", vec![lock, MockResponse::delete(LOCK, true)]);
     assert_eq!(cluster.expect(&["run"], 0, &[]).stderr, "");
     assert!(cluster.server.request_lines().contains(&format!("DELETE {LOCK}?cas=7")));

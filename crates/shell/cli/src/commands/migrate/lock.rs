@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use migration::{Phase, progress};
+use model::KvEntry;
 
 use super::driver::Driver;
 use super::view::View;
@@ -76,10 +77,10 @@ pub(super) async fn release_if_idle(driver: &mut Driver<'_, '_>) {
     }
 }
 
-/// Returns the server that holds the lock, and the key's index.
+/// Returns the server that holds the lock, and the key's `ModifyIndex`. The response's index would
+/// fail a check-and-set, because the cutover raises it above that of the key.
 async fn holder(client: &Client) -> Result<Option<(String, u64)>, ClientError> {
-    let response = client.get(&path()).query("raw", "").send_optional().await?;
-    Ok(response.map(|response| {
-        (String::from_utf8_lossy(&response.body).into_owned(), response.index().unwrap_or(0))
-    }))
+    let Some(response) = client.get(&path()).send_optional().await? else { return Ok(None) };
+    let entry = response.json::<Vec<KvEntry>>()?.pop();
+    Ok(entry.map(|it| (String::from_utf8_lossy(&it.value).into_owned(), it.modify_index)))
 }
