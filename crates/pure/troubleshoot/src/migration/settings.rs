@@ -8,7 +8,7 @@ use crate::report::Finding;
 
 /// Prefixes of the unimplemented settings that only tune Consul, or that matter only in a
 /// federation, which has its own finding. Any other unimplemented setting is a feature in use.
-const TUNING_PREFIXES: [&str; 20] = [
+const TUNING_PREFIXES: [&str; 22] = [
     "acl.enable_token_replication",
     "acl.tokens.replication",
     "cache.",
@@ -16,7 +16,9 @@ const TUNING_PREFIXES: [&str; 20] = [
     "disable_kv_key_validation",
     "feature_gates.",
     "gossip_wan.",
-    "http_config.",
+    "http_config.idle_timeout",
+    "http_config.read_",
+    "http_config.write_timeout",
     "limits.grpc_",
     "limits.http_max_request_",
     "ports.",

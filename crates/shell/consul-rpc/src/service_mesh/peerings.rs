@@ -119,7 +119,7 @@ pub(super) async fn exported_services(call: Call) -> Result<GrpcReply, Status> {
 }
 
 pub(super) async fn imported_services(call: Call) -> Result<GrpcReply, Status> {
-    require_default("partition", message(&call)?.text(1)).map_err(Status::invalid_argument)?;
+    peering_request(&call, 1)?;
     let query =
         query::AllImportedInstances { partition: default_name(), namespace: default_name() };
     let read = call.read(&query).await?;
