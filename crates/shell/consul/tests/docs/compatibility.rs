@@ -43,6 +43,7 @@ The following fields are not supported. Proconsul ignores them if they are empty
 | `service-defaults` | `Limits.PassiveHealthCheck`, and the `Consecutive5xx`, `ConsecutiveGatewayFailure` and `EnforcingConsecutiveGatewayFailure` fields of `PassiveHealthCheck` |
 | `api-gateway` | `TLS`, `Defaults`, `ExtAuthz`, `Listeners.TLS.SDS` |
 | `http-route` | `Filters.ExtProc`, `Filters.ExtAuthz`, and the `Invert` field of a header match |
+| `mesh` | `TLS.Incoming.ECDHCurves`, `TLS.Outgoing.ECDHCurves` |
 | `http-route`, `tcp-route` | `Services.TLS`, `Services.Limits` |
 | Other configuration entries | The `rate-limit` configuration entry kind and the `builtin/ext-proc` Envoy extension |
 ";
