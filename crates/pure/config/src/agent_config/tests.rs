@@ -316,8 +316,7 @@ fn warns_once_per_key_without_effect() {
         warnings,
         [
             "\"connect.ca_config.existing_arn\" (a.hcl line 4) has no effect: this \
-             version does not support other CA settings; use those of `consul` or `vault`, in \
-             snake_case",
+             version does not support other CA settings; use those of `consul` or `vault`",
             "\"reporting.license.enabled\" is a Consul Enterprise configuration and will have no effect",
             "\"retry_join_wan\" (a.hcl line 1) has no effect: this version does not support \
              WAN gossip; connect datacenters with cluster peering",
