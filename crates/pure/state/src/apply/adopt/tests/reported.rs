@@ -5,7 +5,7 @@ use rmpv::Value as MsgpackValue;
 use serde_json::{Value as Json, json};
 
 use super::import_consul_snapshot;
-use crate::{Archive, ArchiveError, Restored, consul_snapshot::kinds};
+use crate::{Archive, ArchiveError, Restored, consul_snapshot::kinds, query};
 
 /// Converts JSON to msgpack. `¤` in a string becomes the byte 0xE9, which is invalid UTF-8.
 fn to_msgpack(value: &Json) -> MsgpackValue {
@@ -157,6 +157,15 @@ fn reports_unreadable_ca_roots_and_config() {
     assert_eq!(store.ca_state().unwrap().roots.len(), 1);
     assert_eq!(warnings[0], "skipped: the CA root cc: missing field `Name`");
     assert!(warnings[1].starts_with("changed: the CA configuration is not valid"), "{warnings:?}");
+}
+
+#[test]
+fn imported_ca_config_shows_only_effective_keys_and_no_private_key() {
+    let config = json!({"DisableCrossSigning": true, "LeafCertTTL": "24h", "PrivateKey": "KEY"});
+    let Restored { store, warnings, .. } = import_records(&ca_records("", &config));
+    assert!(warnings[0].contains("no effect: DisableCrossSigning;"), "{warnings:?}");
+    let shown = store.query(&query::CaConfigurationGet).unwrap();
+    assert_eq!(json!(shown.config), json!({"LeafCertTTL": "24h", "PrivateKey": "(kept)"}));
 }
 
 #[test]
