@@ -148,8 +148,13 @@ pub(super) fn write_virtual_addresses(writer: &mut Writer<'_>) {
             continue;
         }
         if !row.manual.is_empty() {
-            // Releases since 1.16 save them in snapshots, but do not restore them.
-            writer.omit_unless(&[], "the manual virtual IPs", &named("service", &name.name));
+            let service = named("service", &name.name);
+            writer.omit_unless(&[(16, 0)], "the manual virtual IPs", &service);
+            if writer.version.has(&[(16, 0)]) {
+                writer.warn(format!(
+                    "Consul does not restore the manual virtual IPs of {service}; assign them again"
+                ));
+            }
         }
         let record = go! {
             "Service": GoValue::of(&row.service),
