@@ -267,8 +267,8 @@ fn names_manual_virtual_ips_because_consul_does_not_restore_them() {
         service: "db".into(),
         addresses: vec!["10.0.0.1".into()],
     });
-    let error = cluster.export("1.22", false).unwrap_err();
-    assert_eq!(error.unsupported, ["the manual virtual IPs of the service \"db\""]);
+    let warnings = cluster.export("1.22", false).unwrap().warnings;
+    assert!(warnings[0].contains("the manual virtual IPs of the service \"db\""), "{warnings:?}");
 }
 
 #[test]
