@@ -205,7 +205,9 @@ impl VaultClient {
         if url.starts_with("https:") && !active.starts_with("https:") {
             return Err(self.error("redirects to a node without TLS; correct api_addr in Vault"));
         }
-        Box::pin(self.exchange_at(&active, None, call, token)).await
+        // A relative redirect stays on the socket, for which `base` is only a placeholder.
+        let socket = socket.filter(|_| active.starts_with(&format!("{base}/")));
+        Box::pin(self.exchange_at(&active, socket, call, token)).await
     }
 
     async fn exchange_at(

@@ -179,7 +179,9 @@ async fn address_may_be_a_unix_socket() {
     let mount = PkiMount::intermediate(&client);
     let mut requests = Vec::new();
     let serve = async {
-        respond(listener.accept().await.unwrap().0, SIGNED, &mut requests).await;
+        for response in [(307, "/v1/active"), SIGNED] {
+            respond(listener.accept().await.unwrap().0, response, &mut requests).await;
+        }
         std::future::pending::<()>().await;
     };
     let signed = tokio::select! {
@@ -188,6 +190,7 @@ async fn address_may_be_a_unix_socket() {
     };
     assert_eq!(signed.unwrap().0, "leaf");
     assert!(requests[0].starts_with("POST /v1/mesh/leaves/sign/leaf-cert "), "{requests:?}");
+    assert!(requests[1].starts_with("POST /v1/active "), "{requests:?}");
 }
 
 #[tokio::test]

@@ -376,6 +376,7 @@ impl VaultProvider {
                 if has_same_settings(ca, settings) || !has_same_root_mount(ca, settings) {
                     return Err(error);
                 }
+                tracing::warn!("the CA keeps its root despite a new issuer in Vault: {error}");
                 root = active.clone();
             }
         }

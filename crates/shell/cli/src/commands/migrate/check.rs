@@ -77,7 +77,7 @@ impl Subcommand for Check {
         about: &[
             "Read a running Consul cluster, import its snapshot in memory and export it again. \
              Print the blockers, the warnings, what could not be checked, and the expected pause \
-             of writes. Nothing is changed.",
+             of writes. Nothing is changed, but a Vault CA is tried with a login.",
             "$ consul migrate check -config-dir /etc/consul.d",
             "With ACLs, the token needs acl:write and operator:read. A complete check also needs \
              agent:read and node:read.",
