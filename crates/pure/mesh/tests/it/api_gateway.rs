@@ -396,3 +396,19 @@ fn router_of_an_only_backend_sees_the_rewritten_path() {
         routes(&plan).iter().filter(|it| json!(it.matching).to_string().contains("/v1"));
     assert_eq!(rewritten.map(|route| route.jwt.len()).collect::<Vec<_>>(), [1; 6]);
 }
+
+#[test]
+fn caller_cannot_choose_a_route_with_a_header_that_the_rule_removes() {
+    let mut cluster = gateway(&[json!({})]);
+    let matching = json!({"HTTP": {"Header": [{"Name": "x-role", "Exact": "admin"}]}});
+    let router = [json!({"Match": matching, "Destination": {"Service": "admin"}})];
+    cluster.write_config_entry(&json!({"Kind": "service-router", "Name": "api", "Routes": router}));
+    let mut public = prefix("/public", "api", "");
+    public["Filters"]["Headers"] = json!([{"Remove": ["X-Role"]}]);
+    add_route(&mut cluster, "route", &[], &[public, prefix("/internal", "api", "")]);
+    let plan = plan(&cluster);
+    assert!(warns(&plan, "Rules[0] of http-route \"route\" skips Routes[0]"));
+    let by_header = routes(&plan).iter().filter(|it| !it.matching.header.is_empty());
+    let prefixes: Vec<_> = by_header.map(|it| it.matching.path_prefix.to_string()).collect();
+    assert_eq!(prefixes, ["/internal"]);
+}

@@ -139,13 +139,12 @@ impl<'e> Hosts<'e> {
             for (index, inner) in routed.iter().enumerate() {
                 // Charge for each pair, even one without a common request, to bound the work too.
                 self.reserve(size(&inner.matching), subject)?;
-                let Some(combined) = router::combine(&own, settings, inner) else {
+                let combined = router::combine(&own, settings, inner).unwrap_or_else(|cause| {
                     builder.warn(format!(
-                        "{subject} skips Routes[{index}] of its backend's service-router, whose \
-                         path condition cannot be combined with its own; use prefixes"
+                        "{subject} skips Routes[{index}] of its backend's service-router, {cause}"
                     ));
-                    continue;
-                };
+                    Vec::new()
+                });
                 for route in combined {
                     self.reserve(size(&route).saturating_mul(*host_count), subject)?;
                     planned.push((rank, route));

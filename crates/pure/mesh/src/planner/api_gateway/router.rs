@@ -12,22 +12,33 @@ use crate::plan::Route;
 type PathRule = (HttpRouteMatch, String);
 
 /// Returns the routes for the requests that match both `outer`, a route of the rule `settings`, and
-/// `inner`, a route of the router. Returns `None` if Envoy cannot express the combination.
+/// `inner`, a route of the router. If Envoy cannot express the combination, the error is a clause
+/// about `inner` with the cause and the fix.
 pub(super) fn combine(
     outer: &Route,
     settings: &HttpRouteRule,
     inner: &Route,
-) -> Option<Vec<Route>> {
+) -> Result<Vec<Route>, &'static str> {
+    // Envoy matches before it changes headers, so a caller could choose the route with a header
+    // that the rule exists to remove or replace.
+    let HeaderModifiers { add, set, remove } = &outer.request_headers;
+    let mut changed = add.keys().chain(set.keys()).chain(remove);
+    if changed.any(|name| inner.matching.header.iter().any(|it| it.name.eq_ignore_ascii_case(name)))
+    {
+        return Err("which tests a header that the rule changes; name the destination in the rule");
+    }
     let mut methods = outer.matching.methods.clone();
     if methods.is_empty() {
         methods.clone_from(&inner.matching.methods);
     } else if !inner.matching.methods.is_empty() {
         methods.retain(|method| inner.matching.methods.contains(method));
         if methods.is_empty() {
-            return Some(Vec::new());
+            return Ok(Vec::new());
         }
     }
-    let routes = paths(outer, inner)?.into_iter().map(|(mut matching, replacement)| {
+    let paths = paths(outer, inner)
+        .ok_or("whose path condition cannot be combined with its own; use prefixes")?;
+    let routes = paths.into_iter().map(|(mut matching, replacement)| {
         for source in [&outer.matching, &inner.matching] {
             matching.header.extend(source.header.iter().cloned());
             matching.query_param.extend(source.query_param.iter().cloned());
@@ -35,7 +46,7 @@ pub(super) fn combine(
         matching.methods.clone_from(&methods);
         Route { matching, prefix_rewrite: replacement.into(), ..action(outer, settings, inner) }
     });
-    Some(routes.collect())
+    Ok(routes.collect())
 }
 
 /// Returns the router's destination with the rule's filters, which take precedence.
