@@ -191,7 +191,7 @@ service peer shop 8082 "$(upstream api east 9001)"
 retry api client3 PUT agent/service/register \
   '{"Name": "batch", "Port": 80, "Check": {"TCP": "10.1.0.11:8500", "Interval": "10s"},
     "Connect": {"SidecarService": {}}}'
-for n in 1 2 3; do
-  retry ssh "client$n" consul reload
-done
+# The agents with Envoys are not reloaded. Consul would add the default checks to their sidecars, and
+# reset those to critical whenever a server stops.
+retry ssh client3 consul reload
 ssh client3 'systemctl stop consul && systemctl enable --now consul'
