@@ -44,6 +44,8 @@ struct SnapshotImport<'b> {
     legacy_intentions: legacy_intentions::LegacyIntentions,
     /// IDs of the snapshot's policies and roles, including those that were skipped.
     grant_ids: BTreeSet<String>,
+    /// The lowercase auth method of each of the snapshot's binding rules, by the rule's ID.
+    rule_methods: BTreeMap<String, String>,
     replaces_ca: bool,
     /// Number of skipped records, keyed by a description of the record type.
     skipped: BTreeMap<&'static str, usize>,
@@ -84,6 +86,7 @@ pub(crate) fn import_consul_snapshot(
             import.import_encoded(kind, encoded)?;
         }
     }
+    import.drop_incomplete_bindings();
     import.import_gateways();
     import.import_legacy_intentions();
     import.import_ca();
@@ -148,6 +151,10 @@ impl SnapshotImport<'_> {
         };
         if matches!(kind, kinds::ACL_POLICY | kinds::ACL_ROLE) {
             self.grant_ids.insert(value.text("ID").to_owned());
+        }
+        if kind == kinds::ACL_BINDING_RULE {
+            let method = value.text("AuthMethod").to_lowercase();
+            self.rule_methods.insert(value.text("ID").to_owned(), method);
         }
         if self.check_utf8(kind, &value) {
             let Err(reason) = self.import_record(kind, &value) else { return Ok(()) };

@@ -98,6 +98,30 @@ impl SnapshotImport<'_> {
         Ok(())
     }
 
+    /// Drops all binding rules of an auth method if one of them was skipped, or could bind a role
+    /// or policy that was. A login ignores what is missing, so its token would lack those denials.
+    pub(super) fn drop_incomplete_bindings(&mut self) {
+        let store = &self.store;
+        let policies = store.acl_policies.rows.values().map(|row| &*row.value.id);
+        let roles = store.acl_roles.rows.values().map(|row| &*row.value.id);
+        let stored_grants: BTreeSet<&str> = policies.chain(roles).collect();
+        let lacks_grant = self.grant_ids.iter().any(|id| !stored_grants.contains(id.as_str()));
+        let rules = || store.acl_binding_rules.rows.values().map(|row| &row.value);
+        let stored_rules: BTreeSet<&str> = rules().map(|rule| &*rule.id).collect();
+        let skipped = self.rule_methods.iter().filter(|it| !stored_rules.contains(it.0.as_str()));
+        let by_name = rules().filter(|rule| matches!(&*rule.bind_type, "role" | "policy"));
+        let by_name = by_name.filter(|_| lacks_grant).map(|rule| rule.auth_method.to_lowercase());
+        let methods: BTreeSet<String> = skipped.map(|it| it.1.clone()).chain(by_name).collect();
+        let dropped: Vec<_> = rules()
+            .filter(|rule| methods.contains(&rule.auth_method.to_lowercase()))
+            .map(|rule| (acl_key(&rule.tenancy(), &rule.id), rule.id.clone()))
+            .collect();
+        for (key, id) in dropped {
+            self.store.acl_binding_rules.remove(self.last_index, &key);
+            self.warn_loss(&format!("skipped: the binding rule {id}: a skipped rule, role or policy may restrict the logins of its auth method"));
+        }
+    }
+
     pub(super) fn import_token(&mut self, record: &Value<'_>) -> Result<(), String> {
         let token = rows::token(record)?;
         let accessor = record.text("AccessorID");

@@ -266,6 +266,29 @@ fn token_is_skipped_with_anything_that_may_restrict_it() {
 }
 
 #[test]
+fn login_is_skipped_with_anything_that_may_restrict_it() {
+    let method = |name: &str| (kinds::ACL_AUTH_METHOD, json!({"Name": name, "Type": "testing"}));
+    let rule = |id: &str, method: &str, kind: Json| {
+        let rule = json!({"ID": id, "AuthMethod": method, "BindType": kind, "BindName": "a"});
+        (kinds::ACL_BINDING_RULE, rule)
+    };
+    let Restored { store, losses, .. } = import_records(&[
+        (kinds::ACL_POLICY, json!({"ID": "p", "Name": "denials", "Datacenters": 1})),
+        method("staff"),
+        rule("a", "staff", json!("policy")),
+        rule("b", "staff", json!("service")),
+        method("odd"),
+        rule("c", "odd", json!([1])),
+        rule("d", "odd", json!("service")),
+        method("pods"),
+        rule("kept", "pods", json!("service")),
+    ]);
+    let kept = store.acl_binding_rules.rows.values().map(|row| row.value.id.to_string());
+    assert_eq!(kept.collect::<Vec<_>>(), ["kept"]);
+    assert_eq!(losses.len(), 5, "{losses:#?}");
+}
+
+#[test]
 fn legacy_intentions_become_config_entries() {
     let intention = |namespace: &str, source: &str, action: &str, precedence: u8| {
         let record = json!({
