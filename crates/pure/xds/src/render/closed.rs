@@ -15,6 +15,8 @@ pub(super) fn closed(kind: ResourceType, base: &Resource) -> Resource {
     let listener = Listener {
         filter_chains: vec![FilterChain::default()],
         default_filter_chain: None,
+        // A log's format or path may be what Envoy has rejected.
+        access_log: Vec::new(),
         ..Listener::decode(base.encoded.clone()).unwrap_or_default()
     };
     Resource::new(base.name.clone(), &listener, Vec::new())
