@@ -190,7 +190,12 @@ impl Shared {
             self.server_tasks.stop();
             consensus.shutdown().await;
         }
-        let layout = self.on_disk(|it| it.install_export().and_then(|()| it.layout())).await?;
+        let installed = self.on_disk(|it| it.install_export().and_then(|()| it.layout())).await;
+        // Until the export is installed, nothing would end the stale reads when Consul leads.
+        let layout = installed.inspect_err(|_| {
+            gate.set_has_final_state(false);
+            consensus.watchers().fire_all();
+        })?;
         self.facts.lock().layout = layout;
         tracing::warn!("the data directory is ready for Consul; restart this server as Consul");
         Ok(())
