@@ -186,6 +186,13 @@ fn standbys_commit_only_with_an_authorized_token_and_after_the_leader_steps_down
     cluster.agent(first).request_json("PUT", &prepare, "").unwrap();
 
     cluster.launch(second);
+    // The first standby may already suspect the mock, and gossip adds no suspected member.
+    cluster.wait("the second standby knows Consul's server", || {
+        announce(&cluster.specs[last], cluster.agent(second));
+        let log = cluster.agent(second).process.log();
+        let since_start = log.rsplit("==> Starting").next().unwrap_or_default();
+        since_start.contains(&format!("EventMemberJoin: {last}")).then_some(()).ok_or(log)
+    });
     cluster.wait("the coordinator takes a snapshot after its rehearsal", || {
         (mock.lock().unwrap().snapshots > 2).then_some(()).ok_or_else(String::new)
     });
