@@ -15,6 +15,9 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
     }
     let indented = cursor.eat('-');
     let name = cursor.take_while(|c| c == '_' || c.is_alphanumeric());
+    if !name.is_empty() {
+        cursor.take_while(|c| c == ' ' || c == '\t');
+    }
     if cursor.peek().is_none() {
         return Err(cursor.error("heredoc not terminated"));
     }

@@ -172,7 +172,11 @@ pub(super) fn keys<'a>(lexer: &mut Lexer<'a>) -> Result<(Vec<Token<'a>>, Token<'
             Kind::Assign if keys.len() > 1 => {
                 "nested object expected: LBRACE got: ASSIGN".to_owned()
             }
-            Kind::LeftBrace if keys.is_empty() => "expected: IDENT | STRING got: LBRACE".to_owned(),
+            Kind::LeftBrace if keys.is_empty() => {
+                "expected: IDENT | STRING got: LBRACE; if this is \
+                JSON, remove what precedes the brace: JSON has no comments"
+                    .to_owned()
+            }
             Kind::Assign | Kind::LeftBrace => return Ok((keys, token)),
             Kind::EndOfFile | Kind::RightBrace if !keys.is_empty() => {
                 let texts: Vec<&str> = keys.iter().map(|key| key.text).collect();

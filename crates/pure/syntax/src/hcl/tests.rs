@@ -166,6 +166,7 @@ fn heredocs() {
         let followed = parse_ok(&format!("a = {text}\nb = 1"));
         assert_eq!(followed, json!({ "a": expected, "b": 1 }), "{text}");
     }
+    assert_eq!(parse_ok("a = <<EOF \t\nx\nEOF\n"), json!({ "a": "x\n" }));
     for (text, expected) in [
         ("a = <<EOF\nx\n", "At 3:1: heredoc not terminated"),
         ("a = <<EOF", "At 1:10: heredoc not terminated"),
@@ -184,7 +185,11 @@ fn errors_match_upstream_message_and_position() {
         ("a = \"${x\n", "At 2:1: literal not terminated"),
         ("a b = 1", "At 1:5: nested object expected: LBRACE got: ASSIGN"),
         ("= 1", "At 1:1: no object keys found!"),
-        ("a = {}\n{}", "At 2:1: expected: IDENT | STRING got: LBRACE"),
+        (
+            "// web\n{}",
+            "At 2:1: expected: IDENT | STRING got: LBRACE; if this is JSON, remove what precedes \
+             the brace: JSON has no comments",
+        ),
         ("true = 1", "At 1:1: expected: IDENT | STRING | ASSIGN | LBRACE got: BOOL"),
         ("a = 1,, b = 2", "At 1:7: expected: IDENT | STRING | ASSIGN | LBRACE got: COMMA"),
         ("x { a }", "At 1:7: key 'a' expected start of object ('{') or assignment ('=')"),

@@ -278,7 +278,8 @@ fn check_l7_permissions(
     }
     let text = service.to_string();
     reject(format!(
-        "service {text:?} has protocol {protocol:?}, which is incompatible with L7 intentions permissions"
+        "service {text:?} has protocol {protocol:?}, which is incompatible with L7 intentions \
+         permissions; set Protocol to http in its service-defaults, or remove the Permissions"
     ))
 }
 

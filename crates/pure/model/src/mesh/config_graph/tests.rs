@@ -227,8 +227,7 @@ fn l7_permissions_require_http_protocol() {
     let permission = json!({"Action": "allow", "HTTP": {"PathPrefix": "/"}});
     let intentions = json!({"Kind": "service-intentions", "Name": "a",
         "Sources": [{"Name": "b", "Permissions": [permission]}]});
-    let error =
-        r#"service "a" has protocol "tcp", which is incompatible with L7 intentions permissions"#;
+    let error = r#"service "a" has protocol "tcp", which is incompatible with L7 intentions permissions; set Protocol to http in its service-defaults, or remove the Permissions"#;
     assert_eq!(store.put(&intentions), error);
     assert_eq!(store.put_service_defaults("a", &json!({"Protocol": "http"})), "fine");
     assert_eq!(store.put(&intentions), "fine");
@@ -403,7 +402,7 @@ fn existing_l7_protocol_violation_does_not_block_writes() {
         "fine",
         "http2 is compatible with L7 permissions"
     );
-    let error = "service \"default/team/b\" has protocol \"tcp\", which is incompatible with L7 intentions permissions";
+    let error = "service \"default/team/b\" has protocol \"tcp\", which is incompatible with L7 intentions permissions; set Protocol to http in its service-defaults, or remove the Permissions";
     assert_eq!(store.delete("proxy-defaults", "global"), error);
 }
 
