@@ -2,6 +2,8 @@
 //! data to stdout, diagnostics to stderr. Text is escaped so that untrusted names cannot inject
 //! terminal control sequences.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use serde_json::Value;
@@ -136,7 +138,9 @@ impl<T, E: std::fmt::Display> ResultExt<T> for Result<T, E> {
 /// The output streams of a command: stdout, stderr and the progress line.
 pub struct Console {
     out: Box<dyn Write>,
-    err: Box<dyn Write>,
+    err: RefCell<Box<dyn Write>>,
+    /// The lines that [`Self::warn_once`] has printed.
+    warned: RefCell<BTreeSet<String>>,
     /// The first error from writing to stdout, if any. Nothing more is written after it.
     stdout_error: Option<io::ErrorKind>,
     /// Destination of progress output.
@@ -152,7 +156,13 @@ impl std::fmt::Debug for Console {
 impl Console {
     /// Creates a console that writes data to `out` and diagnostics to `err`.
     pub fn new(out: Box<dyn Write>, err: Box<dyn Write>) -> Self {
-        Self { out, err, stdout_error: None, terminal: Terminal::default() }
+        Self {
+            out,
+            err: RefCell::new(err),
+            warned: RefCell::default(),
+            stdout_error: None,
+            terminal: Terminal::default(),
+        }
     }
 
     /// Enables progress output on `terminal`.
@@ -194,7 +204,14 @@ impl Console {
 
     /// Writes a line to stderr, ignoring errors since there is nowhere to report them.
     pub(crate) fn print_stderr(&mut self, line: &str) {
-        drop(writeln!(self.err, "{}", terminal::escape_block(line)));
+        drop(writeln!(self.err.get_mut(), "{}", terminal::escape_block(line)));
+    }
+
+    /// Prints a warning about an input that a command may read several times.
+    pub(crate) fn warn_once(&self, text: &str) {
+        if self.warned.borrow_mut().insert(text.to_owned()) {
+            drop(writeln!(self.err.borrow_mut(), "Warning: {}", terminal::escape_block(text)));
+        }
     }
 }
 

@@ -136,7 +136,7 @@ pub(crate) fn flag_or_env(
 }
 
 /// Resolves the token, in order of precedence: `-token-file`, `-token`, `CONSUL_HTTP_TOKEN_FILE`,
-/// `CONSUL_HTTP_TOKEN`. Empty files are ignored.
+/// `CONSUL_HTTP_TOKEN`. Empty files are ignored with a warning.
 pub(crate) fn token(
     flags: &ClientFlags,
     environment: &Environment,
@@ -185,7 +185,15 @@ fn read_token_file(environment: &Environment, path: &str) -> Result<Option<Strin
     let bytes = std::fs::read(environment.resolve_path(path))
         .map_err(|error| file_error(describe_io_error(&error)))?;
     let text = text::decode(bytes).map_err(|error| file_error(error.to_string()))?;
-    Ok(Some(text.trim().to_owned()).filter(|token| !token.is_empty()))
+    let token = text.trim();
+    if token.is_empty() {
+        // Not an error, because schedulers pass an empty file where ACLs are disabled.
+        environment.console.warn_once(&format!(
+            "the token file {path:?} is empty, and is ignored; with ACLs, write a token to it"
+        ));
+        return Ok(None);
+    }
+    Ok(Some(token.to_owned()))
 }
 
 fn parse_bool_env(

@@ -219,3 +219,22 @@ fn deleting_missing_intention_prints_notice() {
     assert_eq!((outcome.exit, &*outcome.stdout), (0, ""));
     assert!(outcome.stderr.starts_with("No intention from \"web\" to \"db\" exists"));
 }
+
+#[test]
+fn list_marks_http_rules_and_names_an_empty_token_file() {
+    let rows = json!([{
+        "SourceName": "web", "DestinationName": "db", "Precedence": 9,
+        "Permissions": [{"Action": "allow"}],
+    }]);
+    let server = MockServer::start(vec![MockResponse::get(INTENTIONS_PATH, rows)]);
+    let scratch = ScratchDir::new("empty-token");
+    scratch.write("token", "\n");
+    let run = CliRunner::against(&server).directory(scratch.path());
+    let outcome = run_intention(&run, &["list", "-token-file", "token"]);
+    let row: Vec<&str> = outcome.stdout.lines().nth(1).unwrap().split_whitespace().collect();
+    assert_eq!((outcome.exit, row), (0, vec!["web", "permissions", "db", "9"]));
+    assert_eq!(
+        outcome.stderr,
+        "Warning: the token file \"token\" is empty, and is ignored; with ACLs, write a token to it\n"
+    );
+}

@@ -112,9 +112,8 @@ fn reports_missing_or_invalid_token_input() {
         (&["-peering-token", "x"], "Missing the required -name flag\n"),
         (
             &["-name", "n", "-peering-token", "@empty.txt"],
-            "Missing the required -peering-token flag\n",
+            "Error reading the peering token: \"empty.txt\" is empty; write the output of `consul peering generate-token` to it\n",
         ),
-        (&["-peering-token", "@empty.txt"], "Missing the required -name flag\n"),
         (
             &["-name", "n", "-peering-token", "@absent"],
             "Error reading the peering token: Failed to read file: open absent: no such file or directory\n",

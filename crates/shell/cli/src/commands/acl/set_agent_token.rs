@@ -65,6 +65,10 @@ impl Subcommand for SetAgentToken {
         };
         let token = input::decode_text(input::read_data_arg(call.environment, token_arg));
         let token = token.map_err(|error| Failure::new(format!("Error! {error}")))?;
+        if let Some(file) = token_arg.strip_prefix('@').filter(|_| token.trim().is_empty()) {
+            let text = format!("the token file {file:?} is empty, so the agent's token is cleared");
+            call.environment.console.warn_once(&text);
+        }
         let client = call.client(&self.http)?;
         let request = client.put(&format!("/v1/agent/token/{path}"));
         let result = request.json(&json!({"Token": token.trim()})).send_ok().await;

@@ -177,7 +177,6 @@ impl Envoy {
             (Some(binary), release)
         };
         let client = call.client(&self.http)?;
-        lookup::warn_of_empty_token_file(&self.http, call);
         let (agent_address, agent_tls) = self.grpc.resolve(&client, call).await?;
         self.log(call, &format!("xDS address: {agent_address}"));
         // The output of `-bootstrap` may be meant for another network namespace.

@@ -8,10 +8,8 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use syntax::strconv::quote;
 
-use crate::client::flags::ClientFlags;
-use crate::client::{self, Client, ClientError, flag_or_env};
+use crate::client::{Client, ClientError};
 use crate::report::{Failure, ResultExt};
-use crate::subcommand::Invocation;
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -59,20 +57,6 @@ pub(super) async fn local_services(
 ) -> Result<Vec<LocalService>, ClientError> {
     let services: BTreeMap<String, LocalService> = client.get("/v1/agent/services").fetch().await?;
     Ok(services.into_values().filter(|service| service.kind == *kind).collect())
-}
-
-/// Warns if the token file is empty, because without a token ACLs make a registered proxy look
-/// absent. It is not an error, because schedulers pass an empty file where ACLs are disabled.
-pub(super) fn warn_of_empty_token_file(flags: &ClientFlags, call: &mut Invocation<'_>) {
-    if let Some(path) = flag_or_env(&flags.token_file, call.environment, "CONSUL_HTTP_TOKEN_FILE")
-        && std::fs::metadata(call.environment.resolve_path(&path)).is_ok_and(|it| it.is_file())
-        && matches!(client::token(flags, call.environment), Ok(None))
-    {
-        call.print_stderr(&format!(
-            "Warning: the token file {path:?} is empty, so ACLs may hide the proxy's \
-             registration; write a token with service:write to it"
-        ));
-    }
 }
 
 /// Returns the service ID of the sidecar proxy for `instance`. Fails unless exactly one such

@@ -169,7 +169,6 @@ impl Subcommand for Proxy {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        lookup::warn_of_empty_token_file(&self.http, call);
         let flag_or_env = |input: &str, name| match input {
             "" => call.environment.variable(name).unwrap_or_default().to_owned(),
             input => input.to_owned(),

@@ -132,7 +132,6 @@ impl Subcommand for RedirectTraffic {
         let mut warning = None;
         if !self.proxy_id.is_empty() {
             let client = call.client(&self.http)?;
-            lookup::warn_of_empty_token_file(&self.http, call);
             let registered = lookup::fetch_proxy(&client, &self.proxy_id, &self.node_name).await?;
             warning = (registered.proxy.mode != ProxyMode::Transparent).then_some(NOT_TRANSPARENT);
             self.add_registered_ports(&mut redirection, registered, &client).await?;

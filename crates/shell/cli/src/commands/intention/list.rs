@@ -18,7 +18,10 @@ impl Subcommand for List {
         path: "intention list",
         synopsis: "List all intentions",
         usage: &[""],
-        about: &["List all intentions. The exit code is 2 if no intentions exist."],
+        about: &[
+            "List all intentions. One with HTTP rules has the action \"permissions\". The exit \
+             code is 2 if no intentions exist.",
+        ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
@@ -40,7 +43,10 @@ impl Subcommand for List {
         let rows = rows.into_iter().map(|row| {
             let precedence = row.precedence.to_string();
             let source = row.short_source();
-            [row.id, source, row.action, row.destination_name, precedence]
+            let has_rules = row.permissions.is_some_and(|rules| !rules.is_empty());
+            // One word, so that the columns can still be split at spaces.
+            let action = if has_rules { "permissions".to_owned() } else { row.action };
+            [row.id, source, action, row.destination_name, precedence]
         });
         Ok(Report::text(columns::table(std::iter::once(heading).chain(rows))))
     }

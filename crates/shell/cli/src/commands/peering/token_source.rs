@@ -37,6 +37,15 @@ impl PeeringTokenInput {
         }
         let text = input::decode_text(input::read_data_arg(call.environment, arg))
             .map_err(|error| Failure::new(format!("Error reading the peering token: {error}")))?;
+        if text.trim().is_empty() {
+            let source = arg
+                .strip_prefix('@')
+                .map_or("standard input".to_owned(), |path| format!("{path:?}"));
+            return Err(Failure::new(format!(
+                "Error reading the peering token: {source} is empty; write the output of `consul \
+                 peering generate-token` to it"
+            )));
+        }
         Self::parse(&text)
     }
 
