@@ -208,9 +208,13 @@ fn ingress_gateway_serves_tcp_hosts_wildcards_and_tls() {
     let text = marker();
     let request = HttpCall::get(&format!("/{text}")).header("host", "api.example");
     let request = request.header("x-internal", "1").header("x-forwarded-client-cert", "URI=forged");
+    let request =
+        request.header("x-forwarded-for", "192.0.2.7").header("x-forwarded-proto", "https");
     assert_eq!(request.send(hosts).unwrap().headers["x-served-by"], "edge");
     let headers = api.find(&text).unwrap().headers;
     assert_eq!((headers["x-via"].as_str(), headers.get("x-internal")), ("edge", None));
+    assert_eq!(headers["x-forwarded-for"], "192.0.2.7,127.0.0.1");
+    assert_eq!(headers["x-forwarded-proto"], "http");
     assert!(!api.has_received("forged"));
     assert!(edge.admin("/clusters").unwrap().contains("default_priority::max_connections::77"));
 

@@ -33,6 +33,11 @@ pub struct Http {
     /// The providers that [`Route::jwt`] names. `None` unless the proxy is an API gateway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jwt_providers: Option<Vec<Provider>>,
+    /// Set at a listener for clients outside the mesh, which appends the client's address to
+    /// `x-forwarded-for`: the number of trusted proxies in front of it. With 0, it also overwrites
+    /// `x-forwarded-proto`. `None` forwards both headers as they arrive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trusted_hops: Option<u32>,
 }
 
 /// Treatment of `x-forwarded-client-cert` in the forwarded request.
@@ -133,6 +138,7 @@ impl Http {
             tracing_json: None,
             max_request_headers_kb: None,
             jwt_providers: None,
+            trusted_hops: None,
         }
     }
 }

@@ -37,6 +37,8 @@ pub(super) struct Builder<'r> {
     pub(super) tracing_json: Option<Str>,
     /// `max_request_headers_kb`, for every HTTP filter chain without a limit of its own.
     max_request_headers_kb: Option<u32>,
+    /// For every HTTP filter chain of an ingress or API gateway.
+    trusted_hops: Option<u32>,
     pub(super) locality: Option<model::catalog::Locality>,
 }
 
@@ -73,6 +75,7 @@ impl<'r> Builder<'r> {
             is_built_in_sidecar: is_built_in && kind == ProxyKind::Sidecar,
             tracing_json: None,
             max_request_headers_kb: None,
+            trusted_hops: None,
             locality: None,
         })
     }
@@ -82,6 +85,9 @@ impl<'r> Builder<'r> {
         self.plan.access_logs = merged.access_logs.clone();
         self.tracing_json = opaque::text(&merged.config, "envoy_listener_tracing_json");
         self.max_request_headers_kb = opaque::number(&merged.config, "max_request_headers_kb");
+        if matches!(self.plan.kind, ProxyKind::IngressGateway | ProxyKind::ApiGateway) {
+            self.trusted_hops = self.read_trusted_hops(&merged.config);
+        }
         match merged.config.get("report_traffic") {
             Some(value) if *value == false || *value == "false" => self.plan.destinations = None,
             Some(value) if *value != true && *value != "true" && !value.is_null() => {
@@ -92,6 +98,24 @@ impl<'r> Builder<'r> {
         if merged.config.contains_key("xds_fetch_timeout_ms") {
             self.warn("xds_fetch_timeout_ms has no effect: it is not supported".to_owned());
         }
+    }
+
+    /// Reads how far an edge gateway believes `x-forwarded-for`. An invalid value trusts no proxy.
+    fn read_trusted_hops(&mut self, config: &opaque::Config) -> Option<u32> {
+        const SWITCH: &str = "envoy_gateway_use_remote_address";
+        const HOPS: &str = "envoy_gateway_xff_num_trusted_hops";
+        match config.get(SWITCH) {
+            Some(value) if *value == false || *value == "false" => return None,
+            Some(value) if *value != true && *value != "true" && !value.is_null() => {
+                self.warn(format!("{SWITCH} has no effect: set it to true or false"));
+            }
+            _ => {}
+        }
+        let hops = opaque::number(config, HOPS);
+        if hops.is_none() && config.get(HOPS).is_some_and(|value| !value.is_null()) {
+            self.warn(format!("{HOPS} has no effect: set it to a whole number"));
+        }
+        Some(hops.unwrap_or(0))
     }
 
     /// Records that the calls through the filter chain, virtual host or cluster `name` count as
@@ -150,6 +174,7 @@ impl<'r> Builder<'r> {
             if let Forwarding::Http(http) = &mut chain.forwarding {
                 http.max_request_headers_kb =
                     http.max_request_headers_kb.or(self.max_request_headers_kb);
+                http.trusted_hops = self.trusted_hops;
             }
         }
         match self.plan.listeners.iter().find(|other| other.address == listener.address) {

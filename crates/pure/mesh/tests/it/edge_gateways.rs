@@ -254,3 +254,22 @@ fn ingress_tls_is_inherited_and_comes_from_the_mesh_ca_or_sds() {
     assert!(warns(&found, "does not certify the host \"server.dc1.consul\""));
     assert!(warns(&found, "does not certify the host \"a;b\""));
 }
+
+#[test]
+fn edge_gateway_trusts_only_the_configured_proxies() {
+    let listener = json!({"Port": 8080, "Protocol": "http", "Services": [{"Name": "api"}]});
+    let (switch, hops) = ("envoy_gateway_use_remote_address", "envoy_gateway_xff_num_trusted_hops");
+    for (config, expected, is_invalid) in [
+        (json!({}), Some(0), false),
+        (json!({hops: "2"}), Some(2), false),
+        (json!({hops: -1}), Some(0), true),
+        (json!({switch: false}), None, false),
+        (json!({switch: "no"}), Some(0), true),
+    ] {
+        let mut cluster = ingress(json!({"Listeners": [listener]}));
+        register_gateway(&mut cluster, "ingress-gateway", &json!({"Proxy": {"Config": config}}));
+        let found = plan(&cluster);
+        assert_eq!(http(&found.listeners[0].filter_chains[0]).trusted_hops, expected, "{config}");
+        assert_eq!(warns(&found, "has no effect"), is_invalid, "{config}");
+    }
+}

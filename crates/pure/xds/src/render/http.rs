@@ -49,6 +49,12 @@ pub(super) fn filter(
         upgrade_configs: vec![proto::UpgradeConfig { upgrade_type: "websocket".into() }],
         ..Default::default()
     };
+    if let Some(hops) = http.trusted_hops {
+        manager.use_remote_address = Some(true);
+        manager.xff_num_trusted_hops = hops;
+        // Otherwise Envoy would also replace the ID that the client correlates its logs by.
+        manager.preserve_external_request_id = true;
+    }
     if let Some(normalization) = &http.normalization {
         set_normalization(&mut manager, normalization);
     }
