@@ -38,6 +38,10 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
         .services
         .rows()
         .filter(|it| it.kind == ServiceKind::MeshGateway && it.peer_name.is_local());
+    let edges = tables.services.rows().filter(|it| {
+        matches!(it.kind, ServiceKind::IngressGateway | ServiceKind::ApiGateway)
+            && it.peer_name.is_local()
+    });
     let spellings = state::spelling::mixed_spellings(&facts.restored.store);
     let found = [
         listing(
@@ -63,6 +67,13 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
                 "a mesh gateway that registers again is used only if its token has a mesh permission; make sure that these have mesh:write",
             ),
             gateways.filter(|_| may_have_acls).map(|gateway| &gateway.service),
+        ),
+        listing(
+            Finding::warning(
+                "migration.forwarded-headers",
+                "these gateways will append to x-forwarded-for and overwrite x-forwarded-proto; behind a load balancer, set envoy_gateway_xff_num_trusted_hops",
+            ),
+            edges.map(|gateway| &gateway.service),
         ),
         listing(
             Finding::warning(

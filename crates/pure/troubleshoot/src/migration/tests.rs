@@ -261,3 +261,11 @@ fn names_each_reference_to_another_datacenter() {
     );
     assert_eq!(Readiness::evaluate(&facts).findings[0].details, *warnings);
 }
+
+#[test]
+fn names_an_edge_gateway() {
+    let gateway = json!({"ID": "edge", "Service": "edge", "Kind": "ingress-gateway"});
+    let findings = Readiness::evaluate(&cluster(&[register("c1", "Service", gateway)])).findings;
+    let finding = findings.iter().find(|it| it.code == "migration.forwarded-headers");
+    assert_eq!(finding.unwrap().details, ["edge"]);
+}
