@@ -64,6 +64,33 @@ async fn grpc(
 }
 
 #[test]
+fn doctor_names_an_envoy_whose_token_is_rejected() {
+    let server = start_server("");
+    let token = json!({"ServiceIdentities": [{"ServiceName": "api"}]}).to_string();
+    let token = server.request_json("PUT", "/v1/acl/token", &token).unwrap();
+    let read = |datacenter: &str| {
+        let request = json!({
+            "Token": token["SecretID"], "Datacenter": datacenter,
+            "MaxQueryTime": 600_000_000_000_u64,
+            "Match": {"Type": "destination", "Entries": [{"Name": "api"}]},
+        });
+        Session::new(&server).call("Intention.Match", &request)
+    };
+    let report = || server.request_json("GET", "/v1/operator/doctor", "").unwrap().to_string();
+    read("").unwrap();
+    let path = format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap());
+    server.request_json("DELETE", &path, "").unwrap();
+
+    // Only a request without a datacenter configures an Envoy.
+    assert_eq!(read("dc1").unwrap_err(), "ACL not found");
+    assert!(!report().contains("failure.proxy-token"));
+    assert_eq!(read("").unwrap_err(), "ACL not found");
+    let report = report();
+    assert!(report.contains("failure.proxy-token"), "{report}");
+    assert!(report.contains("Envoy of api at 127.0.0.1"), "{report}");
+}
+
+#[test]
 fn upstream_settings_have_the_shape_of_the_agents_version() {
     let server = start_server("");
     write_entry(&server, &json!({"Kind": "service-defaults", "Name": "db", "Protocol": "grpc"}));

@@ -28,6 +28,8 @@ const MIN_SILENCE: Duration = Duration::from_secs(10);
 const MAX_SILENCE: Duration = Duration::from_secs(150);
 /// Time for which [`Rule::Recent`] reports an event.
 const RETENTION: Duration = Duration::from_secs(90);
+/// Time for which [`Rule::Retried`] reports an event.
+const RETRY_RETENTION: Duration = Duration::from_secs(180);
 
 /// A warning or an error.
 #[derive(Clone, Copy, Debug, Default)]
@@ -63,6 +65,7 @@ impl Entry {
             }
             Rule::Repeating => silence > MAX_SILENCE,
             Rule::Recent => silence > RETENTION,
+            Rule::Retried => silence > RETRY_RETENTION,
             Rule::UntilRecovered => false,
         }
     }

@@ -1,6 +1,9 @@
 //! `Intention.*`
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, LazyLock},
+};
 
 use consul_format::{GoValue, Value, go};
 use http_api::{
@@ -20,6 +23,8 @@ use model::{
 };
 use server::{ChangeIntention, MAX_BATCH_QUERIES};
 use state::query::{self, IntentionGet, IntentionLookup};
+use throttle::KeyedLogThrottle;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::request::{capabilities, default_policy, is_from_cache, read_struct, require_default};
@@ -64,6 +69,9 @@ pub(super) async fn matches(call: &Call) -> Result<Reply, Error> {
         _ => return Err("invalid intention match type; use source or destination".into()),
     };
     if let ([service], false, Some(enforcer)) = (services.as_slice(), by_source, enforcer(call)) {
+        if enforcer != Enforcer::Authorize {
+            require_proxy_token(call, service)?;
+        }
         let default = default_policy(call);
         let read = call
             .read(&EnforcedIntentions { service: service.name.clone(), default, enforcer })
@@ -88,6 +96,28 @@ pub(super) async fn matches(call: &Call) -> Result<Reply, Error> {
         }))
     });
     Ok(Reply::read(&read, go! { "Matches": GoValue::list(lists) }))
+}
+
+/// Checks the token with which the agent configures an Envoy, and reports a rejection.
+///
+/// That Envoy keeps its last intentions. A final denial would not reach it, because the agent
+/// checks the token before each update. A query that is already waiting when its token is deleted
+/// is not reported: the agent keeps one open even for a deregistered proxy, but does not retry it.
+fn require_proxy_token(call: &Call, Service { name, tenancy }: &Service) -> Result<(), Error> {
+    static WARNINGS: LazyLock<KeyedLogThrottle> = LazyLock::new(KeyedLogThrottle::default);
+    let permission =
+        Permission::named(Resource::Intention, Access::Read, tenancy, name.as_shared());
+    let Err(error) = call.cluster().require(&call.caller, &permission) else { return Ok(()) };
+    let proxy = format!("{} at {}", model::sanitize_name(name), call.remote.ip().to_canonical());
+    if error.is_denial() && WARNINGS.is_due(&proxy, Instant::now()) {
+        tracing::warn!(
+            doctor.code = "failure.proxy-token",
+            doctor.subject = %proxy,
+            "the Envoy of {proxy} gets no changes to its intentions, because its token was \
+             deleted, has expired or may not read them"
+        );
+    }
+    Err(error.into())
 }
 
 /// Returns the component that will enforce the intentions, or `None` if the agent only passes them

@@ -8,6 +8,8 @@ pub(super) enum Rule {
     Repeating,
     /// The failure is reported for a fixed time, because the agent may never learn of the recovery.
     Recent,
+    /// Like `Recent`, but for longer, because Consul's agents retry only every one to two minutes.
+    Retried,
     UntilRecovered,
 }
 
@@ -254,6 +256,16 @@ pub(super) const KINDS: &[Kind] = &[
         causes: OUTAGE,
         summary: "cannot configure a proxy",
         remedy: "consul troubleshoot proxies names the proxy and the remedy.",
+    },
+    Kind {
+        code: "failure.proxy-token",
+        rule: Rule::Retried,
+        modules: &[],
+        causes: &[],
+        summary: "rejects the token of an Envoy at a Consul agent, which may still admit callers \
+                  that intentions deny",
+        remedy: "Register the proxy again with a valid token and restart Envoy with it, or stop \
+                 Envoy and deregister it. This finding ends 3 minutes after the last message.",
     },
     Kind {
         code: "failure.connections",

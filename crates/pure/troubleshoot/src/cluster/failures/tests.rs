@@ -43,6 +43,13 @@ fn failure_that_is_logged_once_lasts_until_its_subject_recovers() {
 }
 
 #[test]
+fn rejected_proxy_token_outlasts_the_backoff_of_a_consul_agent() {
+    let log = logged("any", Some("failure.proxy-token"), &[0]);
+    assert_eq!(codes(&log, 180), ["failure.proxy-token"]);
+    assert!(codes(&log, 181).is_empty());
+}
+
+#[test]
 fn flood_of_one_kind_is_bounded_and_displaces_no_other() {
     let mut log = logged("any", Some("failure.audit"), &[0]);
     let text = &"\u{1b}é".repeat(5_000);
