@@ -12,3 +12,4 @@ mod peer_access;
 mod processes;
 mod quick_start;
 mod released;
+mod secrets;

@@ -198,7 +198,7 @@ impl Console {
 
     /// Prints a failure and returns its exit code.
     pub(crate) fn fail(&mut self, failure: &Failure) -> i32 {
-        self.print_stderr(&failure.message);
+        self.print_stderr(&syntax::sanitize::redact_tokens(&failure.message));
         i32::from(failure.exit)
     }
 

@@ -3,6 +3,7 @@
 use std::{fmt, time::SystemTime};
 
 use serde_json::Value;
+use syntax::sanitize::redact_tokens;
 use tracing::{
     Event,
     field::{Field, Visit},
@@ -47,6 +48,7 @@ impl FieldVisitor<'_> {
 
 impl Visit for FieldVisitor<'_> {
     fn record_str(&mut self, field: &Field, value: &str) {
+        let value = &*redact_tokens(value);
         match field.name() {
             "message" => value.clone_into(&mut self.0.message),
             "doctor.code" => self.1.code = Some(value.to_owned()),

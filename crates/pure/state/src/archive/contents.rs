@@ -38,6 +38,7 @@ impl Record {
         let parts = key.parts();
         // A `Secret` refuses to serialize to a human-readable format such as JSON, so a missing
         // value means that the row holds a secret.
+        let row = row.filter(|row| !has_readable_secret(kind, row));
         let redacted = row.unwrap_or_else(|| json!("has a secret"));
         Self {
             kind,
@@ -46,6 +47,26 @@ impl Record {
             data: json!({"Key": parts, "Index": index, "Row": redacted}),
         }
     }
+}
+
+/// Returns `true` if a row may have a secret that is not a `Secret`, because the HTTP API returns
+/// it to a token with the permission.
+fn has_readable_secret(table: &str, row: &Value) -> bool {
+    match table {
+        "acl_auth_methods" => true,
+        // A JWT provider can have a symmetric key, or a URL with a password.
+        "config" => matches!(row["Kind"].as_str(), Some("inline-certificate" | "jwt-provider")),
+        "checks" => has_credentials(row),
+        _ => false,
+    }
+}
+
+/// Returns `true` if a check's HTTP request may carry credentials.
+fn has_credentials(check: &Value) -> bool {
+    let request = &check["Definition"];
+    request["Header"].as_object().is_some_and(|headers| !headers.is_empty())
+        || request["Body"].as_str().is_some_and(|body| !body.is_empty())
+        || request["HTTP"].as_str().is_some_and(|url| url.contains('@'))
 }
 
 macro_rules! records {
@@ -71,6 +92,9 @@ fn to_redacted_json(kind: u8, value: &consul_snapshot::Value<'_>) -> Value {
             message().map(|row| json!({"TrustDomain": row.text(1), "PeerName": row.text(2)}))
         }
         kind if kinds::has_secret(kind) => Some(json!("has a secret")),
+        kinds::REGISTER => value
+            .json()
+            .map(|row| if has_credentials(&row["Check"]) { json!("has a secret") } else { row }),
         _ => value.json(),
     }
     .unwrap_or_default()

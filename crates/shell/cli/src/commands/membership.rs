@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use syntax::sanitize::redact_tokens;
+
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -40,6 +42,12 @@ impl Subcommand for Join {
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if call.args.is_empty() {
             return Err(Failure::new("At least one address to join must be specified."));
+        }
+        if call.args.iter().any(|address| redact_tokens(address) != *address) {
+            return Err(Failure::new(
+                "`consul join` takes addresses, but this is a token; use a join token with \
+                 `consul cluster join`, and a peering token with `consul peering establish`",
+            ));
         }
         let client = call.client(&self.http)?;
         let wan = if self.wan { "1" } else { "" };

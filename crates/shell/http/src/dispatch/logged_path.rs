@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use http::Request;
 use model::{Caller, Tenancy, tenancy::default_name};
 use state::query;
+use syntax::sanitize::redact_tokens;
 
 use crate::{
     api::HttpApi,
@@ -20,6 +21,11 @@ use crate::{
 impl HttpApi {
     /// Returns the path with any possible secret replaced by `…`.
     pub(crate) fn redacted_path<B>(&self, request: &Request<B>) -> String {
+        redact_tokens(&self.path_without_ids(request)).into_owned()
+    }
+
+    /// Returns the path without a secret in the position of a token's ID.
+    fn path_without_ids<B>(&self, request: &Request<B>) -> String {
         let raw = request.uri().path();
         // Normalize as routing does, which tolerates redundant slashes and escapes.
         let normalized = decode_unreserved(raw);

@@ -10,6 +10,7 @@ use http::StatusCode;
 use model::{Node, NodeName, Scope, Str, tenancy::DEFAULT};
 use server::RpcError;
 use state::{Command, query};
+use syntax::sanitize::redact_tokens;
 
 use crate::{
     call::Call, error::HttpError, filter::fields::MEMBER, response::reply::Reply,
@@ -76,6 +77,13 @@ async fn awaited_nodes(call: &Call, partition: Str) -> Vec<Arc<Node>> {
 pub(super) async fn join(call: Call) -> Result<Reply, HttpError> {
     call.authorize(AgentAction::WriteAgent)?;
     let (agent, target) = (call.api.agent(), &*call.path_suffix);
+    // Reject a token before it is sent to a DNS server as a host name.
+    if redact_tokens(target) != target {
+        return Err(HttpError::bad_request(
+            "the address is a token; use a join token with `consul cluster join`, and a peering \
+             token with `consul peering establish`",
+        ));
+    }
     let joined_wan = match call.params.value("wan") {
         Some(_) => Box::pin(agent.wan_pool().join(target)).await,
         None => Box::pin(agent.pool().join(target)).await.map(|()| false),

@@ -22,7 +22,7 @@ impl Subcommand for Decode {
         usage: &["FILE"],
         about: &[
             "Print each record in a snapshot file as one line of JSON. For records that contain \
-             secrets, the record's data is omitted.",
+             secrets, the record's data is omitted. KV values are printed, whatever they hold.",
             "$ consul snapshot decode backup.snap | jq 'select(.Type == \"kv\")'",
         ],
     };
