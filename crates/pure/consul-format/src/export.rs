@@ -180,6 +180,8 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         | TableId::JoinTokens
         | TableId::JoinedHosts
         | TableId::ReservedNames
+        | TableId::Removals
+        | TableId::LeafHorizon
         | TableId::ImportBytes
         | TableId::StagedImports
         | TableId::PeeringOutages

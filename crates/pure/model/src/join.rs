@@ -3,13 +3,15 @@
 //! An operator describes a token with a [`JoinTokenSpec`]. The servers store a
 //! [`StoredJoinToken`], and return the text of a [`JoinToken`] once. The host sends a
 //! [`JoinRequest`], and gets a [`JoinGrant`] or a [`JoinError`]. A [`JoinedHost`] records the
-//! outcome.
+//! outcome under a [`HostId`], and a [`Removal`] replaces it when the host is removed.
 //!
 //! The text only tells the host how to find and verify the servers. The stored row alone decides
 //! what the host is granted.
 
 mod error;
 mod host;
+mod host_id;
+mod removal;
 mod request;
 mod stored;
 mod text;
@@ -17,7 +19,13 @@ mod workloads;
 
 pub use error::{JoinError, NameOwner};
 pub use host::{
-    HostRemoval, HostToken, JoinClaim, JoinedHost, ProposedToken, TokenPurpose, validate_node_name,
+    HostRemoval, HostToken, JoinClaim, JoinedHost, ProposedToken, TokenPurpose, Unrecorded,
+    validate_node_name,
+};
+pub use host_id::{HostId, InvalidHostId};
+pub use removal::{
+    CertifiedServices, Denial, MAX_REMOVALS, Removal, RemovalChange, RemovalKind, RemovalOrder,
+    RemovedServer,
 };
 pub use request::{
     JoinAccepted, JoinGrant, JoinRequest, JoinResponse, MAX_CLOCK_SKEW, UDP_TEST_PREFIX,

@@ -19,6 +19,7 @@ mod config_validation;
 mod coordinates;
 mod derived_indexes;
 pub mod gateway_verification;
+pub mod hosts;
 mod import;
 mod import_budget;
 mod import_health;
@@ -29,12 +30,14 @@ mod import_quota;
 mod import_staging;
 pub mod join;
 mod kv;
+mod leaf_horizon;
 pub mod migration;
 pub mod node_ids;
 pub mod peering;
 pub mod peering_outages;
 pub mod peering_tombstones;
 mod prepared_query;
+pub mod removals;
 mod reserved_names;
 pub mod restore;
 pub mod restore_access;
@@ -57,8 +60,11 @@ pub use import_budget::MAX_PEER_BYTES;
 
 use self::transaction::Transaction;
 use crate::{
-    ApplyError, Command, Envelope, Reply, Store, apply_version::VIRTUAL_IPS_VERSION,
-    feed::record_changes, store::share_tables, tracker::Touched,
+    ApplyError, Command, Envelope, Reply, Store,
+    apply_version::{REMOVALS_VERSION, VIRTUAL_IPS_VERSION},
+    feed::record_changes,
+    store::share_tables,
+    tracker::Touched,
 };
 
 /// Outcome of applying a command.
@@ -255,17 +261,23 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         Command::HostRemove { partition, node, is_running } => {
             Ok(join::remove_host(tx, partition, node, *is_running))
         }
+        Command::Removal(change) => Ok(removals::apply(tx, change)),
         Command::AutopilotPut { config, cas } => Ok(autopilot::put(tx, config, *cas)),
-        Command::RaiseApplyVersion { version } => {
-            let before = tx.store.apply_version;
-            tx.store.apply_version = before.max(*version);
-            config_rows::reconcile_gateways(tx);
-            if before < VIRTUAL_IPS_VERSION {
-                virtual_address_sync::allocate_all(tx);
-            }
-            Ok(Reply::Done)
-        }
+        Command::RaiseApplyVersion { version } => Ok(raise_apply_version(tx, *version)),
     }
+}
+
+fn raise_apply_version(tx: &mut Transaction<'_>, version: u32) -> Reply {
+    let before = tx.store.apply_version;
+    tx.store.apply_version = before.max(version);
+    config_rows::reconcile_gateways(tx);
+    if before < VIRTUAL_IPS_VERSION {
+        virtual_address_sync::allocate_all(tx);
+    }
+    if tx.store.apply_version >= REMOVALS_VERSION {
+        hosts::assign_ids(tx);
+    }
+    Reply::Done
 }
 
 #[cfg(test)]

@@ -24,6 +24,9 @@ const GATEWAY_JWT_VERSION: u32 = 8;
 /// First version that stores `MaxRequestHeadersKB`.
 const HEADER_LIMIT_VERSION: u32 = 9;
 
+/// First version in which hosts have IDs, and a removal leaves a record.
+pub const REMOVALS_VERSION: u32 = 9;
+
 /// First version with the Vault CA provider. An earlier release would drop its settings.
 pub const VAULT_CA_VERSION: u32 = 8;
 
@@ -170,6 +173,7 @@ commands! {
     AgentCa since 8,
     PeeringOutages since 8,
     Freeze since 8,
+    Removal since 9,
 }
 
 impl Command {

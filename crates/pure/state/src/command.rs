@@ -13,7 +13,7 @@ use model::{
     catalog::{Deregistration, PeeredName, Registration},
     connect::CaState,
     import_quota::ImportQuotaConfig,
-    join::{JoinClaim, ProposedToken, StoredJoinToken},
+    join::{JoinClaim, ProposedToken, RemovalChange, StoredJoinToken},
     mesh::config_graph::RouteVerdict,
     peering::{DialerCluster, PeerRoute, RemoteInfo, StoredPeering, TrustBundle},
     tenancy::default_name,
@@ -429,8 +429,11 @@ pub enum Command {
         claim: Option<JoinClaim>,
         tokens: Vec<ProposedToken>,
     },
-    /// Deletes a host's ACL tokens, and its node unless its agent is running.
+    /// Deletes a host's ACL tokens, and its node unless its agent is running. Proposed only until
+    /// the apply version has [`Self::Removal`].
     HostRemove { partition: Str, node: NodeName, is_running: bool },
+    /// Removes a host, or maintains the records of hosts.
+    Removal(RemovalChange),
     /// Replaces the set of peerings, by ID, whose stream is down. Lookups try those peers last.
     PeeringOutages { ids: BTreeSet<Str> },
     /// Begins, seals or cancels the freeze of a rollback to Consul.

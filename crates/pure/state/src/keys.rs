@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use model::{
     ConfigEntry, HealthCheck, NodeName, NodeService, PeerName, Scope, ServiceKind, ServiceName,
     Tenancy,
+    join::Removal,
     tenancy::{ALL_NAMESPACES, DEFAULT},
 };
 
@@ -50,6 +51,12 @@ pub(crate) fn namespace_prefix(scope: &Scope, namespace: &str) -> Key {
 /// Returns a node's key, which is also the prefix of its instances and checks.
 pub(crate) fn node_key(scope: &Scope, node: &str) -> Key {
     Key::of(&[&scope.partition, &scope.peer, &NodeName::of(node).key()])
+}
+
+/// Returns the key of a removed host's record, which starts with the key of its node.
+pub(crate) fn removal_key(removal: &Removal) -> Key {
+    let node = node_key(&Scope::local(&removal.partition), &removal.node);
+    node.extended(&[&removal.host.to_string()])
 }
 
 /// Returns a node's key in `nodes_by_id`, or `None` if `id` does not have the length of a UUID.

@@ -86,13 +86,13 @@ pub use acl_warnings::acl_warnings;
 pub use agent_nodes::AgentNode;
 pub use apply::{
     Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES, awaited_nodes, config_write_error,
-    gateway_verification, join, migration, node_ids, peering, peering_outages, peering_tombstones,
-    restore, restore_access, route_status, tenancy, tombstones,
+    gateway_verification, hosts, join, migration, node_ids, peering, peering_outages,
+    peering_tombstones, removals, restore, restore_access, route_status, tenancy, tombstones,
 };
 pub use apply_error::{AclApplyError, ApplyError};
 pub use apply_version::{
-    APPLY_VERSION, IMPORT_PATCHES_VERSION, UNVERIFIED_GATEWAYS_VERSION, VAULT_CA_VERSION,
-    WALL_CLOCK_VERSION,
+    APPLY_VERSION, IMPORT_PATCHES_VERSION, REMOVALS_VERSION, UNVERIFIED_GATEWAYS_VERSION,
+    VAULT_CA_VERSION, WALL_CLOCK_VERSION,
 };
 pub use archive::{
     Archive, ArchiveMeta, MAX_ARCHIVE_BYTES, MAX_STATE_BYTES, PreparedArchive, Record,

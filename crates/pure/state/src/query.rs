@@ -36,6 +36,7 @@ mod mesh;
 mod multi_catalog;
 mod peering;
 mod prepared_query;
+mod removals;
 mod sameness_group;
 mod service_instances;
 mod session;
@@ -70,6 +71,7 @@ pub use self::{
     multi_catalog::*,
     peering::*,
     prepared_query::*,
+    removals::*,
     sameness_group::*,
     service_instances::ServiceInstances,
     session::*,

@@ -149,6 +149,11 @@ macro_rules! tables {
             joined_hosts: JoinedHosts of model::join::JoinedHost,
             /// Names of deregistered nodes, which no host may join under. Key: as in `nodes`.
             reserved_names: ReservedNames of (),
+            /// Removed hosts. Key: (partition, empty peer, node, host ID).
+            removals: Removals of model::join::Removal,
+            /// Expiry of the last leaf certificate issued under a longer `LeafCertTTL`. The table
+            /// has a single row with an empty key.
+            leaf_horizon: LeafHorizon of model::Timestamp,
         }
     };
 }

@@ -10,6 +10,7 @@ mod coordinates;
 mod intention;
 mod join;
 mod prepared_query;
+mod remove_host;
 mod servers;
 
 use std::sync::Arc;
@@ -64,8 +65,9 @@ pub use auto_config::{AutoConfigure, AutoConfigured};
 pub(crate) use coordinates::CoordinateBatcher;
 pub use coordinates::UpdateCoordinate;
 pub use intention::ChangeIntention;
-pub use join::{CreateJoinToken, IssueHostTokens, RemoveHost};
+pub use join::{CreateJoinToken, IssueHostTokens};
 pub use prepared_query::SetPreparedQuery;
+pub use remove_host::RemoveHost;
 pub use servers::{RemoveServer, TransferLeadership};
 
 /// A request type that corresponds to one [`Operation`] variant.

@@ -7,7 +7,7 @@ use super::{
     Grants, InvalidObject, Link, RESERVED_ID_PREFIX, digest::ContentHash, grants::GrantOwner,
     name::is_uuid,
 };
-use crate::{Secret, Str, Tenancy, Timestamp, tenancy::default_name};
+use crate::{Secret, Str, Tenancy, Timestamp, join::HostId, tenancy::default_name};
 
 /// Placeholder for a redacted secret.
 pub const REDACTED: &str = "<hidden>";
@@ -41,6 +41,9 @@ pub struct Token {
     /// Name of the auth method that issued the token. Empty if it was not created by a login.
     #[serde(default)]
     pub auth_method: Str,
+    /// The joined host for which the token was issued. Its removal deletes the token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<HostId>,
     /// Expiration time, after which the token is treated as deleted.
     #[serde(default)]
     pub expiration_time: Option<Timestamp>,
@@ -72,6 +75,7 @@ impl Token {
             roles: Vec::new(),
             local: false,
             auth_method: "".into(),
+            host: None,
             expiration_time: None,
             create_time: Timestamp::default(),
             hash: ContentHash::default(),

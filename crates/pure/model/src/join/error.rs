@@ -36,7 +36,7 @@ pub enum JoinError {
     Used { uses: u32 },
     #[error(
         "the node name {node:?} is in use by {owner}; choose another with -node, or, if that host \
-         is gone, run `consul cluster remove {node}` on the first server"
+         is gone, run `consul cluster remove {node}` on a server"
     )]
     NameInUse { node: Str, owner: NameOwner },
     #[error(
@@ -86,8 +86,6 @@ impl JoinError {
             JoinRole::Server => "-role server",
             JoinRole::Client => "[-service SERVICE]...",
         };
-        format!(
-            "{self}; create another on the first server with `consul cluster token create {flags}`"
-        )
+        format!("{self}; create another on a server with `consul cluster token create {flags}`")
     }
 }

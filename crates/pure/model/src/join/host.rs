@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     error::NameOwner,
+    host_id::HostId,
+    removal::{CertifiedServices, Removal},
     stored::JoinRole,
     workloads::{GATEWAY_SERVICE, Workloads, split_service},
 };
@@ -142,6 +144,26 @@ pub struct HostRemoval {
     /// `true` for a server. It has the agent CA's key, so it can rejoin until that CA is rotated.
     #[serde(rename = "HasCAKey")]
     pub has_ca_key: bool,
+    /// The record of this removal, or of an earlier one if `found` is `false`. `None` for an
+    /// unknown name, and for the reason in `unrecorded`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<Box<Removal>>,
+    /// The reason why a host that was found has no record. A leader of release 0.4 sets neither.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unrecorded: Option<Unrecorded>,
+    /// Instances of the host's services, as `NODE/ID`, on nodes that have no agent. The host's
+    /// tokens may have registered them before they were confined to its node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub strays: Vec<Str>,
+}
+
+/// The reason why a removal left no record, so that the host's certificates stay valid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Unrecorded {
+    /// The cluster's apply version is too low.
+    ApplyVersion,
+    /// The table holds the maximum number of live denials.
+    TableFull,
 }
 
 /// A row of the table of joined hosts. It reserves the name until the host is removed.
@@ -152,6 +174,22 @@ pub struct JoinedHost {
     /// The request with which the host joined. `None` if an operator requested its ACL tokens.
     pub claim: Option<JoinClaim>,
     pub tokens: Vec<HostToken>,
+    /// `None` until the cluster's apply version has host IDs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<HostId>,
+    /// Every service for which the host has ever had a token, since certificates outlive tokens.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub services: CertifiedServices,
+    /// The ID that the host's node had when it was last deregistered.
+    #[serde(default, skip_serializing_if = "str::is_empty")]
+    pub node_id: Str,
+    /// Time by which the certificates that the host got before it had an ID have expired.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unmarked_until: Option<Timestamp>,
+}
+
+fn is_default(services: &CertifiedServices) -> bool {
+    *services == CertifiedServices::default()
 }
 
 /// The credentials and the role of a join request, with the SHA-256 of each secret.

@@ -2,7 +2,10 @@
 
 use model::connect::CaState;
 
-use super::transaction::{Transaction, assign_indexes};
+use super::{
+    leaf_horizon,
+    transaction::{Transaction, assign_indexes},
+};
 use crate::{Key, Reply};
 
 pub(super) fn initialize(tx: &mut Transaction<'_>, ca: &CaState) -> Reply {
@@ -30,6 +33,8 @@ fn put(tx: &mut Transaction<'_>, ca: &CaState) -> Reply {
         let previous = previous.find(|previous| previous.id == root.id);
         assign_indexes(root, previous, index);
     }
+    let horizon = leaf_horizon::at(tx.store, tx.now());
     tx.put(|store| &mut store.ca, Key::of(&[]), ca);
+    leaf_horizon::keep(tx, horizon);
     Reply::Bool(true)
 }

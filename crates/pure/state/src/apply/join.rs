@@ -8,13 +8,14 @@ use model::{
     acl::{Grants, Token},
     agent_ca::{AgentCaChange, server_key},
     join::{
-        HostRemoval, HostToken, JoinClaim, JoinError, JoinRole, JoinTokenInfo, JoinTokenStatus,
-        JoinedHost, MAX_JOIN_TOKENS, NameOwner, ProposedToken, StoredJoinToken, TokenPurpose,
+        CertifiedServices, HostRemoval, HostToken, JoinClaim, JoinError, JoinRole, JoinTokenInfo,
+        JoinTokenStatus, JoinedHost, MAX_JOIN_TOKENS, NameOwner, ProposedToken, StoredJoinToken,
+        TokenPurpose,
     },
     tenancy::DEFAULT,
 };
 
-use super::{acl, agent_ca, catalog, tenancy, transaction::Transaction};
+use super::{acl, agent_ca, catalog, hosts, tenancy, transaction::Transaction};
 use crate::{
     ApplyError, Key, Reply, Store,
     keys::{acl_key, acl_prefix, node_key},
@@ -262,6 +263,10 @@ pub(super) fn add_host(
         partition: partition.clone(),
         claim: None,
         tokens: Vec::new(),
+        id: None,
+        services: CertifiedServices::default(),
+        node_id: Str::default(),
+        unmarked_until: None,
     });
     if let Some(claim) = claim {
         let purposes: Vec<_> = proposed.iter().map(|it| it.purpose.clone()).collect();
@@ -299,7 +304,7 @@ pub(super) fn add_host(
              `consul acl token create`"
         )));
     }
-    tx.put(|store| &mut store.joined_hosts, host_key(partition, node), row);
+    hosts::put(tx, host_key(partition, node), row);
     Ok(Reply::Done)
 }
 
@@ -321,10 +326,18 @@ pub fn removed_tokens<'s>(store: &'s Store, partition: &str, node: &NodeName) ->
     let prefix = acl_prefix(&Tenancy::of_partition(partition));
     let all = store.acl_tokens.range(&prefix).map(|(_, row)| &*row.value);
     let mut tokens: Vec<&Token> = all.filter(is_agent_token).collect();
-    if let Some(host) = host(store, partition, node) {
-        let own = host.tokens.iter().filter_map(|token| stored(store, host, token));
-        tokens.extend(own.filter(|token| !is_agent_token(token)));
-    }
+    let Some(host) = host(store, partition, node) else { return tokens };
+    let own: Vec<&Token> = if host.id.is_some() {
+        let prefix = acl_prefix(&Tenancy::all_namespaces(partition));
+        let all = store.acl_tokens.range(&prefix).map(|(_, row)| &*row.value);
+        all.filter(|token| token.host == host.id).collect()
+    } else {
+        host.tokens.iter().filter_map(|token| stored(store, host, token)).collect()
+    };
+    let others =
+        own.into_iter().filter(|own| tokens.iter().all(|it| it.accessor_id != own.accessor_id));
+    let others: Vec<&Token> = others.collect();
+    tokens.extend(others);
     tokens
 }
 
@@ -339,6 +352,7 @@ pub fn plan_removal(store: &Store, partition: &Str, node: &NodeName) -> HostRemo
         name_held_by: remaining_owner(store, partition, node, &deleted_tokens),
         deleted_tokens,
         has_ca_key: &**partition == DEFAULT && is_server(store, node),
+        ..HostRemoval::default()
     }
 }
 

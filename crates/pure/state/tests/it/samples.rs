@@ -354,6 +354,9 @@ fn version_8_samples() -> Vec<Value> {
         }}),
         json!({"JoinTokenRevoke": {"partition": "default", "id": "j"}}),
         json!({"HostRemove": {"partition": "default", "node": "gone", "is_running": false}}),
+        json!({"Removal": {"Remove": {
+            "partition": "default", "node": "gone", "kind": "left", "node_id": ID, "raft_ids": [],
+        }}}),
     ]
 }
 

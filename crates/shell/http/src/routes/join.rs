@@ -6,7 +6,7 @@ use agent::{AgentAction, ForceLeaveError};
 use http::{Method, StatusCode};
 use model::{
     NodeName, Secret,
-    join::{CreatedJoinToken, HostToken, JoinTokenInfo, NameOwner},
+    join::{CreatedJoinToken, HostRemoval, HostToken, JoinTokenInfo, NameOwner, RemovalKind},
     member::{MemberStatus, Members},
 };
 use serde::de::DeserializeOwned;
@@ -69,7 +69,11 @@ pub(super) async fn host(call: Call) -> Result<Reply, HttpError> {
     let partition = call.partition()?;
     let dry_run = call.flag_param("dry-run")?;
     if call.method == Method::DELETE {
-        return remove(&call, RemoveHost { partition, node, is_running: false, dry_run }).await;
+        let keeps_connections = call.flag_param("keep-connections")?;
+        let kind =
+            if keeps_connections { RemovalKind::KeepConnections } else { RemovalKind::Removed };
+        let request = RemoveHost { partition, node, dry_run, kind, ..RemoveHost::default() };
+        return remove(&call, request).await;
     }
     let request = IssueHostTokens { partition, node, workloads: body(&call)?, dry_run };
     let tokens = call.operate(request).await.map_err(to_http_error)?;
@@ -77,16 +81,18 @@ pub(super) async fn host(call: Call) -> Result<Reply, HttpError> {
     call.json(&tokens.into_iter().map(expose).collect::<Vec<_>>())
 }
 
-async fn remove(call: &Call, request: RemoveHost) -> Result<Reply, HttpError> {
+async fn remove(call: &Call, mut request: RemoveHost) -> Result<Reply, HttpError> {
     let force = call.flag_param("force")?;
     // Start with a dry run, so that the leader checks the permissions before gossip is changed.
     let plan = call.operate(RemoveHost { dry_run: true, ..request.clone() }).await?;
+    // Keep the node ID, which the leader may know only from the member that is pruned below.
+    request.node_id = plan.record.map(|record| record.node_id).unwrap_or_default();
     // With `?force`, delete the host's tokens before removing it from gossip, because a compromised
     // host can prolong that removal.
-    let mut deleted_first = Vec::new();
+    let mut first = HostRemoval::default();
     if force && !request.dry_run {
         let request = RemoveHost { is_running: true, ..request.clone() };
-        deleted_first = call.operate(request).await?.deleted_tokens;
+        first = call.operate(request).await?;
     }
     let serf = call.api.agent().pool().serf();
     let members = serf.members().borrow().clone();
@@ -121,7 +127,11 @@ async fn remove(call: &Call, request: RemoveHost) -> Result<Reply, HttpError> {
     let mut removal = call.operate(RemoveHost { is_running, ..request }).await?;
     removal.found |= plan.found;
     removal.has_ca_key |= plan.has_ca_key;
-    removal.deleted_tokens.extend(deleted_first);
+    removal.deleted_tokens.extend(first.deleted_tokens);
+    removal.strays = plan.strays;
+    if first.unrecorded.is_some() {
+        (removal.record, removal.unrecorded) = (None, first.unrecorded);
+    }
     if is_running {
         removal.name_held_by = Some(NameOwner::Gossip);
     }

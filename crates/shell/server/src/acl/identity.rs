@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use model::{
     Caller, NodeName, Scope, ServiceName, Str, Timestamp,
     acl::{ANONYMOUS, Authorizer, MissingPermission, Permission, Required, Token},
+    join::HostId,
 };
 use parking_lot::Mutex;
 use raft::{
@@ -117,6 +118,11 @@ impl Identity {
     /// ACLs are disabled.
     pub fn token(&self) -> Option<&Arc<Token>> {
         self.token.as_ref()
+    }
+
+    /// Returns the joined host for which the caller's token was issued.
+    pub fn host(&self) -> Option<HostId> {
+        self.token.as_ref()?.host
     }
 
     pub fn allows(&self, permission: &Permission) -> bool {

@@ -208,6 +208,7 @@ impl TokenWriter {
             accessor_id: "".into(),
             secret_id: Secret::default(),
             description: description.clone(),
+            host: None,
             ..Token::clone(&stored)
         })
     }

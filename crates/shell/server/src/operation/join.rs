@@ -11,12 +11,11 @@ use model::{
     },
     agent_ca::AgentCa,
     join::{
-        HostRemoval, HostToken, JoinAccepted, JoinClaim, JoinError, JoinGrant, JoinRequest,
-        JoinResponse, JoinRole, JoinToken, JoinTokenInfo, JoinTokenSpec, MAX_CLOCK_SKEW, NameOwner,
+        HostToken, JoinAccepted, JoinClaim, JoinError, JoinGrant, JoinRequest, JoinResponse,
+        JoinRole, JoinToken, JoinTokenInfo, JoinTokenSpec, MAX_CLOCK_SKEW, NameOwner,
         StoredJoinToken, TokenPurpose, Workloads, validate_node_name,
     },
     member::MemberStatus,
-    tenancy::DEFAULT,
 };
 use serde::{Deserialize, Serialize};
 use state::{ApplyError, Command, RequestId, Store, join::Attempt, query::PolicyList};
@@ -26,7 +25,6 @@ use super::auto_config::{admitted_servers, gossip_key, retry_join};
 use crate::{
     RpcError,
     error::invalid_request,
-    membership::autopilot::Autopilot,
     replica::{Replica, uuid_from_request},
 };
 
@@ -292,72 +290,6 @@ impl IssueHostTokens {
             return Ok(Vec::new());
         }
         commit_host(replica, request, &self.partition, &self.node, None, &purposes).await
-    }
-}
-
-/// A request to delete a host's ACL tokens and its node.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct RemoveHost {
-    pub partition: Str,
-    pub node: NodeName,
-    /// Set if the host's agent still runs. Its node is then kept, because the leader would register
-    /// it again.
-    pub is_running: bool,
-    pub dry_run: bool,
-}
-
-impl RemoveHost {
-    pub(super) fn required_permissions(&self, store: &Store) -> Required {
-        let tenancy = Tenancy::of_partition(&self.partition);
-        let mut required = vec![
-            Permission::unnamed(Resource::Acl, Write, &tenancy),
-            Permission::unnamed(Resource::Operator, Write, &tenancy),
-            Permission::named(Resource::Node, Write, &tenancy, self.node.as_shared()),
-        ];
-        let host = state::join::host(store, &self.partition, &self.node);
-        for token in host.iter().flat_map(|host| &host.tokens) {
-            required.push(Permission::unnamed(
-                Resource::Acl,
-                Write,
-                &token.purpose.tenancy(&self.partition),
-            ));
-        }
-        Required::All(required)
-    }
-
-    pub(super) async fn run(
-        self,
-        replica: &Replica,
-        autopilot: &Autopilot,
-        request: RequestId,
-    ) -> Result<HostRemoval, RpcError> {
-        let Self { partition, node, is_running, dry_run } = self;
-        replica.wait_ready().await?;
-        let mut removal = state::join::plan_removal(&replica.store(), &partition, &node);
-        // If the host is a server, remove it from Raft here. Autopilot would keep it as a voter,
-        // because a member that was pruned from gossip no longer appears as left.
-        let mut peers = replica.consensus().replication();
-        peers.retain(|it| !is_running && &*partition == DEFAULT && node.matches(&it.server.name));
-        removal.has_ca_key |=
-            !peers.is_empty() && state::query::agent_ca(&replica.store()).is_some();
-        removal.found |= !peers.is_empty() || removal.has_ca_key;
-        if !dry_run {
-            if peers.iter().any(|it| it.server.node_id == replica.options().node_id) {
-                return Err(invalid_request("the host is the leader; run `consul leave` there"));
-            }
-            for peer in &peers {
-                // Record that the server has the CA's key. A CA that came from a snapshot may not
-                // list it yet.
-                crate::agent_ca::record_server(replica, &peer.server.name).await?;
-                autopilot.remove_server(&peer.server).await?;
-            }
-            let command = Command::HostRemove { partition, node: node.clone(), is_running };
-            replica.commit(request, command).await?;
-            if removal.found {
-                tracing::info!(%node, tokens = removal.deleted_tokens.len(), "removed a host");
-            }
-        }
-        Ok(removal)
     }
 }
 

@@ -189,6 +189,7 @@ rpc_queries! {
     ImportSources: query::ImportSources,
     ImportQuotaGet: query::ImportQuotaGet,
     JoinTokenList: query::JoinTokenList,
+    RemovalList: query::RemovalList,
     TrustBundleGet: query::TrustBundleGet,
     TrustedCasGet: query::TrustedCasGet,
     CaRootsGet: query::CaRootsGet,

@@ -58,6 +58,9 @@ pub(in crate::apply) fn put(
         }
     } else if tx.store.acl_tokens.get(&key).is_none_or(|stored| stored.is_expired(tx.now())) {
         return acl_conflict(format!("Cannot find token {:?}", token.accessor_id));
+    } else {
+        // The update may have been built before the token's host had an ID.
+        token.host = tx.store.acl_tokens.get(&key).and_then(|stored| stored.host);
     }
     tx.put_row(|store| &mut store.acl_tokens, key, token.with_hash());
     Ok(Reply::Done)

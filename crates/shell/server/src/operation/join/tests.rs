@@ -5,8 +5,9 @@ use model::{
     acl::{Policy, Token},
     agent_ca::AgentCaChange,
     catalog::{Deregistration, Registration},
-    join::MAX_JOIN_TOKENS,
+    join::{HostRemoval, MAX_JOIN_TOKENS},
     member::{IMPLEMENTATION, Member, SERVER_ROLE, tag},
+    tenancy::DEFAULT,
 };
 use raft::rt;
 use serde_json::{Value, json};
@@ -14,7 +15,7 @@ use state::query::JoinTokenList;
 
 use super::*;
 use crate::{
-    ConsulFormat, RestoreOptions, SaveArchive, Server, SetToken, SignLeaf,
+    ConsulFormat, RemoveHost, RestoreOptions, SaveArchive, Server, SetToken, SignLeaf,
     test_cluster::{FakeGossip, TestCluster},
 };
 
@@ -96,12 +97,8 @@ impl Fixture {
     }
 
     async fn remove(&self, node: &str) -> HostRemoval {
-        let request = RemoveHost {
-            partition: "default".into(),
-            node: node.into(),
-            is_running: false,
-            dry_run: false,
-        };
+        let request =
+            RemoveHost { partition: "default".into(), node: node.into(), ..RemoveHost::default() };
         self.server.cluster().operate(&Caller::Server, request).await.unwrap()
     }
 
@@ -515,7 +512,8 @@ async fn removing_a_server_removes_its_raft_peer() {
         ("default", follower, false, 2),
     ] {
         let node = TestCluster::name(number).into();
-        let request = RemoveHost { partition: partition.into(), node, is_running: false, dry_run };
+        let request =
+            RemoveHost { partition: partition.into(), node, dry_run, ..RemoveHost::default() };
         let outcome = cluster.client(leader).operate(&Caller::Server, request).await;
         assert_eq!(outcome.is_err(), number == leader, "{outcome:?}");
         assert_eq!(cluster.replica(leader).consensus().configuration().len(), peers);

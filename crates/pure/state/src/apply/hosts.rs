@@ -1,0 +1,116 @@
+//! Assigns host IDs, and records the services for which a host may have certificates.
+
+use model::{
+    NodeService, Scope, Str, Tenancy,
+    acl::Token,
+    catalog::SERF_HEALTH,
+    join::{CertifiedServices, HostId, JoinedHost, RemovalChange, TokenPurpose},
+    tenancy::DEFAULT,
+};
+
+use super::{leaf_horizon, transaction::Transaction};
+use crate::{
+    Command, Key, Reply, Store,
+    apply_version::REMOVALS_VERSION,
+    keys::{acl_key, check_key, node_key, scope_prefix},
+    table::Row,
+};
+
+/// Maximum number of services that a host's record names. Beyond it, the record covers all.
+const MAX_CERTIFIED_SERVICES: usize = 256;
+const MAX_STRAYS: usize = 100;
+
+/// Finds a host by scanning the table. Prefer [`crate::join::host`] where the name is known.
+pub fn by_id(store: &Store, id: HostId) -> Option<&JoinedHost> {
+    store.joined_hosts.rows.values().map(|row| &*row.value).find(|host| host.id == Some(id))
+}
+
+/// Returns the command that must succeed before the host `id` gets a certificate for `service`, if
+/// a removal would not deny that certificate yet. `None` for `service` stands for a mesh gateway.
+///
+/// A host's ACL token can come to permit other services through an update, the defaults of its
+/// namespace or the default policy.
+pub fn certify(store: &Store, id: HostId, service: Option<(&Tenancy, &str)>) -> Option<Command> {
+    let is_covered = by_id(store, id).is_some_and(|host| {
+        service.map_or(host.services.any, |(tenancy, name)| {
+            host.services.covers(&tenancy.namespace, name)
+                && (host.services.any || tenancy.partition == host.partition)
+        })
+    });
+    (!is_covered).then_some(Command::Removal(RemovalChange::CertifyAny(id)))
+}
+
+/// Lists, as `NODE/ID`, instances of a host's services on other nodes that have no
+/// agent. Nothing else would deregister those if the host's tokens registered them.
+pub fn strays(store: &Store, partition: &str, node: &str) -> Vec<Str> {
+    let scope = Scope::local(partition);
+    let Some(host) = store.joined_hosts.get(&node_key(&scope, node)) else { return Vec::new() };
+    // Only a host from before the upgrade has had tokens that were not confined to its node.
+    if host.id.is_some() && host.unmarked_until.is_none() {
+        return Vec::new();
+    }
+    let is_own = |service: &NodeService| {
+        let name = service.service.strip_suffix("-sidecar-proxy").unwrap_or(&service.service);
+        host.services.iter().any(|it| it == (&*service.namespace, name))
+    };
+    let describe = |(key, row): (&Key, &Row<NodeService>)| {
+        let [_, _, node, ..] = key.parts_exact::<5>().filter(|_| is_own(&row.value))?;
+        let serf_health = check_key(&scope, &node, DEFAULT, SERF_HEALTH);
+        let is_managed = store.checks.get(&serf_health).is_some() || host.node.matches(&node);
+        (!is_managed).then(|| Str::from(format!("{node}/{}", row.value.id)))
+    };
+    let prefix = scope_prefix(&scope);
+    store.services.range(&prefix).filter_map(describe).take(MAX_STRAYS).collect()
+}
+
+pub(super) fn certify_any(tx: &mut Transaction<'_>, id: HostId) -> Reply {
+    let Some(mut host) = by_id(tx.store, id).cloned() else { return Reply::Bool(false) };
+    host.services.any = true;
+    let key = node_key(&Scope::local(&host.partition), &host.node);
+    tx.put(|store| &mut store.joined_hosts, key, host);
+    Reply::Bool(true)
+}
+
+/// Gives every host that lacks one an ID, after an upgrade or the restore of an older snapshot.
+pub(super) fn assign_ids(tx: &mut Transaction<'_>) {
+    let hosts = tx.store.joined_hosts.clone();
+    let unmarked_until = Some(leaf_horizon::at(tx.store, tx.now()));
+    for (key, row) in hosts.rows.iter().filter(|(_, row)| row.value.id.is_none()) {
+        put(tx, key.clone(), JoinedHost { unmarked_until, ..JoinedHost::clone(&row.value) });
+    }
+}
+
+/// Writes a host. Once the apply version allows, it also assigns the host's ID, and marks the
+/// host's ACL tokens with it.
+pub(super) fn put(tx: &mut Transaction<'_>, key: Key, mut host: JoinedHost) {
+    if tx.store.apply_version >= REMOVALS_VERSION {
+        host.id = id_of(&host);
+        for token in &host.tokens {
+            add_purpose(&mut host.services, &token.purpose);
+            let key = acl_key(&token.purpose.tenancy(&host.partition), &token.accessor_id);
+            let stored = tx.store.acl_tokens.get(&key);
+            let stored = stored.filter(|it| it.secret_id == token.secret_id && it.host != host.id);
+            if let Some(marked) = stored.map(|it| Token { host: host.id, ..Token::clone(it) }) {
+                tx.put_row(|store| &mut store.acl_tokens, key, marked);
+            }
+        }
+    }
+    tx.put(|store| &mut store.joined_hosts, key, host);
+}
+
+/// Returns the ID that a host has or will get. It derives from a random accessor ID, so a snapshot
+/// from before the upgrade yields the same one.
+pub(super) fn id_of(host: &JoinedHost) -> Option<HostId> {
+    host.id.or_else(|| host.tokens.first().map(|token| HostId::derive(&token.accessor_id)))
+}
+
+fn add_purpose(services: &mut CertifiedServices, purpose: &TokenPurpose) {
+    match purpose {
+        TokenPurpose::Agent | TokenPurpose::Dns => {}
+        TokenPurpose::Service(name) if services.names.contains(name) => {}
+        TokenPurpose::Service(name) if services.names.len() < MAX_CERTIFIED_SERVICES => {
+            services.names.insert(name.clone());
+        }
+        TokenPurpose::Service(_) | TokenPurpose::Gateway => services.any = true,
+    }
+}

@@ -1,0 +1,181 @@
+//! Removes hosts, and keeps a record of each.
+//!
+//! A record denies the host's certificates until all of them have expired. It then remains for 30
+//! days, so that admission and diagnosis still recognize the host. The record of a server also
+//! remains until the agent CA whose key it has is no longer trusted.
+
+use model::{
+    NodeName, Scope, Str, Timestamp,
+    join::{
+        HostId, MAX_REMOVALS, Removal, RemovalChange, RemovalKind, RemovalOrder, RemovedServer,
+    },
+};
+
+use super::{agent_ca, hosts, join, leaf_horizon, transaction::Transaction};
+use crate::{
+    Reply, Store,
+    keys::{node_key, removal_key},
+};
+
+/// Time for which a record outlasts its denial: 30 days.
+const RETENTION_NANOS: i64 = 30 * 24 * 3_600 * 1_000_000_000;
+
+pub(super) fn apply(tx: &mut Transaction<'_>, change: &RemovalChange) -> Reply {
+    match change {
+        RemovalChange::Remove(order) => remove(tx, order),
+        RemovalChange::Expire => expire(tx),
+        RemovalChange::CertifyAny(id) => hosts::certify_any(tx, *id),
+    }
+}
+
+pub fn all(store: &Store) -> impl Iterator<Item = &Removal> {
+    store.removals.rows.values().map(|row| &*row.value)
+}
+
+/// Returns the record of the host that was last removed under this name.
+pub fn latest<'s>(store: &'s Store, partition: &str, node: &str) -> Option<&'s Removal> {
+    named(store, partition, node).into_iter().max_by_key(|it| (it.removed_at, it.index))
+}
+
+fn named<'s>(store: &'s Store, partition: &str, node: &str) -> Vec<&'s Removal> {
+    let prefix = node_key(&Scope::local(partition), node);
+    store.removals.range(&prefix).map(|(_, row)| &*row.value).collect()
+}
+
+/// Returns the record of the agent with this name and node ID, unless the agent was admitted again.
+///
+/// An agent counts as admitted again once its node is back in the catalog, which takes a valid ACL
+/// token, because the leader does not register a removed member.
+pub fn of_member<'s>(store: &'s Store, name: &str, node_id: &str) -> Option<&'s Removal> {
+    let is_same = |removal: &&Removal| {
+        if removal.node_id.is_empty() {
+            removal.node.matches(name) && join::host(store, &removal.partition, name).is_none()
+        } else {
+            removal.node_id.eq_ignore_ascii_case(node_id)
+        }
+    };
+    let is_registered = |removal: &&Removal| {
+        let node = store.nodes.get(&node_key(&Scope::local(&removal.partition), name));
+        node.is_some_and(|node| node.id.eq_ignore_ascii_case(node_id))
+    };
+    all(store).filter(is_same).filter(|it| !is_registered(it)).max_by_key(|it| it.removed_at)
+}
+
+/// Returns `true` if `id` has the length of a UUID, and no local node or host other than `node`
+/// has it.
+pub fn is_own_node_id(store: &Store, node: &NodeName, id: &str) -> bool {
+    let nodes = store.nodes.rows.values().map(|row| &row.value);
+    let nodes = nodes.filter(|it| it.peer_name.is_local()).map(|it| (&it.node, &it.id));
+    let hosts = store.joined_hosts.rows.values().map(|row| (&row.value.node, &row.value.node_id));
+    id.len() == 36
+        && nodes
+            .chain(hosts)
+            .all(|(name, other)| node.matches(name) || !other.eq_ignore_ascii_case(id))
+}
+
+/// Returns the record that `order` would create, or `None` if no host or node has the name.
+pub fn plan(store: &Store, order: &RemovalOrder, now: Timestamp) -> Option<Removal> {
+    let RemovalOrder { partition, node, kind, node_id, raft_ids } = order;
+    let found = join::plan_removal(store, partition, node);
+    let is_server = found.has_ca_key || !raft_ids.is_empty();
+    if !found.found && !is_server {
+        return None;
+    }
+    let host = join::host(store, partition, node);
+    let id = host.and_then(hosts::id_of);
+    let row = store.nodes.get(&node_key(&Scope::local(partition), node));
+    let node_ids = [row.map(|it| &it.id), host.map(|it| &it.node_id), Some(node_id)];
+    let node_id = node_ids.into_iter().flatten().find(|id| is_own_node_id(store, node, id));
+    let ca_generation = agent_ca::stored(store).map_or(0, |ca| ca.generation);
+    let claim = host.and_then(|host| host.claim.as_ref());
+    Some(Removal {
+        host: id.unwrap_or_else(|| HostId::derive(&format!("{partition}/{node}/{}", store.index))),
+        node: host.map_or(node, |host| &host.node).clone(),
+        partition: partition.clone(),
+        node_id: node_id.map(|id| id.to_ascii_lowercase().into()).unwrap_or_default(),
+        join_token: claim.map(|claim| claim.token_id.clone()).unwrap_or_default(),
+        kind: *kind,
+        services: host.map(|host| host.services.clone()).unwrap_or_default(),
+        server: is_server.then(|| RemovedServer { raft_ids: raft_ids.clone(), ca_generation }),
+        removed_at: now,
+        denied_until: leaf_horizon::at(store, now),
+        is_denied: id.is_some(),
+        unmarked_until: host.and_then(|host| host.unmarked_until).filter(|until| *until > now),
+        index: store.index,
+        log_time: store.now,
+    })
+}
+
+fn remove(tx: &mut Transaction<'_>, order: &RemovalOrder) -> Reply {
+    let RemovalOrder { partition, node, kind, .. } = order;
+    let is_known = raise_kind(tx, partition, node, *kind);
+    let Some(removal) = plan(tx.store, order, tx.now()) else { return Reply::Bool(is_known) };
+    join::remove_host(tx, partition, node, false);
+    insert(tx, removal);
+    Reply::Bool(true)
+}
+
+/// Raises the kind of the name's earlier records. Returns `false` if there are none.
+fn raise_kind(
+    tx: &mut Transaction<'_>,
+    partition: &Str,
+    node: &NodeName,
+    kind: RemovalKind,
+) -> bool {
+    let earlier: Vec<Removal> = named(tx.store, partition, node).into_iter().cloned().collect();
+    for removal in earlier.iter().filter(|removal| removal.kind < kind) {
+        let raised = Removal { kind, index: tx.index(), ..removal.clone() };
+        tx.put(|store| &mut store.removals, removal_key(removal), raised);
+    }
+    !earlier.is_empty()
+}
+
+/// Stores a record, unless the table is full of records that matter more.
+pub(super) fn insert(tx: &mut Transaction<'_>, removal: Removal) {
+    tx.put(|store| &mut store.removals, removal_key(&removal), removal.clone());
+    if tx.store.removals.rows.len() <= MAX_REMOVALS {
+        return;
+    }
+    // The record of a server is never refused, so it displaces even the denial of a client.
+    let is_evictable =
+        |it: &&Removal| !it.is_denied || it.kind == RemovalKind::Left || removal.server.is_some();
+    let candidates = all(tx.store).filter(|it| !has_trusted_key(tx.store, it)).filter(is_evictable);
+    let evicted = candidates.min_by_key(|it| (it.is_denied, it.kind, it.denied_until));
+    let key = removal_key(evicted.unwrap_or(&removal));
+    tx.remove(|store| &mut store.removals, &key);
+}
+
+/// Returns `true` for a server that has the key of an agent CA that is still trusted.
+pub fn has_trusted_key(store: &Store, removal: &Removal) -> bool {
+    removal.server.as_ref().zip(agent_ca::stored(store)).is_some_and(|(server, ca)| {
+        server.ca_generation >= ca.generation.saturating_sub(ca.previous.is_some().into())
+    })
+}
+
+fn is_obsolete(store: &Store, removal: &Removal, now: Timestamp) -> bool {
+    removal.denied_until.0.saturating_add(RETENTION_NANOS) <= now.0
+        && !has_trusted_key(store, removal)
+}
+
+fn is_due(store: &Store, removal: &Removal, now: Timestamp) -> bool {
+    (removal.is_denied && removal.denied_until <= now) || is_obsolete(store, removal, now)
+}
+
+/// Returns `true` if [`RemovalChange::Expire`] would change anything.
+pub fn has_expired(store: &Store, now: Timestamp) -> bool {
+    all(store).any(|removal| is_due(store, removal, now))
+}
+
+fn expire(tx: &mut Transaction<'_>) -> Reply {
+    let now = tx.now();
+    let due: Vec<Removal> = all(tx.store).filter(|it| is_due(tx.store, it, now)).cloned().collect();
+    for removal in due {
+        let key = removal_key(&removal);
+        if is_obsolete(tx.store, &removal, now) {
+            tx.remove(|store| &mut store.removals, &key);
+        } else {
+            tx.put(|store| &mut store.removals, key, Removal { is_denied: false, ..removal });
+        }
+    }
+    Reply::Done
+}

@@ -1,0 +1,135 @@
+//! Removes a host: takes a server out of Raft, and commits the removal.
+
+use model::{
+    NodeName, Str, Tenancy,
+    acl::{Access::Write, Permission, Required, Resource},
+    join::{HostRemoval, RemovalChange, RemovalKind, RemovalOrder, Unrecorded},
+    tenancy::DEFAULT,
+};
+use raft::ServerInfo;
+use serde::{Deserialize, Serialize};
+use state::{Command, REMOVALS_VERSION, RequestId, Store, removals};
+
+use crate::{RpcError, error::invalid_request, membership::autopilot::Autopilot, replica::Replica};
+
+/// A request to delete a host's ACL tokens and its node, and to deny its certificates.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RemoveHost {
+    pub partition: Str,
+    pub node: NodeName,
+    /// Set if the host's agent still runs. Until the apply version has records of removals, its
+    /// node is then kept, because the leader would register it again.
+    pub is_running: bool,
+    pub dry_run: bool,
+    #[serde(default)]
+    pub kind: RemovalKind,
+    /// The node ID that gossip had for the host, if the sender has since pruned that member.
+    #[serde(default)]
+    pub node_id: Str,
+}
+
+impl RemoveHost {
+    pub(super) fn required_permissions(&self, store: &Store) -> Required {
+        let tenancy = Tenancy::of_partition(&self.partition);
+        let mut required = vec![
+            Permission::unnamed(Resource::Acl, Write, &tenancy),
+            Permission::unnamed(Resource::Operator, Write, &tenancy),
+            Permission::named(Resource::Node, Write, &tenancy, self.node.as_shared()),
+        ];
+        let host = state::join::host(store, &self.partition, &self.node);
+        for token in host.iter().flat_map(|host| &host.tokens) {
+            required.push(Permission::unnamed(
+                Resource::Acl,
+                Write,
+                &token.purpose.tenancy(&self.partition),
+            ));
+        }
+        Required::All(required)
+    }
+
+    pub(super) async fn run(
+        self,
+        replica: &Replica,
+        autopilot: &Autopilot,
+        request: RequestId,
+    ) -> Result<HostRemoval, RpcError> {
+        replica.wait_ready().await?;
+        let store = replica.store();
+        let has_records = store.apply_version() >= REMOVALS_VERSION;
+        let mut servers = self.raft_servers(replica);
+        servers.retain(|_| has_records || !self.is_running);
+        let order = self.order(replica, &servers);
+        let Self { partition, node, .. } = &self;
+        let mut removal = state::join::plan_removal(&store, partition, node);
+        removal.has_ca_key |= !servers.is_empty() && state::query::agent_ca(&store).is_some();
+        removal.found |= !servers.is_empty() || removal.has_ca_key;
+        removal.strays = state::hosts::strays(&store, partition, node);
+        let planned = removals::plan(&store, &order, replica.now()).filter(|_| has_records);
+        if removal.found && !has_records {
+            removal.unrecorded = Some(Unrecorded::ApplyVersion);
+        }
+        if self.dry_run {
+            let earlier = || removals::latest(&store, partition, node).cloned();
+            removal.record = planned.or_else(earlier).map(Box::new);
+            return Ok(removal);
+        }
+        if servers.iter().any(|it| it.node_id == replica.options().node_id) {
+            return Err(invalid_request("the host is the leader; run `consul leave` there"));
+        }
+        // Remove a server from Raft here. Autopilot would keep it as a voter, because a member that
+        // was pruned from gossip no longer appears as left.
+        for server in &servers {
+            // Record that the server has the CA's key. A CA that came from a snapshot may not list
+            // it yet.
+            crate::agent_ca::record_server(replica, &server.name).await?;
+            autopilot.remove_server(server).await?;
+        }
+        let command = if has_records {
+            Command::Removal(RemovalChange::Remove(order))
+        } else {
+            let is_running = self.is_running;
+            Command::HostRemove { partition: partition.clone(), node: node.clone(), is_running }
+        };
+        replica.commit(request, command).await?;
+        // Autopilot may have added a running server again before the record existed.
+        for server in self.raft_servers(replica).iter().filter(|_| has_records) {
+            autopilot.remove_server(server).await?;
+        }
+        // Read the record from the store, which may have had no capacity for it.
+        let record = removals::latest(&replica.store(), partition, node).cloned();
+        let record = record.filter(|it| planned.is_none() || it.index > store.index());
+        if planned.is_some() && record.is_none() {
+            removal.unrecorded = Some(Unrecorded::TableFull);
+        }
+        removal.record = record.map(Box::new);
+        if removal.found {
+            tracing::info!(%node, tokens = removal.deleted_tokens.len(), "removed a host");
+        }
+        Ok(removal)
+    }
+
+    /// Returns the entries of the Raft configuration that have the host's name.
+    fn raft_servers(&self, replica: &Replica) -> Vec<ServerInfo> {
+        let servers = replica.consensus().replication().into_iter().map(|peer| peer.server);
+        servers.filter(|it| &*self.partition == DEFAULT && self.node.matches(&it.name)).collect()
+    }
+
+    fn order(&self, replica: &Replica, servers: &[ServerInfo]) -> RemovalOrder {
+        let members = replica.options().links.gossip.members().borrow().clone();
+        let member = members.values().find(|it| self.node.matches(&it.name));
+        let node_ids = servers.iter().map(|server| &*server.node_id);
+        let mut node_ids =
+            node_ids.chain(member.and_then(|it| it.node_id())).chain([&*self.node_id]);
+        // A member chooses its own tag, so ignore an ID that names another node, which would
+        // otherwise count as removed.
+        let store = replica.store();
+        let node_id = node_ids.find(|id| removals::is_own_node_id(&store, &self.node, id));
+        RemovalOrder {
+            partition: self.partition.clone(),
+            node: self.node.clone(),
+            kind: self.kind,
+            node_id: node_id.unwrap_or_default().into(),
+            raft_ids: servers.iter().map(|server| server.raft_id).collect(),
+        }
+    }
+}
