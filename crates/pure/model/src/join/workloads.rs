@@ -11,6 +11,9 @@ use crate::{
 /// Service name of the mesh gateway of a joined host.
 pub const GATEWAY_SERVICE: &str = "mesh-gateway";
 
+/// Directory in the data directory with one [`sidecar_directory`] for each installed service.
+pub const SIDECARS_DIRECTORY: &str = "sidecars";
+
 const MAX_SERVICES: usize = 64;
 
 /// The programs for which a host gets ACL tokens, besides its agent.
@@ -25,6 +28,12 @@ pub struct Workloads {
 /// Splits an element of [`Workloads::services`] into its namespace and its name.
 pub fn split_service(service: &str) -> (&str, &str) {
     service.split_once('/').unwrap_or((DEFAULT, service))
+}
+
+/// Returns the name of the directory and of the systemd instance of a service's sidecar. The result
+/// is unambiguous, because neither a namespace nor a service of [`Workloads`] contains a dot.
+pub fn sidecar_directory(service: &str) -> String {
+    service.replace('/', ".")
 }
 
 impl Workloads {
