@@ -35,4 +35,6 @@ pub use stored::{
     StoredJoinToken,
 };
 pub use text::{InvalidJoinToken, JoinToken};
-pub use workloads::{GATEWAY_SERVICE, Workloads, split_service};
+pub use workloads::{
+    GATEWAY_SERVICE, SIDECARS_DIRECTORY, Workloads, sidecar_directory, split_service,
+};
