@@ -8,6 +8,7 @@ use crate::{keys, settings::Settings};
 /// Keys and sections that Consul 1.22 lacks.
 const ADDED_BY_PROCONSUL: &[&str] = &[
     "acl.disabled_ttl",
+    "acl.enforce_export_permission",
     "acl.enforce_mesh_gateway_permission",
     "acl.enforce_name_spelling",
     "agent_ca",

@@ -31,6 +31,13 @@ pub(super) const KEYS: &[Key] = &[
     key("acl.enable_token_replication", Bool, "Replicates tokens from the primary datacenter.")
         .unimplemented("ACL replication; create the tokens in each peered cluster"),
     key(
+        "acl.enforce_export_permission",
+        Bool,
+        "On servers, makes writing or deleting a `multicluster.v2.ExportedServices` resource also \
+         require `mesh:write`.",
+    )
+    .default("true"),
+    key(
         "acl.enforce_mesh_gateway_permission",
         Bool,
         "On servers, uses a mesh gateway only if it was registered with `mesh:write`, or its proxy \

@@ -14,6 +14,8 @@ pub struct AclSettings {
     pub enforces_name_spelling: bool,
     /// `enforce_mesh_gateway_permission`: a mesh gateway is used only with a `mesh` permission.
     pub enforces_gateway_permission: bool,
+    /// `enforce_export_permission`: writing a v2 `ExportedServices` resource needs `mesh:write`.
+    pub enforces_export_permission: bool,
     /// The `down_policy` setting, which applies when no server is reachable. Servers report it but
     /// do not act on it.
     pub down_policy: String,
@@ -30,6 +32,7 @@ impl Default for AclSettings {
             key_list_policy: false,
             enforces_name_spelling: true,
             enforces_gateway_permission: true,
+            enforces_export_permission: true,
             down_policy: "extend-cache".to_owned(),
             initial_management: None,
         }

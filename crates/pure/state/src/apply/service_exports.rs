@@ -12,9 +12,51 @@ use super::{
     transaction::{Transaction, cas_matches},
 };
 use crate::{
-    ApplyError, Key, Reply,
+    ApplyError, Command, Key, Reply, Store,
     keys::{config_key, service_export_key},
 };
+
+/// Maximum number of resources that an error names.
+const MAX_NAMED: usize = 5;
+
+impl Command {
+    /// Returns an error if this command changes an `exported-services` entry that the v2 resources
+    /// would at once generate again. Marking a user's entry as generated is no such change.
+    ///
+    /// The leader calls this before it proposes the command, so old logs replay as before.
+    pub fn undone_export_error(&self, store: &Store) -> Option<ApplyError> {
+        let (partition, name, written) = match self {
+            Self::ConfigPut { tenancy, entry, .. } => {
+                (&tenancy.partition, entry.name(), Some(ExportedServices::of(entry)?))
+            }
+            Self::ConfigDelete { tenancy, kind, name, .. } if &**kind == ExportedServices::KIND => {
+                (&tenancy.partition, name, None)
+            }
+            _ => return None,
+        };
+        let key = config_key(&Tenancy::of_partition(partition), ExportedServices::KIND, name);
+        let stored = store.config.get(&key).cloned()?;
+        let stored = ExportedServices::of(&stored)?;
+        let is_undone = written.is_none_or(|written| {
+            ServiceExport::is_managed(written)
+                && ServiceExport::is_managed(stored)
+                && written.services != stored.services
+        });
+        let prefix = Key::of(&[partition]);
+        let exports = store.service_exports.range(&prefix).take(MAX_NAMED);
+        let names: Vec<String> =
+            exports.map(|(_, row)| format!("{}/{}", row.value.namespace, row.value.name)).collect();
+        (is_undone && !names.is_empty()).then(|| {
+            ApplyError::ConfigEntry(format!(
+                "nothing was changed, because ExportedServices resources ({}) would generate \
+                 exported-services {partition:?} again; change them at \
+                 /api/multicluster/v2/exportedservices, or override them by writing the entry \
+                 without the Meta key managed-by-controller",
+                names.join(", ")
+            ))
+        })
+    }
+}
 
 pub(super) fn put(
     tx: &mut Transaction<'_>,

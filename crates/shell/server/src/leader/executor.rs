@@ -122,6 +122,7 @@ impl Executor {
                 _ => Extent::Service,
             };
             self.acl.authorize_spellings(caller, &*self.acl.resolve(caller)?, &required, extent)?;
+            self.authorize_export(caller, command)?;
         } else {
             // With ACLs disabled, only the agent-only and server-only restrictions apply. They do
             // not depend on stored data, so an empty store suffices.
@@ -133,11 +134,26 @@ impl Executor {
         if matches!(command, Command::ConfigPut { .. } | Command::ConfigDelete { .. })
             && !submission.is_repeat
         {
+            if let Some(error) = command.undone_export_error(&self.replica.store()) {
+                return Err(error.into());
+            }
             Box::pin(self.config_trial.run(&self.replica, command)).await?;
         }
         let unverified = self.as_unverified(caller, command);
         let command = unverified.as_deref().unwrap_or(command);
         self.replica.commit_attempt(submission.id, submission.repeated_after(), command).await
+    }
+
+    /// Requires for a v2 export the permission of the config entry that is generated from it.
+    fn authorize_export(&self, caller: &Caller, command: &Command) -> Result<(), RpcError> {
+        let partition = match command {
+            _ if !self.replica.options().acl.enforces_export_permission => return Ok(()),
+            Command::ServiceExportPut { export, .. } => &export.partition,
+            Command::ServiceExportDelete { tenancy, .. } => &tenancy.partition,
+            _ => return Ok(()),
+        };
+        let tenancy = Tenancy::of_partition(partition);
+        self.acl.require(caller, &Permission::unnamed(Resource::Mesh, Access::Write, &tenancy))
     }
 
     /// Returns a replacement for `command` that marks its mesh gateways as unverified, if it

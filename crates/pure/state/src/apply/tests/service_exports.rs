@@ -69,6 +69,30 @@ fn user_entry_is_kept_until_marked_as_managed() {
 }
 
 #[test]
+fn change_that_resources_would_undo_is_an_error() {
+    let managed = json!({"managed-by-controller": "consul.io/exported-services-v1-compat"});
+    let delete_entry = Command::ConfigDelete {
+        tenancy: Tenancy::default(),
+        kind: "exported-services".into(),
+        name: "default".into(),
+        cas: None,
+    };
+    let commands = [put_user_entry(&json!({})), put_user_entry(&managed), delete_entry];
+    let undone = |store: &Store| {
+        commands.each_ref().map(|command| command.undone_export_error(store).is_some())
+    };
+    let mut store = Store::default();
+    apply(&mut store, put_user_entry(&json!({})));
+    assert_eq!(undone(&store), [false, false, false]);
+    apply(&mut store, export("e1", &["web"], &["west"]));
+    assert_eq!(undone(&store), [false, false, true], "the deletion would export web");
+    apply(&mut store, put_user_entry(&managed));
+    assert_eq!(undone(&store), [false, true, true]);
+    let error = commands[2].undone_export_error(&store).unwrap().to_string();
+    assert!(error.contains("(default/e1)"), "{error}");
+}
+
+#[test]
 fn deleting_namespace_removes_its_exports() {
     let mut store = Store::default();
     let team = Tenancy { namespace: "team".into(), ..Tenancy::default() };
