@@ -1,9 +1,16 @@
 //! Keys of scheduled backups.
 
-use crate::key::Kind::{Duration, Int, String};
+use crate::key::Kind::{Duration, Int, Secret, String};
 use crate::key::{Key, key};
 
 pub(super) const KEYS: &[Key] = &[
+    key(
+        "backup.command",
+        Secret,
+        "Shell command that copies a backup to another machine. It runs after each backup, with \
+         the file's path as `$1`.",
+    )
+    .reloadable(),
     key(
         "backup.directory",
         String,
@@ -17,4 +24,11 @@ pub(super) const KEYS: &[Key] = &[
     key("backup.retain", Int, "Number of its own backups that each server keeps; at least 1.")
         .default("24")
         .reloadable(),
+    key(
+        "backup.retain_days",
+        Int,
+        "Number of earlier days (UTC) whose last backup is also kept. Defaults to 7, or to 0 if \
+         `backup.retain` is set.",
+    )
+    .reloadable(),
 ];

@@ -7,9 +7,14 @@ use crate::report::Finding;
 
 const FAILING: &str = "backup.failing";
 const OVERDUE: &str = "backup.overdue";
+const DAMAGED: &str = "backup.damaged";
+const NOT_COPIED: &str = "backup.not-copied";
 
 /// The finding codes for which every agent reports the gauge `doctor.findings`, even if it is 0.
-pub const GAUGE_CODES: [&str; 2] = [FAILING, OVERDUE];
+pub const GAUGE_CODES: [&str; 4] = [FAILING, OVERDUE, DAMAGED, NOT_COPIED];
+
+/// Maximum number of damaged files that a finding names.
+const MAX_NAMED: usize = 3;
 
 /// Bounds of the delay after which a backup is overdue. The delay is one backup interval, clamped
 /// to these bounds.
@@ -32,11 +37,41 @@ pub struct BackupFacts {
     /// Time for which the server has been trying to save the next backup.
     pub delay: Duration,
     pub error: Option<BackupError>,
+    /// Number of retained files, including the damaged ones.
+    pub retained: usize,
+    /// The path and the fault of each retained file that cannot be read back.
+    pub damaged: Vec<String>,
+    /// The reason that the last run of `backup.command` failed.
+    pub copy_error: Option<String>,
+}
+
+/// Reports the problems of the schedule, of the retained files and of `backup.command`.
+pub fn findings(node: &str, facts: &BackupFacts, may_read_agent: bool) -> Vec<Finding> {
+    let damaged = (!facts.damaged.is_empty()).then(|| {
+        let count = facts.damaged.len();
+        let total = facts.retained;
+        let summary = format!("{node} cannot read back {count} of its {total} retained backups");
+        let named = facts.damaged.iter().take(if may_read_agent { MAX_NAMED } else { 0 });
+        let details = named.map(|file| format!("{}.", one_line(file)));
+        details.fold(Finding::warning(DAMAGED, summary), Finding::detail).detail(
+            "Check its disk, and the programs that write to backup.directory. Then delete or \
+             replace the damaged files.",
+        )
+    });
+    let not_copied = facts.copy_error.as_ref().map(|cause| {
+        Finding::warning(NOT_COPIED, format!("backup.command fails on {node}"))
+            .detail(format!("Cause: {}.", one_line(cause)))
+            .detail(
+                "To see its output, run consul monitor -log-level=debug there, and consul reload, \
+                 which retries at once.",
+            )
+    });
+    [finding(node, facts, may_read_agent), damaged, not_copied].into_iter().flatten().collect()
 }
 
 /// Reports a failing or overdue backup. A storage error names paths from the configuration, so it
 /// is quoted only if the caller `may_read_agent`.
-pub fn finding(node: &str, facts: &BackupFacts, may_read_agent: bool) -> Option<Finding> {
+fn finding(node: &str, facts: &BackupFacts, may_read_agent: bool) -> Option<Finding> {
     let overdue = || Finding::warning(OVERDUE, format!("the backup of {node} is overdue"));
     let finding = match &facts.error {
         Some(BackupError::Storage(cause)) => {
@@ -72,13 +107,35 @@ mod tests {
                 let code = |delay| {
                     let interval = Duration::from_secs(interval);
                     let delay = Duration::from_secs(delay);
-                    let facts = BackupFacts { interval, age: None, delay, error: error.clone() };
+                    let facts = BackupFacts {
+                        interval,
+                        delay,
+                        error: error.clone(),
+                        ..BackupFacts::default()
+                    };
                     finding("s1", &facts, true).map(|finding| finding.code)
                 };
                 assert_eq!(code(limit - 1), None);
                 assert_eq!(code(limit).as_deref(), Some(OVERDUE));
             }
         }
+    }
+
+    #[test]
+    fn damaged_files_and_failed_copies_are_reported_beside_a_working_schedule() {
+        let facts = BackupFacts {
+            retained: 24,
+            damaged: vec!["/mnt/a.snap: truncated".to_owned()],
+            copy_error: Some("exit status: 7".to_owned()),
+            ..BackupFacts::default()
+        };
+        for may_read in [false, true] {
+            let found = findings("s1", &facts, may_read);
+            let codes: Vec<&str> = found.iter().map(|finding| finding.code.as_str()).collect();
+            assert_eq!(codes, [DAMAGED, NOT_COPIED]);
+            assert_eq!(found[0].details.concat().contains("/mnt"), may_read);
+        }
+        assert!(findings("s1", &BackupFacts::default(), true).is_empty());
     }
 
     #[test]

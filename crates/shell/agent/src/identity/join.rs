@@ -17,8 +17,13 @@ const MAX_LISTENERS: usize = 2;
 /// Settings on which all agents of a cluster should agree.
 const AGENT_SETTINGS: &[&str] = &["acl.default_policy", "acl.down_policy", "acl.token_ttl"];
 /// Settings on which the servers should agree. Paths are omitted, because hosts differ in them.
-const SERVER_SETTINGS: &[&str] =
-    &["agent_ca.cert_ttl", "backup.interval", "backup.retain", "default_intention_policy"];
+const SERVER_SETTINGS: &[&str] = &[
+    "agent_ca.cert_ttl",
+    "backup.interval",
+    "backup.retain",
+    "backup.retain_days",
+    "default_intention_policy",
+];
 
 /// Passes join requests to the leader, and adds the settings with which this server started.
 pub(super) struct JoinService {

@@ -169,7 +169,7 @@ pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup)
         findings.extend(super::stored_data::findings(agent));
     }
     let backups = agent.shared.backups.facts(&agent.config());
-    findings.extend(backups.as_ref().and_then(|it| backup::finding(&facts.name, it, may_read)));
+    findings.extend(backups.iter().flat_map(|it| backup::findings(&facts.name, it, may_read)));
     let backup_age = backups.and_then(|it| it.age);
     Inspection { disk: facts.disk.and_then(Result::ok), status, backup_age, findings }
 }
