@@ -124,6 +124,32 @@ pub(crate) fn sign_agent_key(
     Ok(params.signed_by(key, &issuer)?.pem())
 }
 
+/// Creates a self-signed certificate for one HTTPS server. It is no CA, so a client that trusts it
+/// trusts only the `names` and `addresses`. `now` is in seconds since the Unix epoch.
+///
+/// # Errors
+/// Fails for the same reasons as [`new_agent_ca`].
+pub fn new_https_certificate(
+    names: &[&str],
+    addresses: &[IpAddr],
+    lifetime: Duration,
+    now: u64,
+) -> Result<CertAndKey, SignError> {
+    let key = KeyPair::generate()?;
+    let serial = fingerprint::random_serial(64).map_err(|_| SignError::Random)?;
+    // Clients find a trusted certificate by its subject, so each needs its own.
+    let mut params = base_params(&key, format!("Consul HTTPS {serial}"), serial);
+    for name in names {
+        params.subject_alt_names.push(SanType::DnsName((*name).try_into()?));
+    }
+    params.subject_alt_names.extend(addresses.iter().copied().map(SanType::IpAddress));
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    set_validity(&mut params, now, lifetime)?;
+    let certificate = params.self_signed(&key)?;
+    Ok(CertAndKey { certificate: certificate.pem(), private_key: Secret::new(key.serialize_pem()) })
+}
+
 fn base_params(key: &impl PublicKeyData, common_name: String, serial: u64) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
@@ -193,6 +219,15 @@ mod tests {
         }
         assert!(!is_valid_for(&authority, &signed, "client.dc1.consul"));
         assert!(matches!(issue(&authority, &signed), Err(SignError::KeyMismatch)));
+    }
+
+    #[test]
+    fn https_certificate_is_trusted_by_itself_for_its_own_names() {
+        let create =
+            || new_https_certificate(&["s1"], &[[192, 0, 2, 1].into()], YEAR, NOW).unwrap();
+        let own = create();
+        assert!(is_valid_for(&own, &own, "s1") && is_valid_for(&own, &own, "192.0.2.1"));
+        assert!(!is_valid_for(&own, &own, "s2") && !is_valid_for(&own, &create(), "s1"));
     }
 
     #[test]

@@ -75,6 +75,7 @@ mod jwt_key;
 pub use agent_leaf::{AgentCsr, AgentId};
 pub use agent_tls::{
     AgentCaParams, AgentCertParams, CertAndKey, issue_agent_certificate, new_agent_ca,
+    new_https_certificate,
 };
 pub use cert_info::{CertificateError, CertificateInfo, describe_certificate};
 pub use check::{CaError, canonical_roots, check_ca_pems};
