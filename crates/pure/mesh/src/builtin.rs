@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, fmt};
 
 use model::config_entry::{HeaderModifiers, MeshDirectionalTls, PassiveHealthCheck};
 
+use crate::access_log::Logger;
 use crate::plan::{
     ChainMatch, Cluster, Discovery, DownstreamTls, FilterChain, Forwarding, Http, Listener, Plan,
     ProxyKind, UpstreamTls,
@@ -78,7 +79,7 @@ pub fn unsupported(plan: &Plan) -> BTreeSet<Unsupported> {
             }),
         );
     }
-    ignored.extend(plan.access_logs.enabled.then(|| "AccessLogs".to_owned()));
+    ignored.extend(Logger::new(&plan.access_logs).into_iter().flat_map(|logger| logger.ignored));
     found.extend(ignored.into_iter().map(|setting| Unsupported::Ignored { setting }));
     found
 }

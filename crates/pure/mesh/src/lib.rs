@@ -39,6 +39,7 @@ mod inbound;
 pub mod planner;
 pub mod released;
 
+pub mod access_log;
 pub mod builtin;
 mod choose;
 pub mod traffic;

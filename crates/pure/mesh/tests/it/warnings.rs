@@ -70,7 +70,7 @@ fn config_entry_warns_of_ignored_settings() {
 #[test]
 fn warning_lists_the_most_serious_consequence_first() {
     let entry = json!({
-        "AccessLogs": {"Enabled": true}, "Mode": "transparent",
+        "MutualTLSMode": "permissive", "Mode": "transparent", "AccessLogs": {"Enabled": true},
         "Config": {"envoy_local_cluster_json": "{}", "envoy_public_listener_json": "{}"},
     });
     assert_eq!(
@@ -78,6 +78,6 @@ fn warning_lists_the_most_serious_consequence_first() {
         "proxy-defaults \"global\" is stored, but the services that it covers accept no \
          connections until you remove Config.envoy_public_listener_json, which this version \
          cannot enforce; no proxy applies Config.envoy_local_cluster_json; only Envoy applies \
-         Mode, AccessLogs.Enabled, and the built-in proxy does not"
+         Mode, MutualTLSMode, and the built-in proxy does not"
     );
 }

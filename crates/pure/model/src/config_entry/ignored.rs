@@ -47,7 +47,6 @@ const PROXY_DEFAULTS: &[Setting] = &[
     ("FailoverPolicy", has_unused_regions, UnusedRegions),
     ("Config.balance_inbound_connections", is_set, NeedsEnvoy),
     ("Config.max_request_headers_kb", is_set, NeedsEnvoy),
-    ("AccessLogs.Enabled", is_set, NeedsEnvoy),
     ("Config.envoy_listener_tracing_json", is_set, NeedsEnvoy),
 ];
 const SERVICE_DEFAULTS: &[Setting] = &[
