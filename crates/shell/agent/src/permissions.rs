@@ -50,6 +50,18 @@ impl Agent {
         self.cluster().require(caller, &action.required_permission(&node.partition, &node.node))
     }
 
+    /// Returns `true` if `cluster init` or `join` set up this agent, and the caller sent its agent
+    /// token. Only the administrator of the host can read that token there.
+    pub fn is_host_administrator(&self, caller: &Caller) -> bool {
+        let matches = |own: Caller| {
+            caller.token().zip(own.token()).is_some_and(|(sent, own)| sent.constant_time_eq(own))
+        };
+        // A request without a token has the default token, which may also be the agent token.
+        self.config().agent_ca.is_some()
+            && matches(self.agent_tokens().agent_caller())
+            && !matches(self.agent_tokens().caller(None))
+    }
+
     /// Returns the authorizer for changes to this node's services and health checks.
     pub const fn registration_acl(&self) -> RegistrationAcl<'_> {
         RegistrationAcl { agent: self }

@@ -7,6 +7,8 @@ use std::io::Write as _;
 
 use agent::{Agent, COMPATIBLE_VERSION};
 
+use crate::service_manager::ServiceManager;
+
 /// Prints the usage of `consul agent`.
 pub(crate) fn print_help() {
     let _ = write!(std::io::stdout(), "{}", config::usage());
@@ -14,6 +16,7 @@ pub(crate) fn print_help() {
 
 /// Prints a startup error and returns the exit code.
 pub(crate) fn print_failure(text: &str) -> i32 {
+    ServiceManager::from_env().notify_failure(text);
     let mut text = format!("==> {text}\n");
     if log_lines::is_journal(std::io::stderr()) {
         text = log_lines::with_priority(tracing::Level::ERROR, &text);

@@ -17,6 +17,8 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// Timeout for sending a notification.
 const SEND_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum length of a status. systemd drops a notification of more than 4 KiB.
+const MAX_STATUS_CHARS: usize = 1_000;
 
 /// Sends notifications to the service manager, if there is one.
 #[derive(Debug)]
@@ -68,6 +70,14 @@ impl ServiceManager {
     /// Reports that the agent is shutting down.
     pub(crate) fn notify_stopping(&self) {
         self.notify("STOPPING=1");
+    }
+
+    /// Sets the text that `systemctl status` shows. While systemd waits to restart the agent, that
+    /// command omits the log of the failed start.
+    pub(crate) fn notify_failure(&self, cause: &str) {
+        let words = cause.split_whitespace().flat_map(|word| word.chars().chain([' ']));
+        let line: String = words.take(MAX_STATUS_CHARS).collect();
+        self.notify(&format!("STATUS={}", line.trim_end()));
     }
 
     fn notify(&self, state: &str) {

@@ -34,6 +34,7 @@ mod leaf;
 mod membership;
 mod metrics_proxy;
 pub(crate) mod operator;
+mod own_host;
 mod peering;
 mod peering_diagnostics;
 mod plan;
@@ -281,6 +282,8 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/cluster/join-token/", [DELETE], join::revoke_token),
     endpoint!("/v1/cluster/join-tokens", [GET], join::list_tokens),
     endpoint!("/v1/cluster/host/", [PUT, DELETE], join::host),
+    endpoint!("/v1/cluster/own-host/service/", [PUT, DELETE], own_host::service),
+    endpoint!("/v1/cluster/own-host/leave", [PUT], own_host::leave),
     // User event endpoints
     endpoint!("/v1/event/fire/", [PUT], event::fire),
     endpoint!("/v1/event/list", [GET], event::list),

@@ -80,7 +80,8 @@ pub use links::{
 pub use membership::admission::ApproveServer;
 pub use node_dials::DialRequest;
 pub use operation::{
-    AutoConfigure, AutoConfigured, CreateJoinToken, IssueHostTokens, RemoveHost, UpdateCoordinate,
+    AutoConfigure, AutoConfigured, ChangeOwnHost, CreateJoinToken, IssueHostTokens, OwnHostChange,
+    RemoveHost, UpdateCoordinate,
 };
 pub use operation::{
     ChangeIntention, Operate, Operation, Outcome, RemoveServer, SetPreparedQuery,
