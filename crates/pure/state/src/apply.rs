@@ -19,6 +19,7 @@ mod config_validation;
 mod coordinates;
 mod derived_indexes;
 pub mod gateway_verification;
+pub mod host_services;
 pub mod hosts;
 mod import;
 mod import_budget;
@@ -260,6 +261,9 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         }
         Command::HostRemove { partition, node, is_running } => {
             Ok(join::remove_host(tx, partition, node, *is_running))
+        }
+        Command::HostService { partition, node, change } => {
+            host_services::apply(tx, partition, node, change)
         }
         Command::Removal(change) => Ok(removals::apply(tx, change)),
         Command::AutopilotPut { config, cas } => Ok(autopilot::put(tx, config, *cas)),

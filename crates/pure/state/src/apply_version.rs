@@ -174,6 +174,7 @@ commands! {
     PeeringOutages since 8,
     Freeze since 8,
     Removal since 9,
+    HostService since 9,
 }
 
 impl Command {

@@ -432,12 +432,23 @@ pub enum Command {
     /// Deletes a host's ACL tokens, and its node unless its agent is running. Proposed only until
     /// the apply version has [`Self::Removal`].
     HostRemove { partition: Str, node: NodeName, is_running: bool },
+    /// Adds a service to a joined host, or drops one.
+    HostService { partition: Str, node: NodeName, change: HostServiceChange },
     /// Removes a host, or maintains the records of hosts.
     Removal(RemovalChange),
     /// Replaces the set of peerings, by ID, whose stream is down. Lookups try those peers last.
     PeeringOutages { ids: BTreeSet<Str> },
     /// Begins, seals or cancels the freeze of a rollback to Consul.
     Freeze(crate::migration_state::FreezeStep),
+}
+
+/// A change to the services of a host.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum HostServiceChange {
+    /// Stores a service's ACL token, and counts a use of the join token that permits the service.
+    Add { join_token: Str, secret_hash: Str, token: Box<ProposedToken> },
+    /// Deletes the ACL tokens of a service, which is named as `NAME` or `NAMESPACE/NAME`.
+    Drop(Str),
 }
 
 /// A command that can register service instances.

@@ -86,8 +86,9 @@ pub use acl_warnings::acl_warnings;
 pub use agent_nodes::AgentNode;
 pub use apply::{
     Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES, awaited_nodes, config_write_error,
-    gateway_verification, hosts, join, migration, node_ids, peering, peering_outages,
-    peering_tombstones, removals, restore, restore_access, route_status, tenancy, tombstones,
+    gateway_verification, host_services, hosts, join, migration, node_ids, peering,
+    peering_outages, peering_tombstones, removals, restore, restore_access, route_status, tenancy,
+    tombstones,
 };
 pub use apply_error::{AclApplyError, ApplyError};
 pub use apply_version::{
@@ -100,8 +101,8 @@ pub use archive::{
 };
 pub use chain_warnings::chain_warnings;
 pub use command::{
-    Accepted, AclCommand, CatalogWrite, Command, DEFAULT_NODE_GRACE_MS, GatewayId, ImportedService,
-    Reply,
+    Accepted, AclCommand, CatalogWrite, Command, DEFAULT_NODE_GRACE_MS, GatewayId,
+    HostServiceChange, ImportedService, Reply,
 };
 pub use envelope::{Annotations, Envelope, EnvelopeError, FORMAT, RequestId};
 pub use execution::{ExecuteRequest, Executed, ExecutionWatch, matches_criteria};

@@ -132,6 +132,7 @@ impl Command {
             | Self::JoinTokenPut(_)
             | Self::HostJoin { .. }
             | Self::HostRemove { .. }
+            | Self::HostService { .. }
             | Self::Removal(_)
             | Self::RaiseApplyVersion { .. }
             | Self::Acl(

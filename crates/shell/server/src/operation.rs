@@ -9,6 +9,7 @@ mod auto_config;
 mod coordinates;
 mod intention;
 mod join;
+mod own_host;
 mod prepared_query;
 mod remove_host;
 mod servers;
@@ -66,6 +67,7 @@ pub(crate) use coordinates::CoordinateBatcher;
 pub use coordinates::UpdateCoordinate;
 pub use intention::ChangeIntention;
 pub use join::{CreateJoinToken, IssueHostTokens};
+pub use own_host::{ChangeOwnHost, OwnHostChange};
 pub use prepared_query::SetPreparedQuery;
 pub use remove_host::RemoveHost;
 pub use servers::{RemoveServer, TransferLeadership};
@@ -177,6 +179,8 @@ operations! {
     IssueHostTokens => Vec<HostToken>,
     /// Deletes a host's ACL tokens and frees its name.
     RemoveHost => HostRemoval,
+    /// Adds or drops a service of the calling host, or removes that host.
+    ChangeOwnHost => Option<HostToken>,
     /// Admits a server that has no credential.
     ApproveServer => (),
     /// Removes a server from the Raft configuration.
@@ -225,6 +229,7 @@ impl Operation {
             | Self::JoinRequest(_)
             | Self::IssueHostTokens(_)
             | Self::RemoveHost(_)
+            | Self::ChangeOwnHost(_)
             | Self::LogIn(_) => Effect::Deduplicated,
             // These change Raft itself, where no reply is cached.
             Self::RemoveServer(_) | Self::TransferLeadership(_) => Effect::Unrepeatable,
@@ -286,6 +291,7 @@ impl Operation {
             | Self::AutoConfigure(_) => Required::Nothing,
             Self::CreateJoinToken(request) => request.required_permissions(),
             Self::IssueHostTokens(request) => request.required_permissions(),
+            Self::ChangeOwnHost(request) => request.required_permissions(),
             Self::RemoveHost(request) => request.required_permissions(store),
             Self::SetVaultCa(request) => request.required_permissions(store.ca_state().as_deref()),
             Self::SetCa(_) | Self::RemoveServer(_) | Self::TransferLeadership(_) => {
@@ -410,6 +416,9 @@ impl OperationRouter {
             }
             Operation::RemoveHost(params) => {
                 Outcome::RemoveHost(params.run(&self.replica, &self.autopilot, request).await?)
+            }
+            Operation::ChangeOwnHost(params) => {
+                Outcome::ChangeOwnHost(params.run(&self.replica, &self.autopilot, request).await?)
             }
             Operation::JoinRequest(params) => {
                 Outcome::JoinRequest(join::join(&self.replica, request, params).await?)

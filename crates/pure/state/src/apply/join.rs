@@ -128,12 +128,16 @@ pub fn host<'s>(store: &'s Store, partition: &str, node: &str) -> Option<&'s Joi
     store.joined_hosts.get(&host_key(partition, node)).map(|host| &**host)
 }
 
-fn host_key(partition: &str, node: &str) -> Key {
+pub(super) fn host_key(partition: &str, node: &str) -> Key {
     node_key(&Scope::local(partition), node)
 }
 
 /// Returns the ACL token, unless it was deleted or replaced.
-fn stored<'s>(store: &'s Store, host: &JoinedHost, token: &HostToken) -> Option<&'s Token> {
+pub(super) fn stored<'s>(
+    store: &'s Store,
+    host: &JoinedHost,
+    token: &HostToken,
+) -> Option<&'s Token> {
     let key = acl_key(&token.purpose.tenancy(&host.partition), &token.accessor_id);
     store.acl_tokens.get(&key).map(|it| &**it).filter(|it| it.secret_id == token.secret_id)
 }
@@ -233,7 +237,7 @@ fn remove_tokens(tx: &mut Transaction<'_>, is_removed: impl Fn(&JoinTokenInfo) -
 }
 
 /// Returns `false` if the partition has no such token.
-fn update_token(
+pub(super) fn update_token(
     tx: &mut Transaction<'_>,
     partition: &Str,
     id: &str,

@@ -133,6 +133,7 @@ impl Command {
             | Self::JoinTokenPut(_)
             | Self::HostJoin { .. }
             | Self::HostRemove { .. }
+            | Self::HostService { .. }
             | Self::Removal(_)
             | Self::RaiseApplyVersion { .. } => Required::ServerOnly,
         }

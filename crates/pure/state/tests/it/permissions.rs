@@ -39,7 +39,7 @@ const ALLOWED_CALLERS: &[(&str, AllowedCallers)] = &[
     ("ServiceExportPut ServiceExportDelete", WithRules(r#"service "shop" { policy = "write" }"#)),
     ("VirtualAddressesPut", WithRules(r#"mesh = "write""#)),
     ("GatewayVerify", WithRules(r#"mesh = "read" service "edge" { policy = "write" }"#)),
-    ("JoinTokenPut HostJoin HostRemove Removal", Servers),
+    ("JoinTokenPut HostJoin HostRemove HostService Removal", Servers),
     ("JoinTokenRevoke", WithRules(r#"acl = "write""#)),
     ("GatewayRegister RouteVerdictPut", Servers),
     ("PeeringDelete", WithRules(r#"peering = "write""#)),

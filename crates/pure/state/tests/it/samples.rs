@@ -357,6 +357,9 @@ fn version_8_samples() -> Vec<Value> {
         json!({"Removal": {"Remove": {
             "partition": "default", "node": "gone", "kind": "left", "node_id": ID, "raft_ids": [],
         }}}),
+        json!({"HostService": {
+            "partition": "default", "node": "joined", "change": {"Drop": "db"},
+        }}),
     ]
 }
 

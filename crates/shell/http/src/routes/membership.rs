@@ -98,8 +98,10 @@ pub(super) async fn join(call: Call) -> Result<Reply, HttpError> {
 /// `PUT /v1/agent/leave`: responds once the agent has left, and then stops it. A server refuses to
 /// take the quorum with it, unless `?force` is set.
 pub(super) async fn leave(call: Call) -> Result<Reply, HttpError> {
-    call.authorize(AgentAction::WriteAgent)?;
     let agent = call.api.agent();
+    if !agent.is_host_administrator(&call.caller) {
+        call.authorize(AgentAction::WriteAgent)?;
+    }
     if !call.flag_param("force")?
         && let Some(server) = agent.server()
     {
