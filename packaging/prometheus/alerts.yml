@@ -100,7 +100,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The backup of {{ $labels.instance }} fails or is overdue. Run consul doctor."
+          summary: "{{ $labels.instance }} reports {{ $labels.code }}. Run consul doctor."
       - alert: ConsulClockSkew
         expr: abs(consul_agent_clock - timestamp(consul_agent_clock)) >= 10
         for: 5m

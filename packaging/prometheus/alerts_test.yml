@@ -220,10 +220,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: a, instance: s1, code: backup.failing }
             exp_annotations:
-              summary: "The backup of s1 fails or is overdue. Run consul doctor."
+              summary: "s1 reports backup.failing. Run consul doctor."
           - exp_labels: { severity: warning, job: a, instance: s2, code: backup.overdue }
             exp_annotations:
-              summary: "The backup of s2 fails or is overdue. Run consul doctor."
+              summary: "s2 reports backup.overdue. Run consul doctor."
   - interval: 1m
     input_series:
       - { series: 'consul_agent_clock{job="a", instance="s1"}', values: 30+60x90 }

@@ -4,14 +4,19 @@
 //! backup depends on one machine. The schedule runs on the monotonic clock. After a start, it
 //! continues from the newest file of the [`Series`], so that a restart loop neither replaces the
 //! older backups nor postpones the next one.
+//!
+//! `backup.command` runs beside the schedule, so that a slow upload delays no backup. It always
+//! gets the newest file, so a failing destination builds no backlog.
 
+mod copy;
+mod integrity;
 mod series;
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use config::{AgentConfig, BackupConfig};
 use futures_util::StreamExt;
-use model::Caller;
+use model::{Caller, Secret};
 use parking_lot::Mutex;
 use server::{RpcError, SaveArchive, Server};
 use throttle::Backoff;
@@ -22,13 +27,19 @@ use tokio::{
 };
 use troubleshoot::cluster::backup::{BackupError, BackupFacts};
 
-use self::series::Series;
+use self::{
+    integrity::Integrity,
+    series::{Retention, Series},
+};
 use crate::system::wall_clock;
 
 const RETRY: Backoff = Backoff::from_millis(1_000, 60_000);
+const COPY_RETRY: Backoff = Backoff::from_millis(1_000, 300_000);
+/// Maximum number of backups beyond `backup.retain` that restores may add.
+const MAX_EXTRA_BACKUPS: usize = 16;
 /// Maximum time until a restore or a new leader is noticed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between checks that the backup directory still holds a backup.
+/// Interval between checks of the retained files.
 const LISTING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The state of the schedule, which `consul doctor` and the gauges read.
@@ -40,11 +51,17 @@ struct Progress {
     /// The series to which `newest` belongs.
     series: Option<Series>,
     newest: Option<Newest>,
-    /// Earliest time for the next check that the backup directory still holds a backup.
+    /// The file of `newest`.
+    newest_path: Option<PathBuf>,
+    integrity: Integrity,
+    /// Earliest time for the next check of the retained files.
     next_listing: Option<Instant>,
+    /// Earliest time at which a lost or damaged backup is replaced ahead of the schedule.
+    next_replacement: Option<Instant>,
     /// Start of the first attempt since the last success.
     due_since: Option<Instant>,
     error: Option<BackupError>,
+    copy_error: Option<String>,
 }
 
 /// The newest verified backup.
@@ -65,16 +82,81 @@ impl Backups {
     /// Returns `None` unless this agent saves backups.
     pub(crate) fn facts(&self, config: &AgentConfig) -> Option<BackupFacts> {
         let progress = self.0.lock();
+        let damaged = progress.integrity.damaged();
+        let damaged = damaged.map(|(path, fault)| format!("{}: {fault}", path.display())).collect();
         Some(BackupFacts {
             interval: config.backup.as_ref().filter(|_| config.server)?.interval,
             age: progress.newest.map(Newest::age),
             delay: progress.due_since.map(|since| Instant::now() - since).unwrap_or_default(),
             error: progress.error.clone(),
+            retained: progress.integrity.count(),
+            damaged,
+            copy_error: progress.copy_error.clone(),
         })
     }
 
+    pub(crate) async fn run(&self, server: &Server, config: watch::Receiver<Arc<AgentConfig>>) {
+        tokio::join!(self.copy_each(config.clone()), self.follow_schedule(server, config));
+    }
+
+    /// Runs `backup.command` until it has succeeded for the newest backup. A reload ends any wait.
+    async fn copy_each(&self, mut config: watch::Receiver<Arc<AgentConfig>>) {
+        let mut failures = 0_u32;
+        let mut receipt = Vec::new();
+        loop {
+            let command = config.borrow_and_update().backup.clone().and_then(|it| it.command);
+            let result = match &command {
+                Some(command) => self.copy_newest(command, &mut receipt).await,
+                None => Ok(()),
+            };
+            let wait = if let Err(error) = &result {
+                tracing::error!(doctor.code = "none", %error, "backup.command failed");
+                failures = failures.saturating_add(1);
+                COPY_RETRY.delay(failures - 1)
+            } else {
+                failures = 0;
+                if command.is_some() { POLL_INTERVAL } else { Duration::MAX }
+            };
+            self.0.lock().copy_error = result.err();
+            if let Ok(Err(_)) = timeout(wait, config.changed()).await {
+                return;
+            }
+        }
+    }
+
+    /// Copies the newest backup, unless the receipt in `last` or on disk shows that this is done.
+    async fn copy_newest(
+        &self,
+        command: &Secret<String>,
+        last: &mut Vec<u8>,
+    ) -> Result<(), String> {
+        let newest = {
+            let progress = self.0.lock();
+            progress.series.clone().zip(progress.newest_path.clone())
+        };
+        let Some((series, path)) = newest else { return Ok(()) };
+        let receipt = copy::receipt(command, &path);
+        if *last == receipt {
+            return Ok(());
+        }
+        let stored = run_blocking(&series, |series| std::fs::read(series.receipt_path())).await;
+        if stored.as_ref() != Ok(&receipt) {
+            copy::run(command, &path, copy::TIMEOUT).await?;
+            tracing::info!(path = %path.display(), "copied a backup with backup.command");
+            // Ignore an error: without the receipt, a restart only copies this backup once more.
+            let saved = receipt.clone();
+            let _ = run_blocking(&series, move |series| series.save_receipt(&saved)).await;
+        }
+        *last = receipt;
+        Ok(())
+    }
+
     /// Follows the schedule. A reload ends any wait.
-    pub(crate) async fn run(&self, server: &Server, mut config: watch::Receiver<Arc<AgentConfig>>) {
+    async fn follow_schedule(
+        &self,
+        server: &Server,
+        mut config: watch::Receiver<Arc<AgentConfig>>,
+    ) {
         let mut failures = 0_u32;
         loop {
             let settings = config.borrow_and_update().backup.clone();
@@ -117,8 +199,9 @@ impl Backups {
         let label = format!("{}-{}", options.datacenter, options.node_name);
         let owner = format!("{cluster} {}", options.node_id);
         let series = Series::new(&settings.directory, &label, &owner);
-        self.notice_loss(&series, settings.interval).await?;
-        let newest = self.newest(&series).await?;
+        self.open(&series).await?;
+        self.check_files(&series, settings.interval).await?;
+        let newest = self.0.lock().newest;
         let remaining = newest.and_then(|it| settings.interval.checked_sub(it.age()));
         let is_restored = newest.is_some_and(|it| it.index < server.store().restored_at());
         if let Some(remaining) = remaining.filter(|_| !is_restored) {
@@ -150,11 +233,18 @@ impl Backups {
         let chunks = std::iter::from_fn(move || runtime.block_on(archive.chunks.next()));
         let add = move |series: &Series| series.add(chunks, wall_clock::now(), data_dir.as_deref());
         let path = run_blocking(&series, add).await?;
-        self.0.lock().newest = Some(newest);
         tracing::info!(path = %path.display(), index, "saved a backup");
-        // The extra backup after a restore deletes nothing, so that the restore can be undone.
-        let retain = if remaining.is_some() { usize::MAX } else { settings.retain };
-        match run_blocking(&series, move |series| series.prune(retain)).await {
+        let damaged: Vec<PathBuf> = {
+            let mut progress = self.0.lock();
+            progress.newest = Some(newest);
+            progress.newest_path = Some(path);
+            progress.integrity.damaged().map(|(path, _)| path.to_owned()).collect()
+        };
+        // The extra backup after a restore displaces none, so that the restore can be undone.
+        let extra = if remaining.is_some() { MAX_EXTRA_BACKUPS } else { 0 };
+        let retention =
+            Retention { newest: settings.retain.saturating_add(extra), days: settings.retain_days };
+        match run_blocking(&series, move |series| series.prune(retention, &damaged)).await {
             Err(BackupError::Storage(error)) => tracing::warn!(
                 doctor.code = "failure.storage", doctor.subject = "backup", %error,
                 "failed to delete an old backup"
@@ -164,30 +254,43 @@ impl Backups {
         Ok(Duration::ZERO)
     }
 
-    /// Returns the newest backup. Verifies files only if the series has changed.
-    async fn newest(&self, series: &Series) -> Result<Option<Newest>, BackupError> {
+    /// Finds the newest intact backup, if the series has changed.
+    async fn open(&self, series: &Series) -> Result<(), BackupError> {
         if self.0.lock().series.as_ref() != Some(series) {
             let found = run_blocking(series, |series| series.newest(wall_clock::now())).await?;
             let seen = Instant::now();
             let mut progress = self.0.lock();
             progress.series = Some(series.clone());
-            progress.newest = found.map(|(index, age)| Newest { index, seen, age_when_seen: age });
+            (progress.newest, progress.newest_path) = found
+                .map(|(index, age, path)| (Newest { index, seen, age_when_seen: age }, path))
+                .unzip();
+            progress.integrity = Integrity::default();
+            progress.next_listing = None;
         }
-        Ok(self.0.lock().newest)
+        Ok(())
     }
 
-    /// Makes a backup due if all backup files have disappeared. That happens at most once per
-    /// `interval`, because an operator's job may move every new file away.
-    async fn notice_loss(&self, series: &Series, interval: Duration) -> Result<(), BackupError> {
+    /// Checks the retained files. Makes a backup due if the newest is damaged or all have
+    /// disappeared, but at most once per `interval`, because an operator's job may move every new
+    /// file away.
+    async fn check_files(&self, series: &Series, interval: Duration) -> Result<(), BackupError> {
         let now = Instant::now();
-        let Progress { newest, next_listing, .. } = *self.0.lock();
-        if newest.is_some() && next_listing.is_none_or(|next| now >= next) {
-            let is_lost = run_blocking(series, Series::is_empty).await?;
-            let mut progress = self.0.lock();
-            progress.newest = newest.filter(|_| !is_lost);
-            progress.next_listing =
-                now.checked_add(if is_lost { interval } else { LISTING_INTERVAL });
+        if self.0.lock().next_listing.is_some_and(|next| now < next) {
+            return Ok(());
         }
+        let integrity = self.0.lock().integrity.clone();
+        let integrity = run_blocking(series, move |series| integrity.update(series, now)).await?;
+        let mut progress = self.0.lock();
+        let is_lost = progress.newest_path.as_deref().is_some_and(|newest| {
+            integrity.count() == 0 || integrity.damaged().any(|(path, _)| path == newest)
+        });
+        if is_lost && progress.next_replacement.is_none_or(|next| now >= next) {
+            progress.newest = None;
+            progress.newest_path = None;
+            progress.next_replacement = now.checked_add(interval);
+        }
+        progress.integrity = integrity;
+        progress.next_listing = Instant::now().checked_add(LISTING_INTERVAL);
         Ok(())
     }
 }
@@ -201,8 +304,15 @@ async fn run_blocking<T: Send + 'static>(
     result.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
         let remedy = match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free disk space",
-            io::ErrorKind::InvalidData => "check the disk",
-            _ => "make it a directory in which the agent's user can write",
+            io::ErrorKind::ReadOnlyFilesystem => {
+                "mount it writable, and under systemd list it in ReadWritePaths"
+            }
+            io::ErrorKind::PermissionDenied
+            | io::ErrorKind::NotADirectory
+            | io::ErrorKind::AlreadyExists => {
+                "make it a directory in which the agent's user can write"
+            }
+            _ => "check the disk and the agent's limits",
         };
         let directory = series.directory.display();
         BackupError::Storage(format!("{directory}: {error}; {remedy}, or change backup.directory"))

@@ -5,6 +5,7 @@
 //! files, because the clock can jump. No file with another name is read or deleted.
 
 use std::{
+    collections::BTreeSet,
     fs::{self, DirBuilder, File},
     io::{self, BufReader, ErrorKind, Write},
     os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
@@ -27,6 +28,35 @@ pub(super) struct Series {
     prefix: String,
 }
 
+/// The properties of a file that any change to it alters: inode, size and change time.
+pub(super) type Stamp = (u64, u64, i64, i64);
+
+/// The backups that a series keeps.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Retention {
+    pub(super) newest: usize,
+    /// Number of earlier days whose last backup is kept. Only days that have a backup count, so
+    /// neither a downtime nor a jump of the clock deletes more.
+    pub(super) days: usize,
+}
+
+impl Retention {
+    /// Selects from `files`, which are ordered newest first.
+    fn select<'f>(self, files: impl Iterator<Item = &'f Path>) -> BTreeSet<&'f Path> {
+        let mut days = BTreeSet::new();
+        let mut kept = BTreeSet::new();
+        for (position, path) in files.enumerate() {
+            let time = path.to_str().and_then(|text| text.rsplit('-').next());
+            let day = time.and_then(|time| time.split('T').next());
+            let is_last_of_day = days.len() <= self.days && days.insert(day);
+            if position < self.newest || is_last_of_day {
+                kept.insert(path);
+            }
+        }
+        kept
+    }
+}
+
 impl Series {
     /// Names a series. `label` is for the operator, and `owner` is unique.
     pub(super) fn new(directory: &Path, label: &str, owner: &str) -> Self {
@@ -37,10 +67,10 @@ impl Series {
         Self { directory: directory.to_owned(), prefix: format!("{label}-{owner:012x}-") }
     }
 
-    /// Returns the store index and the age of the newest intact backup.
-    pub(super) fn newest(&self, now: Timestamp) -> io::Result<Option<(u64, Duration)>> {
-        Ok(self.list()?.iter().find_map(|(_, path)| {
-            let meta = verify(path).ok()?;
+    /// Returns the store index, the age and the path of the newest intact backup.
+    pub(super) fn newest(&self, now: Timestamp) -> io::Result<Option<(u64, Duration, PathBuf)>> {
+        Ok(self.list()?.into_iter().find_map(|(_, path)| {
+            let meta = verify(&path).ok()?;
             // Take the absolute age, so that a backup with a future timestamp does not postpone the
             // next one until the clock reaches that time.
             Some((
@@ -48,11 +78,12 @@ impl Series {
                 Duration::from_millis(
                     meta.saved_millis()?.abs_diff(now.0.unsigned_abs() / 1_000_000),
                 ),
+                path,
             ))
         }))
     }
 
-    /// Saves an archive. A failure leaves no partial file.
+    /// Saves an archive. A failure leaves no file, so that retries do not accumulate them.
     pub(super) fn add(
         &self,
         chunks: impl Iterator<Item = io::Result<Bytes>>,
@@ -60,8 +91,8 @@ impl Series {
         data_dir: Option<&Path>,
     ) -> io::Result<PathBuf> {
         if !self.directory.is_dir() {
-            DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
-            File::open(self.directory.join(".."))?.sync_all()?;
+            call(|| DirBuilder::new().recursive(true).mode(0o700).create(&self.directory))?;
+            sync_directory(&self.directory.join(".."))?;
         }
         let number = self.list()?.first().map_or(1, |(last, _)| last + 1);
         let time = Timestamp(now.0 - now.0 % 1_000_000_000).to_string().replace(['-', ':'], "");
@@ -71,24 +102,49 @@ impl Series {
         remove(&partial)?;
         write(&partial, chunks, data_dir)
             .and_then(|()| verify(&partial))
-            .and_then(|_| fs::rename(&partial, &path))
+            .and_then(|_| call(|| fs::rename(&partial, &path)))
             .inspect_err(|_| drop(remove(&partial)))?;
-        File::open(&self.directory)?.sync_all()?;
+        sync_directory(&self.directory).inspect_err(|_| drop(remove(&path)))?;
         Ok(path)
     }
 
-    pub(super) fn is_empty(&self) -> io::Result<bool> {
-        Ok(self.list()?.is_empty())
+    /// Returns the backups with their stamps, newest first.
+    pub(super) fn stamps(&self) -> io::Result<Vec<(PathBuf, Stamp)>> {
+        let stamp = |(_, path): (u64, PathBuf)| match fs::metadata(&path) {
+            Ok(it) => Some((path, (it.ino(), it.len(), it.ctime(), it.ctime_nsec()))),
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            // Keep the file in the list, so that its verification reports the error.
+            Err(_) => Some((path, Stamp::default())),
+        };
+        Ok(self.list()?.into_iter().filter_map(stamp).collect())
     }
 
-    /// Deletes all but the newest `retain` backups.
-    pub(super) fn prune(&self, retain: usize) -> io::Result<()> {
-        self.list()?.iter().skip(retain).try_for_each(|(_, path)| remove(path))
+    /// Deletes the backups that `retention` does not keep. A `damaged` file stays as long as an
+    /// intact one would, but displaces none.
+    pub(super) fn prune(&self, retention: Retention, damaged: &[PathBuf]) -> io::Result<()> {
+        let files = self.list()?;
+        let all = || files.iter().map(|(_, path)| path.as_path());
+        let mut kept = retention.select(all());
+        kept.extend(retention.select(all().filter(|path| damaged.iter().all(|it| it != path))));
+        // Continue after an error, so that one protected file does not preserve all older ones.
+        let results: Vec<_> = all().filter(|path| !kept.contains(path)).map(remove).collect();
+        results.into_iter().find(Result::is_err).unwrap_or(Ok(()))
+    }
+
+    /// Returns the file that records the last success of `backup.command`.
+    pub(super) fn receipt_path(&self) -> PathBuf {
+        self.directory.join(format!(".{}copied", self.prefix))
+    }
+
+    pub(super) fn save_receipt(&self, receipt: &[u8]) -> io::Result<()> {
+        let mut options = File::options();
+        options.write(true).create(true).truncate(true).mode(0o600);
+        options.open(self.receipt_path())?.write_all(receipt)
     }
 
     /// Returns the backups with their numbers, newest first.
     fn list(&self) -> io::Result<Vec<(u64, PathBuf)>> {
-        let entries = match fs::read_dir(&self.directory) {
+        let entries = match call(|| fs::read_dir(&self.directory)) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries?,
         };
@@ -117,21 +173,29 @@ fn write(
     chunks: impl Iterator<Item = io::Result<Bytes>>,
     data_dir: Option<&Path>,
 ) -> io::Result<()> {
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    let mut file = call(|| File::options().write(true).create_new(true).mode(0o600).open(path))?;
     let data_device = data_dir.and_then(|it| fs::metadata(it).ok()).map(|it| it.dev());
-    let shares_disk = data_device == Some(file.metadata()?.dev());
+    let shares_disk = data_device == Some(call(|| file.metadata())?.dev());
     for chunk in chunks {
         let chunk = chunk?;
         if shares_disk {
             check_space(&file, chunk.len() as u64)?;
         }
-        file.write_all(&chunk)?;
+        call(|| file.write_all(&chunk))?;
     }
-    file.sync_all()?;
-    // Evict the file from the page cache, so that the verification reads the disk.
-    #[cfg(target_os = "linux")]
-    let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
-    Ok(())
+    call(|| file.sync_all())
+}
+
+fn sync_directory(path: &Path) -> io::Result<()> {
+    let directory = call(|| File::open(path))?;
+    call(|| directory.sync_all())
+}
+
+/// Makes one system call, which a test can replace with an error.
+fn call<T>(operation: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    #[cfg(test)]
+    tests::count_call()?;
+    operation()
 }
 
 /// Fails if `bytes` would use the space that is reserved for the Raft log. All servers save the
@@ -147,18 +211,22 @@ fn check_space(file: &File, bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-fn verify(path: &Path) -> io::Result<ArchiveMeta> {
-    Archive::verify(&mut BufReader::new(File::open(path)?)).map_err(|error| {
+pub(super) fn verify(path: &Path) -> io::Result<ArchiveMeta> {
+    let file = call(|| File::open(path))?;
+    // Evict the file from the page cache, so that the verification reads the disk.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+    Archive::verify(&mut BufReader::new(file)).map_err(|error| {
         io::Error::new(ErrorKind::InvalidData, format!("the backup cannot be read back: {error}"))
     })
 }
 
 fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
+    match call(|| fs::remove_file(path)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         result => result,
     }
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -1,8 +1,21 @@
 //! Tests of the naming, verification and retention of backups.
 
-use std::collections::BTreeSet;
+use std::cell::Cell;
 
 use super::*;
+
+const HOUR: u64 = 3_600;
+
+thread_local! {
+    /// Number of system calls that succeed before one fails.
+    static CALLS_UNTIL_ERROR: Cell<Option<usize>> = const { Cell::new(None) };
+}
+
+pub(super) fn count_call() -> io::Result<()> {
+    let remaining = CALLS_UNTIL_ERROR.get();
+    CALLS_UNTIL_ERROR.set(remaining.and_then(|count| count.checked_sub(1)));
+    if remaining == Some(0) { Err(io::Error::other("injected")) } else { Ok(()) }
+}
 
 fn archive(seconds: u64) -> Bytes {
     let mut bytes = Vec::new();
@@ -10,7 +23,7 @@ fn archive(seconds: u64) -> Bytes {
     bytes.into()
 }
 
-fn add(series: &Series, seconds: u64) -> PathBuf {
+pub(crate) fn add(series: &Series, seconds: u64) -> PathBuf {
     let now = Timestamp::from_millis(seconds * 1_000);
     series.add([Ok(archive(seconds))].into_iter(), now, None).unwrap()
 }
@@ -38,8 +51,55 @@ fn retention_ignores_the_clock_and_files_of_others() {
     let [first, _, third, fourth] = [500, 9_000_000, 600, 5].map(|time| add(&series, time));
     let copy = first.with_extension("keep.snap");
     fs::copy(first, &copy).unwrap();
-    series.prune(2).unwrap();
+    series.prune(Retention { newest: 2, days: 0 }, &[]).unwrap();
     assert_eq!(files(root.path()), [other, copy, third, fourth].into());
+}
+
+#[test]
+fn retention_keeps_the_last_backup_of_each_day() {
+    let root = tempfile::tempdir().unwrap();
+    let series = Series::new(root.path(), "dc1-s1", "owner");
+    // Two backups on each of four days, of which the last follows a long downtime.
+    let saved = [1, 23, 25, 47, 49, 71, 2_401, 2_402].map(|hour| add(&series, hour * HOUR));
+    series.prune(Retention { newest: 2, days: 2 }, &[]).unwrap();
+    assert_eq!(files(root.path()), [3, 5, 6, 7].map(|index| saved[index].clone()).into());
+}
+
+#[test]
+fn damaged_backups_displace_no_intact_one() {
+    let root = tempfile::tempdir().unwrap();
+    let series = Series::new(root.path(), "dc1-s1", "owner");
+    let [_, intact, second, third, fourth] = [1, 2, 3, 4, 5].map(|time| add(&series, time));
+    let damaged = [second, third, fourth.clone()];
+    series.prune(Retention { newest: 1, days: 0 }, &damaged).unwrap();
+    assert_eq!(files(root.path()), [intact, fourth].into());
+}
+
+#[test]
+fn error_at_any_system_call_is_reported_and_leaves_no_file() {
+    let root = tempfile::tempdir().unwrap();
+    for calls in 0.. {
+        let series = Series::new(&root.path().join(calls.to_string()), "dc1-s1", "owner");
+        CALLS_UNTIL_ERROR.set(Some(calls));
+        let result = series.add([Ok(archive(1))].into_iter(), Timestamp(0), None);
+        if CALLS_UNTIL_ERROR.take().is_some() {
+            assert!(result.is_ok() && calls > 10, "{calls}: {result:?}");
+            break;
+        }
+        assert_eq!(result.unwrap_err().to_string(), "injected");
+        let retried = add(&series, 2);
+        assert_eq!(files(&series.directory), [retried].into(), "{calls}");
+    }
+}
+
+#[test]
+fn file_that_cannot_be_deleted_preserves_no_other() {
+    let root = tempfile::tempdir().unwrap();
+    let series = Series::new(root.path(), "dc1-s1", "owner");
+    let [_, _, protected, newest] = [1, 2, 3, 4].map(|time| add(&series, time));
+    CALLS_UNTIL_ERROR.set(Some(1));
+    series.prune(Retention { newest: 1, days: 0 }, &[]).unwrap_err();
+    assert_eq!(files(root.path()), [protected, newest].into());
 }
 
 #[test]
