@@ -140,18 +140,25 @@ fn reports_metrics_and_status_and_outlives_its_agent_and_registration() {
     });
     wait_for_metric(db_metrics, "consul_proxy_listener_rx_bytes_total", "public_listener:");
 
-    let logs = json!({"Kind": "proxy-defaults", "Name": "global", "AccessLogs": {"Enabled": true}});
+    let logs = json!({"Kind": "proxy-defaults", "Name": "global",
+        "AccessLogs": {"Enabled": true, "TextFormat": "access %BYTES_SENT% %ROUTE_NAME%"},
+        "Config": {"balance_inbound_connections": "exact_balance"}});
     let file = scratch.write("logs.json", &logs.to_string()).unwrap();
     let output = alpha.command().args(["config", "write"]).arg(file).output().unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(
-        output.status.success() && stderr.contains("only Envoy applies AccessLogs"),
+        output.status.success() && stderr.contains("only Envoy applies Config.balance_inbound"),
         "{stderr}"
     );
-    for text in ["ignores AccessLogs", "ignores envoy_statsd_url"] {
+    for text in ["ignores %ROUTE_NAME% in AccessLogs", "ignores envoy_statsd_url"] {
         wait_for_status(db_metrics, "Warnings", text);
         assert!(proxies[1].log().contains(text));
     }
+    mesh::wait("a call is in the access log", || {
+        call::tcp(to_db)?;
+        let log = proxies[1].log();
+        log.lines().any(|line| line.starts_with("access ")).then_some(()).ok_or(log)
+    });
 
     let mut open = TcpConnection::open(to_db).unwrap();
     assert_eq!(open.call().unwrap(), "db");

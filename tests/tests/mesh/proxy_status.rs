@@ -191,8 +191,8 @@ fn a_frozen_proxy_is_broken_even_if_its_configuration_does_not_change() {
         wait_for_code(cluster.agent(), &proxy.id, "proxy");
     }
 
-    let config =
-        json!({"Kind": "proxy-defaults", "Name": "global", "AccessLogs": {"Enabled": true}});
+    let logs = json!({"Enabled": true, "TextFormat": "%ROUTE_NAME%"});
+    let config = json!({"Kind": "proxy-defaults", "Name": "global", "AccessLogs": logs});
     cluster.write_config(&config);
     wait_for_output(cluster.agent(), &["proxies"], 0, &["WARNING", "AccessLogs"]);
 }

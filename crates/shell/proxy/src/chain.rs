@@ -210,6 +210,10 @@ impl ChainHandle {
         self.key.source
     }
 
+    pub(crate) fn server_name(&self) -> Option<&str> {
+        self.key.server_name.as_deref()
+    }
+
     /// Like [`Self::current`], but ignores a suspension.
     pub(crate) fn configured(&self) -> Option<Arc<Chain>> {
         let table = self.table.borrow();

@@ -75,6 +75,7 @@ impl Configuration {
             }
             let identities = plan.identities();
             self.leaves.retain(|identity, _| identities.contains(identity));
+            self.server.connections.access_log.configure(&plan.access_logs);
             self.plan = Some(plan);
         }
         for (query, endpoints) in endpoints {

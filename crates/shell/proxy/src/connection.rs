@@ -11,6 +11,7 @@ use model::mesh::traffic::Reason;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
+    access_log::AccessLog,
     limits::Limits,
     log_throttle::ThrottledLog,
     relay::{RelayError, relay},
@@ -49,6 +50,7 @@ pub(crate) struct ConnectionContext {
     pub(crate) suspension: Suspension,
     pub(crate) denials: Arc<ThrottledLog>,
     pub(crate) failures: Arc<ThrottledLog>,
+    pub(crate) access_log: Arc<AccessLog>,
 }
 
 /// Runs `future`, but polls it only when it was woken itself, and not for every wakeup of its task.

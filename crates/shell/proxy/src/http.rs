@@ -32,6 +32,8 @@ mod response_body;
 mod tunnel;
 mod upstream;
 
+mod logged;
+
 mod exchange;
 
 use std::{convert::Infallible, net::IpAddr, pin::pin, sync::Arc, time::Duration};
@@ -56,6 +58,7 @@ use crate::{
     connection::{ConnectionContext, poll_when_woken},
     dialer::Dialer,
     flows::failure,
+    logged_connection::Origin,
     socket::ResetOnDrop,
     stream::Stream,
 };
@@ -131,9 +134,11 @@ async fn serve_requests(stream: Stream, session: &Arc<Session>) {
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW);
     let handler = Arc::clone(session);
+    let origin = Origin::new(&stream, &session.chain, &session.client.uri);
     let service = service_fn(move |request| {
         let session = Arc::clone(&handler);
-        async move { Ok::<_, Infallible>(session.respond(request).await) }
+        let record = logged::begin(&session.connections.access_log, &origin, &request);
+        async move { Ok::<_, Infallible>(session.respond(request, record).await) }
     });
     let io = TokioIo::new(ClientIo::new(stream));
     let mut connection = pin!(builder.serve_connection_with_upgrades(io, service));

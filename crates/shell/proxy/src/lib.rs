@@ -46,6 +46,8 @@ mod log_throttle;
 mod stats;
 mod tcp_call;
 
+mod access_log;
+
 mod prometheus;
 
 // Sockets and I/O.
@@ -75,6 +77,8 @@ mod connection;
 mod listener;
 
 mod dialer;
+
+mod logged_connection;
 
 mod http;
 

@@ -11,8 +11,9 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    authorizer::Authority, configuration::Configuration, connection::ConnectionContext,
-    limits::Limits, serve::Server, stats::Counters, suspension::Suspension,
+    access_log::AccessLog, authorizer::Authority, configuration::Configuration,
+    connection::ConnectionContext, limits::Limits, serve::Server, stats::Counters,
+    suspension::Suspension,
 };
 
 /// A configured proxy, started with [`Proxy::run`].
@@ -62,10 +63,12 @@ impl Proxy {
     // out of the caller's crate, which may be optimized for size.
     #[inline(never)]
     pub fn run(self, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(self.run_until(stop))
+        let log = Arc::new(AccessLog::default());
+        let proxy = Box::pin(self.run_until(stop, Arc::clone(&log)));
+        Box::pin(async move { log.write_during(proxy).await })
     }
 
-    async fn run_until(self, stop: CancellationToken) {
+    async fn run_until(self, stop: CancellationToken, access_log: Arc<AccessLog>) {
         let Self { mut updates, authority, limits, counters, suspension: mut requested } = self;
         let tasks = TaskTracker::new();
         let force_close = CancellationToken::new();
@@ -82,6 +85,7 @@ impl Proxy {
             suspension: Suspension(suspended.subscribe()),
             denials: Arc::default(),
             failures: Arc::default(),
+            access_log,
         };
         let mut configuration = Configuration::new(Server::new(authority, connections));
         loop {

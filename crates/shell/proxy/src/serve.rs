@@ -157,6 +157,7 @@ impl Server {
                 stats.count_denial();
                 downstream.stream.enable_reset_on_drop();
                 let uri = downstream.uri.unwrap_or_default();
+                self.connections.record(&downstream.stream, &downstream.chain, &uri).set_denied();
                 let flow = downstream.chain.flow_of(&uri);
                 match downstream.chain.current() {
                     Some(_) => self.count_failure(flow, Reason::Denied, ""),
@@ -172,7 +173,10 @@ impl Server {
         let max = chain.config.max_connections.filter(|max| *max > 0).map(u64::from);
         let Some(_open) = chain.open.acquire(max) else {
             stats.overflows.increment();
-            let flow = chain.flow_of(downstream.uri.as_deref().unwrap_or_default(), None);
+            let uri = downstream.uri.as_deref().unwrap_or_default();
+            let mut record = self.connections.record(&downstream.stream, &downstream.chain, uri);
+            record.set_outcome("UO", "connection_limit");
+            let flow = chain.flow_of(uri, None);
             self.count_failure(flow, Reason::ConnectionLimit, "MaxInboundConnections is reached");
             downstream.stream.enable_reset_on_drop();
             return self.connections.failures.warn(format_args!(
@@ -269,6 +273,7 @@ impl Server {
         stats: &ListenerStats,
         flow: Option<FlowSpec>,
     ) {
+        let address = from;
         let from = from.map_or_else(|| "a local client".to_owned(), |from| from.to_string());
         let failures = &self.connections.failures;
         match &failure {
@@ -290,6 +295,7 @@ impl Server {
                     reason,
                 );
                 stats.unmatched.increment();
+                self.connections.log_unmatched(address, reason);
                 if matches!(failure, SetupFailure::UnroutedPeering(_)) {
                     self.unrouted_peerings
                         .info(format_args!("closed connection from {from}: {reason}"));
@@ -340,7 +346,11 @@ impl Server {
         let uri = downstream.uri.as_deref().unwrap_or_default();
         let flows = &self.connections.counters.flows;
         let started_at = Instant::now();
-        let count = |error: DialError| flows.fail(chain.flow_of(uri, None), error.to_failure());
+        let mut record = self.connections.record(&downstream.stream, &downstream.chain, uri);
+        let count = |error: DialError| {
+            record.set_unreachable(&error);
+            flows.fail(chain.flow_of(uri, None), error.to_failure());
+        };
         let Ok(Upstream { stream: mut upstream, target, permit: _permit }) =
             Box::pin(self.dialer.connect(cluster)).await.map_err(count)
         else {
@@ -367,8 +377,10 @@ impl Server {
         };
         let connections = &self.connections;
         let client = &mut downstream.stream;
-        match connections.proxy_connection(client, &mut upstream, idle_timeout, revoked, call).await
-        {
+        let reason =
+            connections.proxy_connection(client, &mut upstream, idle_timeout, revoked, call).await;
+        record.set_relayed(client, &target, &reason);
+        match reason {
             CloseReason::Revoked => {
                 stats.revoked.increment();
                 match uri {

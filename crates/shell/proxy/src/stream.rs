@@ -3,6 +3,7 @@
 use std::{
     future::poll_fn,
     io::{self, IoSlice},
+    net::SocketAddr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -25,6 +26,9 @@ pub(crate) struct Stream {
     /// Bytes that were read to choose a filter chain or a protocol, and are yet to be returned.
     unread: Vec<u8>,
     traffic: Arc<Traffic>,
+    /// This connection's part of `traffic`, in bytes.
+    pub(crate) received: u64,
+    pub(crate) sent: u64,
 }
 
 #[derive(Debug)]
@@ -35,12 +39,18 @@ enum Transport {
 
 impl Stream {
     pub(crate) fn plain(socket: Socket, unread: Vec<u8>, traffic: &Arc<Traffic>) -> Self {
-        Self { transport: Transport::Plain(socket), unread, traffic: Arc::clone(traffic) }
+        Self {
+            transport: Transport::Plain(socket),
+            unread,
+            traffic: Arc::clone(traffic),
+            received: 0,
+            sent: 0,
+        }
     }
 
     pub(crate) fn tls(stream: TlsStream<ReadAhead>, traffic: &Arc<Traffic>) -> Self {
         let transport = Transport::Tls(Box::new(stream));
-        Self { transport, unread: Vec::new(), traffic: Arc::clone(traffic) }
+        Self { transport, unread: Vec::new(), traffic: Arc::clone(traffic), received: 0, sent: 0 }
     }
 
     /// Returns `true` if the kernel has seen the connection fail. Consumes that error.
@@ -50,6 +60,12 @@ impl Stream {
             Socket::Unix(stream) => stream.take_error(),
         };
         !matches!(error, Ok(None))
+    }
+
+    /// Returns the remote and the local address, or `None` for a Unix socket.
+    pub(crate) fn addresses(&self) -> Option<(SocketAddr, SocketAddr)> {
+        let Socket::Tcp(stream) = self.socket() else { return None };
+        stream.peer_addr().ok().zip(stream.local_addr().ok())
     }
 
     fn socket(&self) -> &Socket {
@@ -96,6 +112,7 @@ impl Stream {
     pub(crate) fn consume_peeked(&mut self, length: usize) {
         self.unread = self.unread.split_off(length);
         self.traffic.received.add(length);
+        self.received += length as u64;
     }
 }
 
@@ -113,7 +130,9 @@ impl AsyncRead for Stream {
             let rest = self.unread.split_off(length);
             buffer.put_slice(&std::mem::replace(&mut self.unread, rest));
         }
-        self.traffic.received.add(buffer.filled().len() - before);
+        let length = buffer.filled().len() - before;
+        self.traffic.received.add(length);
+        self.received += length as u64;
         Poll::Ready(Ok(()))
     }
 }
@@ -126,6 +145,7 @@ impl AsyncWrite for Stream {
     ) -> Poll<io::Result<usize>> {
         let written = ready!(either!(self, stream => stream.poll_write(cx, bytes)))?;
         self.traffic.sent.add(written);
+        self.sent += written as u64;
         Poll::Ready(Ok(written))
     }
 
@@ -136,6 +156,7 @@ impl AsyncWrite for Stream {
     ) -> Poll<io::Result<usize>> {
         let written = ready!(either!(self, stream => stream.poll_write_vectored(cx, slices)))?;
         self.traffic.sent.add(written);
+        self.sent += written as u64;
         Poll::Ready(Ok(written))
     }
 

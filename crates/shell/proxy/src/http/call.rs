@@ -8,6 +8,7 @@ use model::mesh::traffic::{LastError, Reason};
 
 use super::reply::LocalReply;
 use crate::{
+    access_log::Record,
     dialer::Target,
     flows::{FlowStats, failure},
 };
@@ -22,12 +23,19 @@ pub(super) struct Call {
     pub(super) target: Option<Target>,
     /// The failure of the current attempt, if more is known about it than its [`LocalReply`] says.
     pub(super) cause: Option<Box<LastError>>,
+    pub(super) record: Record,
 }
 
 impl Call {
     pub(super) fn begin(flow: Option<Arc<FlowStats>>) -> Self {
         let number = flow.as_ref().map_or(0, |flow| flow.begin_request());
-        Self { counted: flow.map(|flow| (flow, Instant::now())), number, target: None, cause: None }
+        Self {
+            counted: flow.map(|flow| (flow, Instant::now())),
+            number,
+            target: None,
+            cause: None,
+            record: Record::default(),
+        }
     }
 
     /// Counts the next hop's response. Returns the flow of a success, whose body may yet fail.
@@ -58,6 +66,9 @@ impl Call {
 
 impl Drop for Call {
     fn drop(&mut self) {
+        if let Some(target) = &self.target {
+            self.record.set_target(target);
+        }
         if let Some((flow, started_at)) = self.counted.take() {
             let detail = format!(
                 "the caller gave up after {:.1?}",

@@ -23,6 +23,7 @@ use super::{
     call::Call,
     client::Client,
     deadline::Deadline,
+    logged::{self, LoggedBody},
     opaque::may_relay,
     pool::Pool,
     reply::LocalReply,
@@ -32,6 +33,7 @@ use super::{
     upstream::Delivery,
 };
 use crate::{
+    access_log::Record,
     chain::{Chain, ChainHandle},
     connection::ConnectionContext,
     dialer::Dialer,
@@ -87,7 +89,11 @@ impl Session {
         self.tunnel.lock().take()
     }
 
-    pub(super) async fn respond(&self, request: Request<Incoming>) -> Response<ResponseBody> {
+    pub(super) async fn respond(
+        &self,
+        request: Request<Incoming>,
+        record: Record,
+    ) -> Response<LoggedBody> {
         let (mut head, body) = request.into_parts();
         let is_grpc = is_grpc(&head.headers);
         if head.version != Version::HTTP_2 {
@@ -102,6 +108,7 @@ impl Session {
                 flow.and_then(|flow| self.connections.counters.flows.get(flow))
             }
         });
+        call.record = record;
         let result = match chain.as_ref().and_then(|chain| Some((chain, chain.http.as_ref()?))) {
             Some((chain, rules)) => match self.admit(chain, rules, &mut head).await {
                 Ok(target) => {
@@ -127,6 +134,7 @@ impl Session {
                 result.as_ref().map_or_else(|reply| reply.status_and_text().0, Response::status);
             chain.stats.count_response(status.as_u16());
         }
+        let record = logged::finish(&mut call, result.as_ref().map(|_| ()));
         let mut response = result.unwrap_or_else(|reply| {
             call.reply(&reply);
             // Counts as activity, so that a client with only denied requests is not idle.
@@ -140,7 +148,7 @@ impl Session {
         if is_last && !opens_tunnel(&head.method, response.status()) {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        response
+        LoggedBody::wrap(response, record)
     }
 
     /// Brings the request into the form in which it is forwarded, and authorizes that form.
@@ -213,6 +221,7 @@ impl Session {
         let progress = deadline.as_ref().map(|deadline| Arc::clone(&deadline.progress));
         let capacity = if route.retry.max_retries > 0 { MAX_RETRY_BYTES } else { MAX_RESEND_BYTES };
         let body = BodySource::new(body, capacity, progress);
+        body.count_into(call.record.received());
         let delivery = Delivery {
             head,
             verbatim_target,

@@ -82,7 +82,12 @@ impl Undetected<'_> {
         // Count a failed call only if the client has sent something. A silent client may be a
         // probe, or may have connected in advance.
         let has_sent = !stream.peeked().is_empty();
+        let mut record = connections.record(stream, &handle, uri);
         let upstream = upstream.map_err(|error| {
+            match &error {
+                Some(error) => record.set_unreachable(error),
+                None => record.set_outcome("UC", ""),
+            }
             let error = error.map_or_else(|| failure(Reason::Reset, ""), |it| it.to_failure());
             flows.fail(chain.flow_of(uri, None).filter(|_| has_sent), error);
         });
@@ -101,6 +106,7 @@ impl Undetected<'_> {
         let flow = chain.flow_of(uri, None).and_then(|flow| flows.get(flow));
         let call = TcpCall::connected(flow, &target.address, started_at);
         let reason = connections.proxy_connection(stream, &mut upstream, None, revoked, call).await;
+        record.set_relayed(stream, &target, &reason);
         if matches!(reason, CloseReason::Revoked) {
             chain.stats.revoked.increment();
             let client = if is_outbound { "the application" } else { uri };
@@ -137,6 +143,7 @@ async fn deny_unless_http(
     };
     let Some((chain, reason)) = denial().filter(|_| !is_http) else { return false };
     chain.stats.count_denial();
+    connections.record(stream, handle, uri).set_denied();
     let flow = chain.flow_of(uri, None).filter(|_| !stream.peeked().is_empty());
     connections.counters.flows.fail(flow, failure(Reason::Denied, ""));
     stream.enable_reset_on_drop();

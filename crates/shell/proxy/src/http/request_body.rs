@@ -13,6 +13,7 @@ use mesh::request::FORWARDED_CLIENT_CERT;
 use parking_lot::Mutex;
 
 use super::deadline::Progress;
+use crate::stats::Counter;
 
 pub(super) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -42,6 +43,7 @@ struct Recording {
     attempt: u32,
     waker: Option<Waker>,
     progress: Option<Arc<Progress>>,
+    received: Option<Arc<Counter>>,
 }
 
 /// The body of one attempt.
@@ -75,7 +77,15 @@ impl BodySource {
             attempt: 0,
             waker: None,
             progress,
+            received: None,
         }))))
+    }
+
+    /// Adds the size of the body to `counter` as it arrives.
+    pub(super) fn count_into(&self, counter: Option<Arc<Counter>>) {
+        if let Some((recording, counter)) = self.0.as_ref().zip(counter) {
+            recording.lock().received = Some(counter);
+        }
     }
 
     pub(super) const fn is_empty(&self) -> bool {
@@ -161,6 +171,9 @@ impl Recording {
             progress.record(self.has_ended);
         }
         if let Some(chunk) = &chunk {
+            if let Some(received) = &self.received {
+                received.add(chunk.len());
+            }
             let cost = chunk.len().max(MIN_CHUNK_COST);
             self.capacity = self.capacity.and_then(|capacity| capacity.checked_sub(cost));
             match self.capacity {

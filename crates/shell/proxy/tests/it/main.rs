@@ -1,5 +1,6 @@
 //! Integration tests with loopback sockets and real certificates.
 
+mod access_log;
 mod backend;
 mod calls;
 mod changes;

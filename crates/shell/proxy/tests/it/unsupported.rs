@@ -60,6 +60,7 @@ async fn other_settings_warn_and_calls_continue() {
     db.update_plan(|plan| {
         plan.warnings.push("from the planner".into());
         plan.access_logs.enabled = true;
+        plan.access_logs.text_format = "%TRACE_ID%".into();
         let tls_max_version = "TLSv1_1".into();
         plan.tls.incoming = Some(MeshDirectionalTls { tls_max_version, ..Default::default() });
         let balancer = LoadBalancer { policy: "least_request".into(), ..LoadBalancer::default() };
