@@ -35,10 +35,14 @@ pub struct ProxyStatus {
     pub hidden_upstreams: Vec<String>,
     /// The leaf certificate that expires first, among those sent to the proxy.
     pub leaf: Option<LeafValidity>,
-    /// Set while Envoy drains connections because a caller is no longer allowed: the time until
-    /// which that caller may still use its open connections.
+    /// Set while Envoy drains connections after a denial, a host's removal or a change of its
+    /// extensions: the time until which open connections may keep the previous configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub draining_until: Option<Timestamp>,
+    /// The Raft index up to which the proxy has acknowledged the removals of hosts. `None` if it is
+    /// not connected, or if it or its agent cannot enforce removals.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub removals_index: Option<u64>,
     /// Set while the agent keeps the proxy out of the catalog, because the token that registered it
     /// cannot report its failure there.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,6 +51,21 @@ pub struct ProxyStatus {
     /// stream. Such a proxy has no configuration check, so it gets calls despite a `problem`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
+}
+
+/// The extent to which a proxy refuses the certificates of a removed host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Enforcement {
+    Enforced,
+    /// The proxy refuses new calls. Open connections may last until this time.
+    Draining(Timestamp),
+    /// The proxy is connected, and has yet to acknowledge the removal.
+    Pending,
+    /// The proxy or its agent is from a release that knows no removals.
+    Unsupported,
+    /// The proxy is not connected, and may be running with an outdated configuration.
+    Unknown,
 }
 
 /// The reason that a request for a proxy's configuration was denied.
@@ -116,6 +135,16 @@ pub struct ReportedStatus {
     pub is_expired: bool,
 }
 
+impl ReportedStatus {
+    /// Like [`ProxyStatus::enforcement`], but an expired report promises no progress.
+    pub fn enforcement(&self, removal_index: u64) -> Enforcement {
+        match self.status.enforcement(removal_index) {
+            Enforcement::Pending if self.is_expired => Enforcement::Unknown,
+            enforcement => enforcement,
+        }
+    }
+}
+
 impl ProxyStatus {
     /// Program name of the built-in proxy in [`Self::software`].
     pub const BUILT_IN: &str = "built-in";
@@ -126,6 +155,20 @@ impl ProxyStatus {
 
     pub fn is_built_in(&self) -> bool {
         self.software.starts_with(Self::BUILT_IN)
+    }
+
+    /// Returns the proxy's progress with the removal that was committed at `removal_index`.
+    pub fn enforcement(&self, removal_index: u64) -> Enforcement {
+        match self.removals_index {
+            _ if !self.connected => Enforcement::Unknown,
+            Some(index) if index >= removal_index => {
+                self.draining_until.map_or(Enforcement::Enforced, Enforcement::Draining)
+            }
+            Some(_) => Enforcement::Pending,
+            // A built-in proxy shows what it supports only in its first acknowledgement.
+            None if self.state == ConfigState::Pending => Enforcement::Pending,
+            None => Enforcement::Unsupported,
+        }
     }
 
     /// Shortens the status to the limits of a report, and marks what was cut.
@@ -199,6 +242,27 @@ mod tests {
         assert!(status.warnings[0].ends_with("𝄞..."));
         assert!(status.warnings[0].len() <= ProxyStatus::MAX_TEXT_BYTES);
         assert_eq!(status.clone().truncated(), status);
+    }
+
+    #[test]
+    fn removal_is_enforced_only_once_it_is_acknowledged() {
+        let end = Timestamp(9);
+        for (connected, removals_index, draining_until, expected) in [
+            (true, Some(7), None, Enforcement::Enforced),
+            (true, Some(8), Some(end), Enforcement::Draining(end)),
+            (true, Some(6), Some(end), Enforcement::Pending),
+            (true, None, None, Enforcement::Unsupported),
+            (false, None, None, Enforcement::Unknown),
+        ] {
+            let status = ProxyStatus {
+                state: ConfigState::Current,
+                connected,
+                removals_index,
+                draining_until,
+                ..ProxyStatus::default()
+            };
+            assert_eq!(status.enforcement(7), expected);
+        }
     }
 
     #[test]
