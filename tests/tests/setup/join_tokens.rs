@@ -43,7 +43,12 @@ fn operator_manages_tokens_and_replaces_a_host() {
         server.eventually("consul catalog nodes -partition team", &new.address.to_string());
 
         let revoke = format!("consul cluster token revoke -partition team {token}");
-        assert!(server.ok(&revoke).starts_with("done"));
+        let revoked = server.ok(&revoke);
+        assert!(revoked.starts_with("done") && revoked.contains("with it (old)"), "{revoked}");
+        let hosts = server.run("consul cluster hosts -partition team -format json").json();
+        assert_eq!((&hosts[0]["Node"], &hosts[1]["Removal"]), (&"old".into(), &"removed".into()));
+        assert_eq!(hosts[1]["JoinTokens"][0], created["ID"]);
+        assert_ne!(hosts[0]["HostID"], hosts[1]["HostID"]);
         assert!(server.ok(&revoke).starts_with("unchanged"));
         let listed = server.run("consul cluster token list -partition team -format json").json();
         assert_eq!((&listed[0]["Status"], &listed[0]["Used"]), (&"revoked".into(), &2.into()));

@@ -131,6 +131,8 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         TableId::Config => config::write_entries(writer),
         TableId::Ca => mesh::write_ca(writer),
         TableId::Peerings => mesh::write_peerings(writer),
+        TableId::Removals => note_denials(writer),
+        TableId::FormerPeers => note_former_peers(writer),
         TableId::Farewells => mesh::note_peering_tombstones(writer),
         TableId::VirtualAddresses => mesh::write_virtual_addresses(writer),
         TableId::ServiceExports => mesh::note_service_exports(writer),
@@ -180,7 +182,6 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         | TableId::JoinTokens
         | TableId::JoinedHosts
         | TableId::ReservedNames
-        | TableId::Removals
         | TableId::LeafHorizon
         | TableId::ImportBytes
         | TableId::StagedImports
@@ -190,6 +191,25 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         | TableId::Restores
         | TableId::AwaitedNodes
         | TableId::Migration => {}
+    }
+}
+
+fn note_denials(writer: &mut Writer<'_>) {
+    let denials = writer.tables.removals.rows().filter(|removal| removal.is_denied);
+    if let Some(until) = denials.map(|removal| removal.denied_until).max() {
+        writer.warn(format!(
+            "Consul admits the certificates of removed hosts, which are valid until {until}; wait \
+             until then, or deny their services with intentions (see consul cluster hosts)"
+        ));
+    }
+}
+
+fn note_former_peers(writer: &mut Writer<'_>) {
+    if writer.tables.former_peers.rows().next().is_some() {
+        writer.warn(
+            "a former peer shares a CA, and Consul does not tell such clusters apart; rotate that \
+             CA (see consul doctor)",
+        );
     }
 }
 

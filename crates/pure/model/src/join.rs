@@ -11,6 +11,7 @@
 mod error;
 mod host;
 mod host_id;
+mod listing;
 mod removal;
 mod request;
 mod stored;
@@ -23,6 +24,7 @@ pub use host::{
     validate_node_name,
 };
 pub use host_id::{HostId, InvalidHostId};
+pub use listing::HostInfo;
 pub use removal::{
     CertifiedServices, Denial, MAX_REMOVALS, Removal, RemovalChange, RemovalKind, RemovalOrder,
     RemovedServer,

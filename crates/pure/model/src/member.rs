@@ -38,11 +38,20 @@ pub mod tag {
     pub const STANDBY: &str = "standby";
     /// `1` while the agent cannot sync, so that the catalog may have outdated health for its node.
     pub const STALE: &str = "stale";
+    /// The failed checks that no token of the agent may write, as [`super::check_digest`]s in eight
+    /// hexadecimal digits each, separated by commas. The leader makes them critical.
+    pub const FAILED_CHECKS: &str = "failed";
 }
 
 pub const SERVER_ROLE: &str = "consul";
 pub const CLIENT_ROLE: &str = "node";
 pub const IMPLEMENTATION: &str = "proconsul";
+
+/// Returns the digest of a check's scoped ID. All tags of a member must fit in 512 bytes.
+pub fn check_digest(id: &str) -> u32 {
+    let digest = crate::acl::fingerprint(id);
+    digest.get(..8).and_then(|digits| u32::from_str_radix(digits, 16).ok()).unwrap_or_default()
+}
 
 /// All known members by node name, including this agent and members that failed or left.
 pub type Members = Arc<BTreeMap<Str, Arc<Member>>>;

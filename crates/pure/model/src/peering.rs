@@ -12,6 +12,7 @@ mod aliases;
 mod diagnosis;
 mod dialer_cluster;
 mod finding;
+mod former_peer;
 mod freshness;
 pub mod headers;
 mod name;
@@ -30,6 +31,7 @@ pub use dialer_cluster::DialerCluster;
 pub use finding::{
     FailingCheck, Finding, UnhealthyInstance, UnhealthyService, UnregisteredService,
 };
+pub use former_peer::FormerPeer;
 pub use freshness::{Freshness, LiveStatus};
 pub use name::{InvalidPeerName, validate_name};
 pub use route::PeerRoute;

@@ -94,5 +94,7 @@ views! {
     last_virtual_address: u32,
     service_exports: model::ServiceExport,
     autopilot: model::AutopilotConfig,
+    removals: model::join::Removal,
+    former_peers: model::peering::FormerPeer,
     import_quota: model::import_quota::ImportQuotaConfig,
 }

@@ -154,6 +154,8 @@ macro_rules! tables {
             /// Expiry of the last leaf certificate issued under a longer `LeafCertTTL`. The table
             /// has a single row with an empty key.
             leaf_horizon: LeafHorizon of model::Timestamp,
+            /// Former peers that share a CA. Key: (trust domain, datacenter), in lowercase.
+            former_peers: FormerPeers of model::peering::FormerPeer,
         }
     };
 }

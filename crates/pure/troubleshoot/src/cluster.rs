@@ -20,6 +20,7 @@ mod network;
 pub mod node;
 pub mod pool;
 mod quorum;
+pub mod removed;
 pub mod stored_data;
 pub mod sync;
 pub mod tokens;

@@ -181,6 +181,10 @@ impl LanPool {
         self.0.role.set_stale(&self.0.serf, is_stale);
     }
 
+    pub(crate) fn set_failed_checks(&self, digests: &[u32]) {
+        self.0.role.set_failed_checks(&self.0.serf, digests);
+    }
+
     /// Returns `true` if no other member is alive.
     pub fn is_alone(&self) -> bool {
         let is_other =

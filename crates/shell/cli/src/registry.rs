@@ -85,6 +85,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<Nodes>(),
     CommandEntry::command::<catalog::Services>(),
     CommandEntry::group(cluster::GROUP),
+    CommandEntry::command::<cluster::hosts::Hosts>(),
     CommandEntry::command::<cluster::Init>(),
     CommandEntry::command::<cluster::Join>(),
     CommandEntry::command::<cluster::remove::Remove>(),

@@ -183,9 +183,26 @@ pub struct JoinedHost {
     /// The ID that the host's node had when it was last deregistered.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub node_id: Str,
+    /// The address that the node had then.
+    #[serde(default, skip_serializing_if = "str::is_empty")]
+    pub address: Str,
+    /// ID of the join token that admitted the host, if `claim` now has another.
+    #[serde(default, skip_serializing_if = "str::is_empty")]
+    pub first_join_token: Str,
     /// Time by which the certificates that the host got before it had an ID have expired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unmarked_until: Option<Timestamp>,
+}
+
+impl JoinedHost {
+    /// Returns the IDs of the first and the last join token that the host used.
+    pub fn join_tokens(&self) -> Vec<Str> {
+        let last = self.claim.as_ref().map(|claim| &claim.token_id);
+        let ids = [&self.first_join_token].into_iter().chain(last).filter(|id| !id.is_empty());
+        let mut ids: Vec<Str> = ids.cloned().collect();
+        ids.dedup();
+        ids
+    }
 }
 
 fn is_default(services: &CertifiedServices) -> bool {

@@ -14,6 +14,9 @@ pub const MAX_REMOVALS: usize = 10_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RemovalKind {
+    /// A restore left the host out, because it belongs to a lost cluster. Its certificates stay
+    /// valid, so that its proxies keep serving, until an operator removes it.
+    Omitted,
     /// The host removed itself.
     Left,
     /// An operator removed the host, and spared the connections of other hosts.
@@ -26,6 +29,7 @@ pub enum RemovalKind {
 impl RemovalKind {
     pub const fn as_str(self) -> &'static str {
         match self {
+            Self::Omitted => "omitted",
             Self::Left => "left",
             Self::KeepConnections => "keep-connections",
             Self::Removed => "removed",
@@ -66,6 +70,9 @@ pub struct Removal {
     /// Lowercase ID of the host's node. Empty if unknown.
     #[serde(rename = "NodeID")]
     pub node_id: Str,
+    /// The node's last address. Empty if unknown.
+    #[serde(default)]
+    pub address: Str,
     /// ID of the join token that admitted the host. Empty if it used none.
     #[serde(rename = "JoinTokenID")]
     pub join_token: Str,
@@ -116,6 +123,15 @@ pub struct Denial {
 }
 
 impl Removal {
+    /// Returns `true` if the record describes the agent with this name and node ID.
+    pub fn is_agent(&self, name: &str, node_id: &str) -> bool {
+        if self.node_id.is_empty() {
+            self.kind != RemovalKind::Omitted && self.node.matches(name)
+        } else {
+            self.node_id.eq_ignore_ascii_case(node_id)
+        }
+    }
+
     pub fn denial(&self) -> Option<Denial> {
         self.is_denied.then(|| Denial {
             host: self.host,

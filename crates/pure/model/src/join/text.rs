@@ -34,7 +34,7 @@ pub struct JoinToken {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidJoinToken {
     #[error(
-        "this is not a join token, which starts with \"pcj1_\"; create one on the first server with \
+        "this is not a join token, which starts with \"pcj1_\"; create one on a server with \
          `consul cluster token create`"
     )]
     NotAToken,

@@ -22,6 +22,9 @@ use crate::{
     },
 };
 
+/// Time for which a removed host's name cannot be registered, unless a host joins under it.
+const REMOVAL_HOLD_MILLIS: u64 = 10_000;
+
 pub(super) fn register(
     tx: &mut Transaction<'_>,
     mut registration: Registration,
@@ -98,7 +101,7 @@ pub(super) fn ensure_node_name_available(
     node: &Node,
 ) -> Result<(), ApplyError> {
     let Some(stored) = store.nodes.get(&node_key(scope, &node.node)) else {
-        return Ok(());
+        return ensure_not_just_removed(store, scope, node);
     };
     // A live node that has no ID may be assigned one, unless that ID belongs to another node.
     let gains_id =
@@ -122,6 +125,25 @@ pub(super) fn ensure_node_name_available(
         id: stored.id.clone(),
         address: stored.address.clone(),
     })
+}
+
+/// Rejects the node of a host that was just removed. Its registration may have been authorized
+/// before the removal, and nothing would deregister it again.
+fn ensure_not_just_removed(store: &Store, scope: &Scope, node: &Node) -> Result<(), ApplyError> {
+    if store.removals.rows.is_empty() {
+        return Ok(());
+    }
+    let key = node_key(scope, &node.node);
+    let is_recent = store.removals.range(&key).any(|(_, row)| {
+        row.value.is_denied && row.value.log_time.abs_diff(store.now) < REMOVAL_HOLD_MILLIS
+    });
+    if is_recent && store.joined_hosts.get(&key).is_none() {
+        return Err(ApplyError::Registration(format!(
+            "the host {:?} was just removed; join it again, or retry in a few seconds",
+            node.node.as_str()
+        )));
+    }
+    Ok(())
 }
 
 pub(super) fn put_node(tx: &mut Transaction<'_>, scope: &Scope, node: Node) {

@@ -183,14 +183,18 @@ fn remaining_owner(
     tokens.chain(roles).any(|grants| identifies(grants, node)).then_some(NameOwner::NodeIdentity)
 }
 
-fn is_server(store: &Store, node: &NodeName) -> bool {
+pub(crate) fn is_server(store: &Store, node: &NodeName) -> bool {
     agent_ca::stored(store).is_some_and(|ca| ca.servers.contains(&server_key(node)))
 }
 
 fn identifies(grants: &Grants, node: &NodeName) -> bool {
+    identified_nodes(grants).any(|name| node.matches(name))
+}
+
+pub(super) fn identified_nodes(grants: &Grants) -> impl Iterator<Item = &Str> {
     let templates = grants.templated_policies.iter().filter(|it| it.is_node_template());
     let names = templates.filter_map(|it| it.template_variables.as_ref()).map(|it| &it.name);
-    names.chain(grants.node_identities.iter().map(|it| &it.node_name)).any(|it| node.matches(it))
+    names.chain(grants.node_identities.iter().map(|it| &it.node_name))
 }
 
 pub(super) fn put_token(
@@ -270,6 +274,8 @@ pub(super) fn add_host(
         id: None,
         services: CertifiedServices::default(),
         node_id: Str::default(),
+        address: Str::default(),
+        first_join_token: Str::default(),
         unmarked_until: None,
     });
     if let Some(claim) = claim {
@@ -280,7 +286,12 @@ pub(super) fn add_host(
         if claim.role == JoinRole::Server {
             agent_ca::apply(tx, &AgentCaChange::AddServer(node.as_shared().clone()));
         }
-        row.claim = Some(claim.clone());
+        if let Some(earlier) = row.claim.replace(claim.clone())
+            && row.id.is_some()
+            && row.first_join_token.is_empty()
+        {
+            row.first_join_token = earlier.token_id;
+        }
     } else if row.node != *node {
         return Err(invalid(format!("the host joined as {}; use that spelling", row.node)));
     }
@@ -371,10 +382,7 @@ pub(super) fn remove_host(
     for key in &keys {
         acl::tokens::remove(tx, key);
     }
-    let row = tx.remove(|store| &mut store.joined_hosts, &host_key(partition, node));
-    for token in row.iter().flat_map(|row| &row.tokens) {
-        remove_policy(tx, partition, token);
-    }
+    remove_row(tx, partition, node);
     if !is_running {
         catalog::remove_node(tx, &Scope::local(partition), node);
         tx.remove(|store| &mut store.reserved_names, &host_key(partition, node));
@@ -383,6 +391,14 @@ pub(super) fn remove_host(
         }
     }
     Reply::Done
+}
+
+/// Deletes a host's row, and the policies of its tokens.
+pub(super) fn remove_row(tx: &mut Transaction<'_>, partition: &Str, node: &NodeName) {
+    let row = tx.remove(|store| &mut store.joined_hosts, &host_key(partition, node));
+    for token in row.iter().flat_map(|row| &row.tokens) {
+        remove_policy(tx, partition, token);
+    }
 }
 
 /// Deletes a partition's rows, so that its join tokens cannot enter a new partition of that name.

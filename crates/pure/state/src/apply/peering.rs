@@ -7,7 +7,10 @@ use model::{
     },
 };
 
-use super::{catalog, import_budget, import_staging, peering_tombstones, transaction::Transaction};
+use super::{
+    catalog, former_peers, import_budget, import_staging, peering_tombstones,
+    transaction::Transaction,
+};
 use crate::{
     ApplyError, Key, Reply, Store,
     apply_version::{IMPORT_PATCHES_VERSION, LOCALITY_VERSION, PEERING_TOMBSTONES_VERSION},
@@ -217,6 +220,7 @@ fn remove_terminated(tx: &mut Transaction<'_>, row: Option<&StoredPeering>) {
     revoke_stream(tx, &row.peering.id);
     import_budget::release_peering(tx, &row.peering.id);
     let key = peering_key(&row.peering.partition, &row.peering.name);
+    former_peers::record(tx, &key);
     tx.remove(|store| &mut store.trust_bundles, &key);
     tx.remove(|store| &mut store.peerings, &key);
     tx.remove(|store| &mut store.peerings_by_id, &Key::of(&[&row.peering.id]));
@@ -304,6 +308,7 @@ pub(super) fn cleanup(tx: &mut Transaction<'_>, id: &Str) -> Reply {
         return Reply::Bool(true);
     }
     let key = peering_key(&peering.partition, &peering.name);
+    former_peers::record(tx, &key);
     tx.remove(|store| &mut store.trust_bundles, &key);
     if peering.state == PeeringState::Deleting {
         tx.remove(|store| &mut store.peerings, &key);
@@ -327,6 +332,9 @@ pub(super) fn put_trust_bundle(
     let mut next = bundle.clone();
     next.peer_name = row.peering.name.clone();
     next.partition = row.peering.partition.clone();
+    if tx.store.trust_bundles.get(&key).is_some_and(|it| it.trust_domain != next.trust_domain) {
+        former_peers::record(tx, &key);
+    }
     tx.put_row(|store| &mut store.trust_bundles, key, next);
     // Both dialer and acceptor store the peer's CA roots in the peering row. A dialer verifies the
     // acceptor's certificate against these roots, so they must be updated when the peer rotates its

@@ -4,16 +4,19 @@
 //! days, so that admission and diagnosis still recognize the host. The record of a server also
 //! remains until the agent CA whose key it has is no longer trusted.
 
+use std::collections::BTreeSet;
+
 use model::{
     NodeName, Scope, Str, Timestamp,
     join::{
-        HostId, MAX_REMOVALS, Removal, RemovalChange, RemovalKind, RemovalOrder, RemovedServer,
+        HostId, JoinedHost, MAX_REMOVALS, Removal, RemovalChange, RemovalKind, RemovalOrder,
+        RemovedServer,
     },
 };
 
-use super::{agent_ca, hosts, join, leaf_horizon, transaction::Transaction};
+use super::{agent_ca, former_peers, hosts, join, leaf_horizon, transaction::Transaction};
 use crate::{
-    Reply, Store,
+    Key, Reply, Store,
     keys::{node_key, removal_key},
 };
 
@@ -42,23 +45,33 @@ fn named<'s>(store: &'s Store, partition: &str, node: &str) -> Vec<&'s Removal> 
     store.removals.range(&prefix).map(|(_, row)| &*row.value).collect()
 }
 
-/// Returns the record of the agent with this name and node ID, unless the agent was admitted again.
-///
-/// An agent counts as admitted again once its node is back in the catalog, which takes a valid ACL
-/// token, because the leader does not register a removed member.
+/// Returns the record of the agent with this name and node ID, unless it has returned.
 pub fn of_member<'s>(store: &'s Store, name: &str, node_id: &str) -> Option<&'s Removal> {
-    let is_same = |removal: &&Removal| {
-        if removal.node_id.is_empty() {
-            removal.node.matches(name) && join::host(store, &removal.partition, name).is_none()
-        } else {
-            removal.node_id.eq_ignore_ascii_case(node_id)
-        }
-    };
-    let is_registered = |removal: &&Removal| {
-        let node = store.nodes.get(&node_key(&Scope::local(&removal.partition), name));
-        node.is_some_and(|node| node.id.eq_ignore_ascii_case(node_id))
-    };
-    all(store).filter(is_same).filter(|it| !is_registered(it)).max_by_key(|it| it.removed_at)
+    let records = all(store).filter(|removal| removal.is_agent(name, node_id));
+    records.filter(|removal| !has_returned(store, removal)).max_by_key(|it| it.removed_at)
+}
+
+/// Returns `true` if the removed machine was admitted again with its old node ID.
+///
+/// Its node is then back in the catalog, which takes a valid ACL token, because the leader does not
+/// register a removed member. A client that has joined again may not have registered yet.
+pub(crate) fn has_returned(store: &Store, removal: &Removal) -> bool {
+    let scope = Scope::local(&removal.partition);
+    let by_id = Key::of(&[&scope.partition, &scope.peer, &removal.node_id]);
+    let node = store.nodes.get(&node_key(&scope, &removal.node));
+    // Any host can give its own node that ID, so a server must also have its name back.
+    let may_have_returned = removal.server.is_none()
+        || node.is_some_and(|node| node.id.eq_ignore_ascii_case(&removal.node_id));
+    if may_have_returned && store.nodes_by_id.range(&by_id).next().is_some() {
+        return true;
+    }
+    let is_registered = node.is_some();
+    let has_successor = join::host(store, &removal.partition, &removal.node).is_some();
+    if removal.node_id.is_empty() {
+        is_registered || has_successor
+    } else {
+        has_successor && !is_registered && removal.server.is_none()
+    }
 }
 
 /// Returns `true` if `id` has the length of a UUID, and no local node or host other than `node`
@@ -87,13 +100,14 @@ pub fn plan(store: &Store, order: &RemovalOrder, now: Timestamp) -> Option<Remov
     let node_ids = [row.map(|it| &it.id), host.map(|it| &it.node_id), Some(node_id)];
     let node_id = node_ids.into_iter().flatten().find(|id| is_own_node_id(store, node, id));
     let ca_generation = agent_ca::stored(store).map_or(0, |ca| ca.generation);
-    let claim = host.and_then(|host| host.claim.as_ref());
+    let address = row.map(|it| &it.address).or_else(|| host.map(|it| &it.address));
     Some(Removal {
         host: id.unwrap_or_else(|| HostId::derive(&format!("{partition}/{node}/{}", store.index))),
         node: host.map_or(node, |host| &host.node).clone(),
         partition: partition.clone(),
         node_id: node_id.map(|id| id.to_ascii_lowercase().into()).unwrap_or_default(),
-        join_token: claim.map(|claim| claim.token_id.clone()).unwrap_or_default(),
+        address: address.cloned().unwrap_or_default(),
+        join_token: host.and_then(|it| it.join_tokens().into_iter().next()).unwrap_or_default(),
         kind: *kind,
         services: host.map(|host| host.services.clone()).unwrap_or_default(),
         server: is_server.then(|| RemovedServer { raft_ids: raft_ids.clone(), ca_generation }),
@@ -111,8 +125,27 @@ fn remove(tx: &mut Transaction<'_>, order: &RemovalOrder) -> Reply {
     let is_known = raise_kind(tx, partition, node, *kind);
     let Some(removal) = plan(tx.store, order, tx.now()) else { return Reply::Bool(is_known) };
     join::remove_host(tx, partition, node, false);
-    insert(tx, removal);
+    insert(tx, &removal);
     Reply::Bool(true)
+}
+
+/// Removes the hosts of a partition that is being deleted, whose certificates would stay valid.
+pub(super) fn remove_hosts_of(tx: &mut Transaction<'_>, partition: &str) {
+    let hosts = tx.store.joined_hosts.clone();
+    let prefix = Key::of(&[partition]);
+    for (_, row) in hosts.range(&prefix).filter(|(_, row)| row.value.id.is_some()) {
+        remove(tx, &order_for(&row.value));
+    }
+}
+
+fn order_for(host: &JoinedHost) -> RemovalOrder {
+    RemovalOrder {
+        partition: host.partition.clone(),
+        node: host.node.clone(),
+        kind: RemovalKind::Removed,
+        node_id: Str::default(),
+        raft_ids: BTreeSet::new(),
+    }
 }
 
 /// Raises the kind of the name's earlier records. Returns `false` if there are none.
@@ -124,25 +157,52 @@ fn raise_kind(
 ) -> bool {
     let earlier: Vec<Removal> = named(tx.store, partition, node).into_iter().cloned().collect();
     for removal in earlier.iter().filter(|removal| removal.kind < kind) {
-        let raised = Removal { kind, index: tx.index(), ..removal.clone() };
+        let is_denied = removal.is_denied
+            || removal.kind == RemovalKind::Omitted && removal.denied_until > tx.now();
+        let raised = Removal { kind, is_denied, index: tx.index(), ..removal.clone() };
         tx.put(|store| &mut store.removals, removal_key(removal), raised);
     }
     !earlier.is_empty()
 }
 
 /// Stores a record, unless the table is full of records that matter more.
-pub(super) fn insert(tx: &mut Transaction<'_>, removal: Removal) {
-    tx.put(|store| &mut store.removals, removal_key(&removal), removal.clone());
-    if tx.store.removals.rows.len() <= MAX_REMOVALS {
+fn insert(tx: &mut Transaction<'_>, removal: &Removal) {
+    let is_expendable = |it: &Removal| {
+        (!it.is_denied || it.kind == RemovalKind::Left) && !has_trusted_key(tx.store, it)
+    };
+    // The record of a server displaces even the denial of a client, because admission needs it.
+    if tx.store.removals.rows.len() < MAX_REMOVALS
+        || removal.server.is_some()
+        || all(tx.store).any(is_expendable)
+    {
+        tx.put(|store| &mut store.removals, removal_key(removal), removal.clone());
+        trim(tx);
+    }
+}
+
+/// Evicts the records beyond [`MAX_REMOVALS`]: ended denials first, then voluntary leaves, and
+/// among equals those that end soonest.
+pub(super) fn trim(tx: &mut Transaction<'_>) {
+    let excess = tx.store.removals.rows.len().saturating_sub(MAX_REMOVALS);
+    if excess == 0 {
         return;
     }
-    // The record of a server is never refused, so it displaces even the denial of a client.
-    let is_evictable =
-        |it: &&Removal| !it.is_denied || it.kind == RemovalKind::Left || removal.server.is_some();
-    let candidates = all(tx.store).filter(|it| !has_trusted_key(tx.store, it)).filter(is_evictable);
-    let evicted = candidates.min_by_key(|it| (it.is_denied, it.kind, it.denied_until));
-    let key = removal_key(evicted.unwrap_or(&removal));
-    tx.remove(|store| &mut store.removals, &key);
+    let mut records: Vec<&Removal> = all(tx.store).collect();
+    records.sort_by_key(|it| {
+        let is_forced = it.kind > RemovalKind::Left;
+        let is_new = it.index == tx.store.index;
+        (
+            has_trusted_key(tx.store, it),
+            it.is_denied && is_forced,
+            it.is_denied,
+            is_new,
+            it.denied_until,
+        )
+    });
+    let keys: Vec<Key> = records.into_iter().take(excess).map(removal_key).collect();
+    for key in &keys {
+        tx.remove(|store| &mut store.removals, key);
+    }
 }
 
 /// Returns `true` for a server that has the key of an agent CA that is still trusted.
@@ -164,6 +224,7 @@ fn is_due(store: &Store, removal: &Removal, now: Timestamp) -> bool {
 /// Returns `true` if [`RemovalChange::Expire`] would change anything.
 pub fn has_expired(store: &Store, now: Timestamp) -> bool {
     all(store).any(|removal| is_due(store, removal, now))
+        || !former_peers::obsolete(store).is_empty()
 }
 
 fn expire(tx: &mut Transaction<'_>) -> Reply {
@@ -176,6 +237,9 @@ fn expire(tx: &mut Transaction<'_>) -> Reply {
         } else {
             tx.put(|store| &mut store.removals, key, Removal { is_denied: false, ..removal });
         }
+    }
+    for key in &former_peers::obsolete(tx.store) {
+        tx.remove(|store| &mut store.former_peers, key);
     }
     Reply::Done
 }

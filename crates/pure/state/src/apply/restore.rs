@@ -9,11 +9,12 @@ use model::{
 use serde_bytes::ByteBuf;
 
 use super::{
-    agent_ca, autopilot, awaited_nodes, catalog, config_rows, import_quota, restored_delays,
-    transaction::Transaction, virtual_address_sync,
+    agent_ca, autopilot, awaited_nodes, catalog, config_rows, import_quota, restore_removals,
+    restored_delays, transaction::Transaction, virtual_address_sync,
 };
 use crate::{
     ApplyError, Key, Reply, Store, TableId,
+    apply_version::REMOVALS_VERSION,
     keys::{node_key, node_sessions_prefix},
     restored::unpack_from_log,
     table::Table,
@@ -86,6 +87,7 @@ pub(super) fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result
     let autopilot = autopilot.get(&Key::of(&[])).cloned();
     let quota = tx.store.import_quota.get(&Key::of(&[])).cloned();
     let running_ca = agent_ca::stored(tx.store).cloned();
+    let running = tx.store.clone();
     let next = index.max(restored.index + 1);
     *tx.store = Store {
         index: next,
@@ -113,6 +115,9 @@ pub(super) fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result
     // that has since been rotated out.
     if let Some(current) = running_ca {
         agent_ca::put(tx, current);
+    }
+    if apply_version >= REMOVALS_VERSION {
+        restore_removals::unite(tx, &running);
     }
     config_rows::reconcile_gateways(tx);
     virtual_address_sync::allocate_all(tx);

@@ -6,13 +6,19 @@
 //! the restore stays atomic.
 
 use model::{
-    Scope, Secret, Tenancy,
+    Scope, Secret, Str, Tenancy, Timestamp,
     acl::{Grants, Policy, Role, Token},
-    join::JoinedHost,
+    join::{JoinedHost, Removal, RemovalKind},
 };
 
-use super::{acl, awaited_nodes, catalog, join, reserved_names, transaction::Transaction};
-use crate::{ApplyError, Key, Store, keys::acl_key};
+use super::{
+    acl, awaited_nodes, catalog, join, leaf_horizon, reserved_names, transaction::Transaction,
+};
+use crate::{
+    ApplyError, Key, Store,
+    apply_version::REMOVALS_VERSION,
+    keys::{acl_key, removal_key},
+};
 
 const MAX_LISTED_HOSTS: usize = 20;
 /// Prefix for renaming a copied policy or role to `kept-ID` if the archive already uses its name.
@@ -25,7 +31,9 @@ pub fn keep(archive: &mut Store, running: &Store, caller: Option<&Secret<String>
         return Vec::new();
     }
     let tx = &mut Transaction::new(archive);
+    let certificates = record_other_hosts(tx, running);
     let mut warnings = Vec::from_iter(remove_other_hosts(tx, running));
+    warnings.extend(certificates);
     for (key, row) in running.joined_hosts.rows.iter() {
         if let Err(error) = keep_host(tx, running, key, &row.value) {
             let JoinedHost { node, partition, .. } = &*row.value;
@@ -57,6 +65,60 @@ pub fn keep(archive: &mut Store, running: &Store, caller: Option<&Secret<String>
     warnings
 }
 
+/// Records the archive's hosts that `running` has neither as hosts nor as removed, so that an
+/// operator can still deny their certificates. Returns a warning if there are any.
+fn record_other_hosts(tx: &mut Transaction<'_>, running: &Store) -> Option<String> {
+    let now = Timestamp::from_millis(running.now);
+    let until = leaf_horizon::at(tx.store, now);
+    let hosts = tx.store.joined_hosts.clone();
+    let servers = awaited_nodes::server_node_names(tx.store);
+    let mut count = 0;
+    for (key, row) in hosts.rows.iter().filter(|_| running.apply_version >= REMOVALS_VERSION) {
+        let host = &row.value;
+        let Some(id) = host.id else { continue };
+        let successor = running.joined_hosts.get(key);
+        if successor.map_or_else(|| !has_joined(host, &servers), |it| it.id == host.id) {
+            continue;
+        }
+        let removal = Removal {
+            host: id,
+            node: host.node.clone(),
+            partition: host.partition.clone(),
+            // Leave out what identifies the machine, which is expected to join again.
+            node_id: Str::default(),
+            address: Str::default(),
+            join_token: host.join_tokens().into_iter().next().unwrap_or_default(),
+            kind: RemovalKind::Omitted,
+            services: host.services.clone(),
+            server: None,
+            removed_at: now,
+            denied_until: until,
+            is_denied: false,
+            unmarked_until: host.unmarked_until.filter(|until| *until > now),
+            index: tx.index(),
+            log_time: 0,
+        };
+        let key = removal_key(&removal);
+        if running.removals.get(&key).is_none() {
+            tx.put(|store| &mut store.removals, key, removal);
+            count += 1;
+        }
+    }
+    (count > 0).then(|| {
+        format!(
+            "the certificates of the snapshot's hosts ({count}) stay valid until {until}, even of \
+             those that were removed after it was saved; see consul cluster hosts, and run consul \
+             cluster remove again for each of those"
+        )
+    })
+}
+
+/// Returns `false` for an agent that was configured by hand. The first server has no claim either,
+/// but counts as joined.
+fn has_joined(host: &JoinedHost, servers: &[String]) -> bool {
+    host.claim.is_some() || servers.iter().any(|server| host.node.matches(server))
+}
+
 /// Removes the archive's joined hosts that `running` lacks, and returns a warning that names them.
 ///
 /// Such a host was removed since the snapshot, or belongs to a lost cluster. It can return only
@@ -67,10 +129,7 @@ fn remove_other_hosts(tx: &mut Transaction<'_>, running: &Store) -> Option<Strin
     let mut names = Vec::new();
     for (key, row) in hosts.rows.iter() {
         let host = &row.value;
-        // A host without a claim is either the first server, which counts as joined, or an agent
-        // that was configured by hand, which is left in place.
-        let has_joined = host.claim.is_some() || servers.iter().any(|it| host.node.matches(it));
-        if has_joined && running.joined_hosts.get(key).is_none() {
+        if has_joined(host, &servers) && running.joined_hosts.get(key).is_none() {
             join::remove_host(tx, &host.partition, &host.node, false);
             names.push(host.node.as_str().escape_default().to_string());
         }

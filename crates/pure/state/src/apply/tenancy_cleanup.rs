@@ -3,8 +3,8 @@
 use model::{NodeName, PeerName, Scope};
 
 use super::{
-    acl, catalog, config_rows, join, kv, peering, prepared_query, service_exports, session,
-    transaction::Transaction, virtual_address_sync,
+    acl, catalog, config_rows, join, kv, peering, prepared_query, removals, service_exports,
+    session, transaction::Transaction, virtual_address_sync,
 };
 use crate::{
     Key, Reply,
@@ -76,6 +76,7 @@ fn clean_up_partition(tx: &mut Transaction<'_>, partition: &str) -> bool {
     for namespace in namespaces {
         tx.remove(|store| &mut store.namespaces, &namespace);
     }
+    removals::remove_hosts_of(tx, partition);
     join::remove_partition(tx, partition);
     tx.remove(|store| &mut store.partitions, &key);
     false

@@ -13,6 +13,7 @@ mod node_ids;
 mod peering_tombstones;
 mod prepared_queries;
 mod probe;
+mod removals;
 mod service_exports;
 mod sessions;
 mod tenancies;

@@ -1,16 +1,19 @@
-//! The queries for removed hosts, and for the denials of their certificates.
+//! The queries for joined and removed hosts, and for the denials of certificates.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
-    Tenancy,
+    Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
-    join::{Denial, Removal},
+    join::{Denial, HostInfo, JoinRole, JoinedHost, Removal},
 };
 use serde::{Deserialize, Serialize};
 
 use super::{Filter, KeyListPolicy, StoreQuery};
-use crate::{Key, Reader};
+use crate::{
+    Key, Reader,
+    apply::{join::is_server, removals::has_returned},
+};
 
 impl<'s> Reader<'s> {
     /// Returns the records of removed hosts in all partitions, regardless of ACLs.
@@ -42,6 +45,77 @@ impl StoreQuery for RemovalList {
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
         Permission::unnamed(Resource::Operator, Read, &Tenancy::default())
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::none()
+    }
+}
+
+/// Query for the records of the removed hosts that have not been admitted again. An address that a
+/// current node has is left out.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ExcludedHosts;
+
+impl StoreQuery for ExcludedHosts {
+    type Rows = Vec<Arc<Removal>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        let store = reader.store;
+        reader.watch(&store.joined_hosts, &Key::of(&[]));
+        let nodes = reader.range(&store.nodes, &Key::of(&[]));
+        let local = nodes.iter().filter(|(_, node)| node.peer_name.is_local());
+        let addresses: BTreeSet<&Str> = local.map(|(_, node)| &node.address).collect();
+        let without_used_address = |removal: &Arc<Removal>| {
+            if addresses.contains(&removal.address) {
+                Arc::new(Removal { address: Str::default(), ..Removal::clone(removal) })
+            } else {
+                Arc::clone(removal)
+            }
+        };
+        let excluded = reader.removals().into_iter().filter(|it| !has_returned(store, it));
+        excluded.map(without_used_address).collect()
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Permission::unnamed(Resource::Operator, Read, &Tenancy::default())
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::none()
+    }
+}
+
+/// Query for a partition's hosts by name, followed by its removed hosts.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct HostList {
+    pub partition: Str,
+}
+
+impl StoreQuery for HostList {
+    type Rows = Vec<HostInfo>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        let store = reader.store;
+        reader.watch(&store.agent_ca, &Key::of(&[]));
+        let role = |host: &JoinedHost| match &host.claim {
+            Some(claim) => claim.role,
+            None if is_server(store, &host.node) => JoinRole::Server,
+            None => JoinRole::Client,
+        };
+        let prefix = Key::of(&[&self.partition]);
+        let current = reader.range(&store.joined_hosts, &prefix);
+        let removed = reader.range(&store.removals, &prefix);
+        let current = current.into_iter().map(|(_, host)| HostInfo::of_current(host, role(host)));
+        current.chain(removed.into_iter().map(|(_, it)| HostInfo::of_removed(it))).collect()
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Permission::unnamed(Resource::Acl, Read, &Tenancy::of_partition(&self.partition))
     }
 
     fn filter(&self) -> Filter<Self> {

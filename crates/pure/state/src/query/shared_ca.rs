@@ -3,12 +3,17 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use model::{Scope, Str, peering::TrustBundle};
+use model::{
+    Scope, Str,
+    peering::{FormerPeer, TrustBundle},
+};
 
-use crate::{Key, Reader, Store, keys::node_key, restore::server_nodes};
-
-/// Maximum length of a peer's datacenter name, which becomes part of regular expressions.
-const MAX_DATACENTER_BYTES: usize = 128;
+use crate::{
+    Key, Reader, Store,
+    apply::former_peers::{has_trusted_root, normalize_datacenter},
+    keys::node_key,
+    restore::server_nodes,
+};
 
 /// The peerings with one trust domain, in all local partitions.
 #[derive(Debug)]
@@ -17,6 +22,8 @@ pub struct SharedCa {
     pub is_local: bool,
     /// Each peer's bundle, and its datacenter in lowercase, which is empty if unknown or invalid.
     pub peers: Vec<(Arc<TrustBundle>, Str)>,
+    /// The clusters whose peerings have ended, and that have the key of a root that is trusted.
+    pub former: Vec<Arc<FormerPeer>>,
 }
 
 impl SharedCa {
@@ -26,17 +33,28 @@ impl SharedCa {
         for (_, bundle) in reader.range(&reader.store.trust_bundles, &Key::of(&[])) {
             domains.entry(bundle.trust_domain.to_ascii_lowercase()).or_default().push(bundle);
         }
+        let mut former = BTreeMap::<String, Vec<Arc<FormerPeer>>>::new();
+        for (_, peer) in reader.range(&reader.store.former_peers, &Key::of(&[])) {
+            if has_trusted_root(reader.store, peer) {
+                domains.entry(peer.trust_domain.to_string()).or_default();
+                former.entry(peer.trust_domain.to_string()).or_default().push(Arc::clone(peer));
+            }
+        }
         let local = reader.ca().map(|ca| ca.trust_domain().to_ascii_lowercase());
         let with_datacenter = |bundle: &Arc<TrustBundle>| {
             let row = reader.peering(&bundle.partition, &bundle.peer_name)?;
-            Some((Arc::clone(bundle), normalize(&row.peering.remote.datacenter)))
+            Some((Arc::clone(bundle), normalize_datacenter(&row.peering.remote.datacenter)))
         };
         let shared = domains.into_iter().filter_map(|(domain, bundles)| {
+            let mut former = former.remove(&domain).unwrap_or_default();
             let is_local = Some(domain) == local;
-            (is_local || bundles.len() > 1).then(|| Self {
-                is_local,
-                peers: bundles.into_iter().filter_map(with_datacenter).collect(),
-            })
+            if !is_local && bundles.len() + former.len() < 2 {
+                return None;
+            }
+            let peers: Vec<_> = bundles.into_iter().filter_map(with_datacenter).collect();
+            // A cluster that has peered again is not a former peer.
+            former.retain(|it| peers.iter().all(|(_, datacenter)| *datacenter != it.datacenter));
+            Some(Self { is_local, peers, former })
         });
         shared.collect()
     }
@@ -44,14 +62,10 @@ impl SharedCa {
     /// Returns `true` if several clusters use this trust domain, and `false` if it only appears in
     /// several peerings with the same remote datacenter.
     pub fn spans_clusters(&self) -> bool {
-        self.is_local || self.peers.windows(2).any(|pair| pair[0].1 != pair[1].1)
+        self.is_local
+            || !self.former.is_empty()
+            || self.peers.windows(2).any(|pair| pair[0].1 != pair[1].1)
     }
-}
-
-fn normalize(datacenter: &str) -> Str {
-    let is_valid = datacenter.len() <= MAX_DATACENTER_BYTES
-        && datacenter.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-    if is_valid { datacenter.to_ascii_lowercase().into() } else { Str::default() }
 }
 
 /// Returns the datacenter in which the servers have registered themselves.

@@ -34,7 +34,7 @@ pub fn findings(store: &Store, is_allowed: &dyn Fn(&Required) -> bool) -> Vec<Fi
             unused.push(format!("{id:?} on node {node:?} in partition {}", tenancy.partition));
         }
     }
-    let mut findings = Vec::new();
+    let mut findings = super::removed::former_peers(store, is_allowed);
     if !mixed.is_empty() {
         let summary = format!("service names differ only in letter case: {}", list_names(&mixed));
         findings.push(Finding::warning("catalog.mixed-spelling", summary).detail(

@@ -1,6 +1,7 @@
 //! Findings about a CA or a stream secret that more than one cluster can use.
 
 use model::{
+    Str,
     peering::{Finding, TrustBundle},
     tenancy::DEFAULT,
 };
@@ -22,7 +23,10 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
             visible.partition(|(bundle, _)| bundle.peer_name.matches(&peering.name));
         let Some((bundle, datacenter)) = this.first() else { continue };
         if ca.spans_clusters() {
-            let peers = others.iter().map(|(other, _)| other.peer_name.clone().into()).collect();
+            let former = ca.former.iter().filter(|it| it.partition == peering.partition);
+            let former = former.map(|it| Str::from(format!("the former peer {}", it.name)));
+            let peers = others.iter().map(|(other, _)| other.peer_name.as_shared().clone());
+            let peers = peers.chain(former).collect();
             found.inconclusive.push(Finding::SharedCa { peers, is_local: ca.is_local });
             let is_ours = ca.is_local && datacenter.eq_ignore_ascii_case(input.local_name);
             found

@@ -168,15 +168,16 @@ async fn attempt(
     let pool = Box::pin(pool::facts(agent, caller, &identity, allow_cached));
     let clients = remote::survey_clients(agent, caller, allow_cached);
     let running = remote::running_servers(agent);
-    let (own, mut probes, pool, clients, running) =
-        tokio::join!(own, servers, pool, clients, running);
+    let removals = Box::pin(pool::excluded_hosts(agent, caller));
+    let (own, mut probes, pool, clients, running, removals) =
+        tokio::join!(own, servers, pool, clients, running, removals);
     probes.push(own);
     probes.sort_by(|a, b| a.name.cmp(&b.name));
     let is_electing = cluster::is_electing(&probes);
-    Ok((
-        cluster::diagnose(&ClusterFacts { agent: name, probes, pool, running, clients }),
-        is_electing,
-    ))
+    let facts = ClusterFacts { agent: name, probes, pool, running, clients };
+    let members = agent.pool().members();
+    let members: Vec<_> = members.values().map(|member| &**member).collect();
+    Ok((cluster::removed::diagnose(facts, &removals, &members), is_electing))
 }
 
 /// Describes this agent, including the unresolved failures that it has logged and the state of its

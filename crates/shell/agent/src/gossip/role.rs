@@ -12,6 +12,9 @@ use model::member::{CLIENT_ROLE, Member, MemberStatus, Members, SERVER_ROLE, tag
 use parking_lot::Mutex;
 use serf::{Serf, Tags};
 
+/// Maximum number of checks in [`tag::FAILED_CHECKS`].
+const MAX_FAILED_CHECKS: usize = 16;
+
 #[derive(Debug)]
 pub(super) struct Role {
     /// The configured tags.
@@ -30,6 +33,7 @@ struct State {
     keeps_role: bool,
     is_standby: bool,
     is_stale: bool,
+    failed_checks: [Option<u32>; MAX_FAILED_CHECKS],
 }
 
 /// A join in progress.
@@ -71,6 +75,11 @@ impl Role {
 
     pub(super) fn set_stale(&self, serf: &Serf, is_stale: bool) {
         self.change(serf, |state| state.is_stale = is_stale);
+    }
+
+    pub(super) fn set_failed_checks(&self, serf: &Serf, digests: &[u32]) {
+        let digests = std::array::from_fn(|index| digests.get(index).copied());
+        self.change(serf, |state| state.failed_checks = digests);
     }
 
     pub(super) fn update(&self, serf: &Serf) {
@@ -136,6 +145,11 @@ impl State {
     fn tags(self, base: &Tags) -> Tags {
         let mut tags = base.clone();
         tags.extend(self.is_stale.then(|| (tag::STALE.into(), "1".into())));
+        let failed: Vec<_> =
+            self.failed_checks.iter().flatten().map(|it| format!("{it:08x}")).collect();
+        if !failed.is_empty() {
+            tags.insert(tag::FAILED_CHECKS.into(), failed.join(",").into());
+        }
         if self.keeps_role {
             tags.extend(self.is_standby.then(|| (tag::STANDBY.into(), "1".into())));
         } else if is_server(base)

@@ -173,6 +173,16 @@ impl<C: Catalog> Fallback<'_, C> {
     }
 }
 
+impl Local {
+    /// Returns the IDs of the checks that have run and failed.
+    pub(crate) fn failed_checks(&self) -> Vec<String> {
+        self.shared.with_registry(|state| {
+            let failed = state.checks.keys().filter(|id| is_failure_confirmed(state, id));
+            failed.map(ToString::to_string).collect()
+        })
+    }
+}
+
 fn is_critical(check: &HealthCheck) -> bool {
     check.status == CheckStatus::Critical
 }

@@ -1,6 +1,7 @@
 //! `consul cluster`: sets up a secure cluster, and manages its join tokens and agent CA.
 
 mod first_tokens;
+pub(crate) mod hosts;
 mod init;
 mod join;
 mod local_agent;

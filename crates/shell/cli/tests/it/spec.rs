@@ -193,6 +193,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
         "name meta server-external-addresses format export allow dry-run",
     ),
     ("peering list", "CP", "format"),
+    ("cluster hosts", "CP", "format"),
     ("cluster remove", "CP", "dry-run format force"),
     ("cluster token create", "CP", "dry-run format role description ttl uses service gateway"),
     ("cluster token list", "CP", "format"),

@@ -12,7 +12,10 @@ use model::{
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use server::{CreateJoinToken, IssueHostTokens, RemoveHost, RpcError};
-use state::{ApplyError, Command, query::JoinTokenList};
+use state::{
+    ApplyError, Command,
+    query::{HostList, JoinTokenList},
+};
 
 use super::acl::require_acls_enabled;
 use crate::{call::Call, error::HttpError, response::reply::Reply};
@@ -36,13 +39,29 @@ pub(super) async fn list_tokens(call: Call) -> Result<Reply, HttpError> {
     require_acls_enabled(&call)?;
     let query = JoinTokenList { partition: call.partition()? };
     let (tokens, _) = call.read_non_blocking(&query).await?.into_parts();
+    // Servers of release 0.4 do not list hosts. The absent field tells callers so.
+    let hosts = call.read_non_blocking(&HostList { partition: call.partition()? }).await.ok();
+    let hosts = hosts.map(|hosts| hosts.into_parts().0);
     let now = call.cluster().now();
     let with_status = |token: &JoinTokenInfo| {
         let mut value = json!(token);
         value["Status"] = token.status(now).as_str().into();
+        if let Some(hosts) = &hosts {
+            let current = hosts.iter().filter(|host| host.removal.is_none());
+            let joined = current.filter(|host| host.join_tokens.contains(&token.id));
+            value["Hosts"] = json!(joined.map(|host| &host.node).collect::<Vec<_>>());
+        }
         value
     };
     call.json(&tokens.iter().map(with_status).collect::<Vec<_>>())
+}
+
+/// `GET /v1/cluster/hosts`
+pub(super) async fn list_hosts(call: Call) -> Result<Reply, HttpError> {
+    require_acls_enabled(&call)?;
+    let query = HostList { partition: call.partition()? };
+    let (hosts, _) = call.read_non_blocking(&query).await?.into_parts();
+    call.json(&hosts.iter().collect::<Vec<_>>())
 }
 
 /// `DELETE /v1/cluster/join-token/ID`

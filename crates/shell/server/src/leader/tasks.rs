@@ -14,6 +14,7 @@
 mod acl_warnings;
 mod awaited_nodes;
 mod chain_warnings;
+mod removals;
 mod route_status;
 mod tenancy;
 mod tombstones;
@@ -42,6 +43,7 @@ use crate::{
 use acl_warnings::log_acl_warnings;
 use awaited_nodes::expire_awaited_nodes;
 use chain_warnings::log_chain_warnings;
+use removals::expire_removals;
 use route_status::check_pending_routes;
 use tenancy::purge_deleted_tenancies;
 use tombstones::reap_tombstones;
@@ -136,6 +138,9 @@ impl LeaderTasks {
         });
         self.spawn_for_term(term, |this, term| async move {
             expire_awaited_nodes(&this.replica, &term).await
+        });
+        self.spawn_for_term(term, |this, term| async move {
+            expire_removals(&this.replica, &term).await
         });
         self.spawn_for_term(term, |this, term| async move { this.peerings.reconcile(&term).await });
         if options.links.agent_ca.is_some() {

@@ -74,6 +74,11 @@ impl RemoveHost {
             return Ok(removal);
         }
         if servers.iter().any(|it| it.node_id == replica.options().node_id) {
+            if self.is_running && replica.consensus().configuration().len() > 1 {
+                // The request is retried at the next leader.
+                replica.consensus().transfer_leadership(None).await?;
+                return Err(RpcError::NoLeader);
+            }
             return Err(invalid_request("the host is the leader; run `consul leave` there"));
         }
         // Remove a server from Raft here. Autopilot would keep it as a voter, because a member that

@@ -189,6 +189,8 @@ rpc_queries! {
     ImportSources: query::ImportSources,
     ImportQuotaGet: query::ImportQuotaGet,
     JoinTokenList: query::JoinTokenList,
+    ExcludedHosts: query::ExcludedHosts,
+    HostList: query::HostList,
     RemovalList: query::RemovalList,
     TrustBundleGet: query::TrustBundleGet,
     TrustedCasGet: query::TrustedCasGet,
@@ -260,6 +262,11 @@ impl QueryRequest {
     /// Returns the error to report if a server cannot decode this query, for the queries that
     /// servers of the previous release lack.
     pub(crate) fn unsupported_error(&self) -> Option<RpcError> {
+        if matches!(self, Self::ExcludedHosts(_) | Self::HostList(_) | Self::RemovalList(_)) {
+            let text =
+                "a server does not list hosts; upgrade all servers to Proconsul 0.5.0 or later";
+            return Some(RpcError::InvalidRequest(text.to_owned()));
+        }
         let feature = match self {
             Self::GroupInstances(_) | Self::MergedGroupInstances(_) => "lookups by sameness group",
             Self::PreparedQueryWatch(_) => "blocking on the execution of a prepared query",

@@ -34,8 +34,8 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
             }
             Report::new(format!("it shares a CA with {}", join_names(names.into_iter())))
                 .with_detail(
-                    "Callers are told apart by datacenter only while the peerings exist, and clusters \
-                 with one CA key can impersonate each other.",
+                    "Callers are told apart by datacenter, but clusters with one CA key can \
+                     impersonate each other.",
                 )
         }
         Finding::IndistinguishablePeers { peers } => {

@@ -1,15 +1,17 @@
 //! Gathers the state of the gossip pool's members and keys.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use mesh::consul_agent::{Capabilities, DefaultDependentRules};
 use model::{
     Caller, Scope, Str, Tenancy,
     acl::{Access, Names, Permission, Resource},
+    join::Removal,
     member::{MemberStatus, tag},
 };
 use serf::{KeyReport, KeyUsage};
 use server::{Identity, ReadOptions};
+use state::query::ExcludedHosts;
 use tokio::{sync::Mutex, time::Instant};
 use troubleshoot::cluster::pool::{
     DependentRules, FailedMember, KeySpread, KeySurvey, Keys, PoolFacts,
@@ -94,6 +96,16 @@ pub(super) async fn facts(
         list_keys(agent, allow_cached).await
     };
     facts
+}
+
+/// Returns the removed hosts. Returns none if no server can list them, which is a finding of its
+/// own or means that the servers keep no such records.
+pub(super) async fn excluded_hosts(agent: &Agent, caller: &Caller) -> Vec<Arc<Removal>> {
+    let read = agent.cluster().query(caller, &ExcludedHosts, ReadOptions::STALE);
+    match tokio::time::timeout(RULES_TIMEOUT, read).await {
+        Ok(Ok(read)) => read.result.into_value(),
+        Ok(Err(_)) | Err(_) => Vec::new(),
+    }
 }
 
 async fn list_keys(agent: &Agent, allow_cached: bool) -> Keys {

@@ -1,10 +1,11 @@
 //! Watches whether this agent can sync, and tells the leader through a gossip tag, which needs
-//! neither RPC nor a token. The leader then marks the node's health as stale.
+//! neither RPC nor a token. The leader then marks the node's health as stale, and makes the
+//! failed checks critical that the agent's tokens may not write.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use model::member::MemberStatus;
+use model::member::{MemberStatus, check_digest};
 use rpc::Lane;
 use tokio::time::{Instant, sleep, timeout};
 use troubleshoot::cluster::sync::Effect;
@@ -29,6 +30,7 @@ pub(in crate::agent) async fn run(agent: &Agent) {
     let mut was_connected = true;
     let mut was_stale = false;
     let mut had_leader = false;
+    let mut reported = Vec::new();
     // Wait for a second member before polling, so that a lone agent runs no timer.
     while members.wait_for(|members| members.len() > 1 || was_stale).await.is_ok() {
         sleep(if was_stale && !was_connected { RECONNECT_INTERVAL } else { INTERVAL }).await;
@@ -41,7 +43,8 @@ pub(in crate::agent) async fn run(agent: &Agent) {
         was_connected = is_connected;
         had_leader |= has_leader;
         let rows = control.blocked_rows();
-        let is_blocked = !is_disconnected && is_token_unusable(agent).await
+        let has_no_token = !is_disconnected && is_token_unusable(agent).await;
+        let is_blocked = has_no_token
             || rows.iter().any(|row| row.effect == Effect::FalselyHealthy || row.kind == "node");
         // A client agent does not become stale for a sync that fails without a leader: all client
         // agents fail then, and no leader could mark their nodes.
@@ -57,6 +60,19 @@ pub(in crate::agent) async fn run(agent: &Agent) {
         let is_stale = since.is_some_and(|since| was_stale || now - since >= grace);
         if std::mem::replace(&mut was_stale, is_stale) != is_stale {
             agent.pool().set_stale(is_stale);
+        }
+        // Without a usable agent token, a sync can fail before it finds out what is blocked.
+        let failed = if has_no_token && control.is_failing() {
+            agent.local().failed_checks()
+        } else {
+            let failed = rows.iter().filter(|row| row.effect == Effect::FalselyHealthy);
+            failed.map(|row| row.id.clone()).collect()
+        };
+        let digests: Vec<u32> =
+            failed.iter().filter(|_| is_stale).map(|id| check_digest(id)).collect();
+        if digests != reported {
+            agent.pool().set_failed_checks(&digests);
+            reported = digests;
         }
         let error = control.error().filter(|_| is_stale && !is_disconnected && !is_blocked);
         if error.is_some() != std::mem::replace(&mut has_warned, error.is_some()) {

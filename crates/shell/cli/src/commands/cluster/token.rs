@@ -4,6 +4,7 @@ use model::Timestamp;
 use model::join::{CreatedJoinToken, JoinRole, JoinToken, JoinTokenInfo, JoinTokenSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use troubleshoot::cluster::list_names;
 
 use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
@@ -127,7 +128,7 @@ impl Subcommand for Create {
     }
 }
 
-const fn whole_seconds(time: Timestamp) -> Timestamp {
+pub(super) const fn whole_seconds(time: Timestamp) -> Timestamp {
     Timestamp(time.0 - time.0 % 1_000_000_000)
 }
 
@@ -137,6 +138,9 @@ struct ListedToken {
     #[serde(flatten)]
     info: JoinTokenInfo,
     status: String,
+    /// The current hosts that joined with the token. `None` if the servers cannot tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    hosts: Option<Vec<String>>,
 }
 
 async fn fetch_tokens(client: &Client) -> Result<Vec<ListedToken>, Failure> {
@@ -177,10 +181,19 @@ impl Subcommand for List {
                 "There are no join tokens. Create one with `consul cluster token create`.",
             ));
         }
-        let header =
-            ["ID", "Role", "Status", "Used", "Expires", "Services", "Gateway", "Description"];
+        let header = [
+            "ID",
+            "Role",
+            "Status",
+            "Used",
+            "Expires",
+            "Services",
+            "Gateway",
+            "Hosts",
+            "Description",
+        ];
         let mut table = vec![header.map(str::to_owned).to_vec()];
-        table.extend(tokens.into_iter().map(|ListedToken { info, status }| {
+        table.extend(tokens.into_iter().map(|ListedToken { info, status, hosts }| {
             vec![
                 info.id.to_string(),
                 info.role.to_string(),
@@ -189,6 +202,9 @@ impl Subcommand for List {
                 whole_seconds(info.expiration_time).to_string(),
                 if info.services.is_empty() { "-".to_owned() } else { info.services.join(",") },
                 if info.gateway { "yes" } else { "no" }.to_owned(),
+                hosts
+                    .filter(|it| !it.is_empty())
+                    .map_or_else(|| "-".to_owned(), |it| list_names(&it)),
                 info.description.to_string(),
             ]
         }));
@@ -231,7 +247,8 @@ impl Subcommand for Revoke {
         let tokens = fetch_tokens(&client).await?;
         // Look the ID up in the list first. An argument that is not listed may be a damaged token
         // with its secret, so it must be neither sent nor printed.
-        let Some(ListedToken { info, .. }) = tokens.iter().find(|token| token.info.id == id) else {
+        let Some(ListedToken { info, hosts, .. }) = tokens.iter().find(|token| token.info.id == id)
+        else {
             return Err(Failure::new(
                 "The partition has no such join token; see `consul cluster token list`, or give \
                  -partition",
@@ -243,10 +260,14 @@ impl Subcommand for Revoke {
         }
         outcome.field("ID", &*id);
         outcome.field("Used", info.used);
-        if info.used > 0 {
+        outcome.field("Hosts", json!(hosts));
+        let joined = match hosts {
+            Some(hosts) => (!hosts.is_empty()).then(|| hosts.join(", ")),
+            None => (info.used > 0).then(|| info.used.to_string()),
+        };
+        if let Some(joined) = joined {
             let summary = format!(
-                "Hosts that joined with it ({}) keep their access. To remove one, run",
-                info.used
+                "Hosts that joined with it ({joined}) keep their access. To remove one, run"
             );
             outcome.next(summary, "consul cluster remove NODE");
         }

@@ -8,17 +8,22 @@
 //! which needs `node:write`, creates a client agent's node or changes its ID or address, and gossip
 //! has no effect on external nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use model::{
     CheckStatus, HealthCheck, Node, NodeName, Scope, Str,
+    agent::ScopedId,
     catalog::{
-        CONSUL_SERVICE_NAME, Deregistration, Registration, stale_health::STALE_HEALTH_NOTES,
+        CONSUL_SERVICE_NAME, Deregistration, Registration, SERF_HEALTH,
+        stale_health::STALE_HEALTH_NOTES,
     },
-    member::{CLIENT_ROLE, Member, MemberStatus, Members, tag},
-    tenancy::{DEFAULT, default_name},
+    member::{CLIENT_ROLE, Member, MemberStatus, Members, check_digest, tag},
+    tenancy::{ALL_NAMESPACES, DEFAULT, default_name},
 };
-use state::{AgentNode, Command, Store};
+use state::{AgentNode, Command, Store, query::NodeChecks};
 
 use crate::membership::{
     autopilot::RosterEntry,
@@ -141,6 +146,8 @@ fn plan_row(view: View<'_>, row: AgentNode, member: Option<&Member>, plan: &mut 
         )),
         Some(MemberStatus::Failed | MemberStatus::Left) => failure(&row),
         Some(MemberStatus::Alive) => {
+            let digests = member.and_then(|it| it.tag(tag::FAILED_CHECKS));
+            plan.changes.extend(digests.and_then(|it| reported_failures(view.store, &row, it)));
             stale_mark(&row, member.is_some_and(|it| it.tag(tag::STALE).is_some()))
         }
         Some(MemberStatus::Leaving) => None,
@@ -183,6 +190,10 @@ fn plan_client(view: View<'_>, member: &Member) -> Result<Option<Change>, String
     let name = &NodeName::from(&member.name);
     let id = member.node_id().filter(|id| !id.is_empty()).ok_or("it has no node ID")?;
     let row = view.store.agent_node(&scope.partition, name);
+    let is_listed = row.as_ref().is_some_and(|row| *row.node.id == *id);
+    if !is_listed && state::removals::of_member(view.store, name, id).is_some() {
+        return Ok(None);
+    }
     let mut node = Node {
         id: id.into(),
         node: name.clone(),
@@ -287,6 +298,32 @@ fn stale_mark(row: &AgentNode, is_stale: bool) -> Option<Change> {
     };
     let check = HealthCheck { notes: notes.into(), ..serf_health_check(&row.node.node, true) };
     Some(check_update(row, event, check))
+}
+
+/// Makes the checks critical that an agent reports as failed but may not write. The tag gives a
+/// member no new power, because it can already have any node deregistered.
+fn reported_failures(store: &Store, row: &AgentNode, digests: &str) -> Option<Change> {
+    let digests: Vec<u32> =
+        digests.split(',').filter_map(|digits| u32::from_str_radix(digits, 16).ok()).collect();
+    let checks = store.query(&NodeChecks {
+        scope: Scope::local(&row.node.partition),
+        namespace: ALL_NAMESPACES.into(),
+        node: row.node.node.clone(),
+    });
+    let failed = checks.iter().filter(|check| {
+        check.status != CheckStatus::Critical
+            && *check.check_id != *SERF_HEALTH
+            && digests.contains(&check_digest(&ScopedId::from_check(check).to_string()))
+    });
+    let critical = |check: &Arc<HealthCheck>| HealthCheck {
+        status: CheckStatus::Critical,
+        output: "The check has failed, and its agent has no ACL token that may write it.".into(),
+        ..HealthCheck::clone(check)
+    };
+    let event = "member cannot sync a failed check, marking it critical";
+    let updates = failed.flat_map(|check| check_update(row, event, critical(check)).commands);
+    let commands: Vec<Command> = updates.collect();
+    (!commands.is_empty()).then(|| Change { node: row.node.node.clone(), event, commands })
 }
 
 fn check_update(row: &AgentNode, event: &'static str, check: HealthCheck) -> Change {

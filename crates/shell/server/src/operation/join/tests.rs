@@ -246,7 +246,9 @@ async fn name_is_in_use_until_its_host_is_removed() {
     }
     for (node, count) in [("joined", 3), ("manual", 1)] {
         assert_eq!(it.remove(node).await.deleted_tokens.len(), count);
-        assert_eq!(it.remove(node).await, HostRemoval::default());
+        let repeated = it.remove(node).await;
+        assert_eq!(repeated.record.as_ref().map(|it| it.is_denied), Some(node == "joined"));
+        assert_eq!(HostRemoval { record: None, ..repeated }, HostRemoval::default());
         it.grant(&request(&token, node)).await;
     }
     let store = it.replica.store();
@@ -256,7 +258,36 @@ async fn name_is_in_use_until_its_host_is_removed() {
             .all(|old| store.acl_token(old.secret_id.expose(), it.replica.now()).is_none())
     );
     assert_eq!(policies(), builtin);
+    assert_eq!(it.remove("unknown").await, HostRemoval::default());
     assert_eq!(it.remove("shared").await.name_held_by, Some(NameOwner::NodeIdentity));
+    it.server.shutdown().await;
+}
+
+#[tokio::test]
+async fn service_token_writes_only_to_the_node_of_its_host() {
+    let it = Fixture::start().await;
+    let token = it.token(json!({"Services": ["web"]})).await;
+    let tokens = it.grant(&request(&token, "own")).await.tokens;
+    let caller = Caller::Client(Some(tokens[2].secret_id.clone()));
+    for (node, is_allowed) in [("own", true), ("other", false)] {
+        let scope = json!({"partition": "default", "peer": ""});
+        let service = json!({"ID": "web", "Service": "web"});
+        let register = json!({"Register": {
+            "scope": scope, "node": {"Node": node, "Address": "10.0.0.1"}, "service": service,
+            "skip_node_update": true, "checks": [],
+        }});
+        it.apply(register.clone()).await;
+        let txn = json!({"Txn": [{"Service": ["set", node, service]}]});
+        let deregister = json!({"Deregister": {
+            "scope": scope, "node": node, "namespace": "default", "service_id": "web", "check_id": "",
+        }});
+        for command in [register, txn, deregister] {
+            let command: Command = serde_json::from_value(command).unwrap();
+            let error = it.server.cluster().command(&caller, command).await.err();
+            let is_confined = error.as_ref().map(|it| it.to_string().contains("another host"));
+            assert_eq!(is_confined, (!is_allowed).then_some(true), "{node}: {error:?}");
+        }
+    }
     it.server.shutdown().await;
 }
 
@@ -445,6 +476,15 @@ async fn snapshot_for_consul_holds_the_policy_of_a_gateway() {
     it.grant(&JoinRequest { gateway: true, ..request(&token, "a") }).await;
     let format = ConsulFormat { version: Default::default(), omit_unsupported: false };
     assert!(!it.save(Some(format)).await.is_empty());
+    it.remove("a").await;
+    let options = consul_format::export::ExportOptions {
+        version: Default::default(),
+        omit_unsupported: false,
+        datacenter: "dc1".into(),
+        now: it.replica.now(),
+    };
+    let export = consul_format::export::Export::new(&it.replica.store(), &options).unwrap();
+    assert!(export.warnings.iter().any(|line| line.contains("certificates of removed hosts")));
     it.server.shutdown().await;
 }
 

@@ -1,7 +1,5 @@
 //! Applies plans to a store and checks the resulting catalog.
 
-use std::sync::Arc;
-
 use model::member::{IMPLEMENTATION, SERVER_ROLE};
 use serde_json::json;
 use state::{Envelope, FORMAT, RequestId};
@@ -226,4 +224,33 @@ fn gossip_takes_over_no_node_in_a_cluster_with_an_agent_ca() {
             assert_eq!(leader.row("db"), row, "{id} {status:?}");
         }
     }
+}
+
+#[test]
+fn removed_member_returns_only_through_its_own_registration() {
+    let mut leader = Leader::default();
+    leader.apply(Command::RaiseApplyVersion { version: state::APPLY_VERSION });
+    leader.gossip("c", 7, Alive, &[]);
+    assert_eq!(leader.row("c"), "10.0.0.7 passing");
+    let order = json!({"partition": "default", "node": "c", "kind": "removed", "node_id": "", "raft_ids": []});
+    leader.apply(serde_json::from_value(json!({"Removal": {"Remove": order}})).unwrap());
+    assert_eq!(leader.row("c"), "none");
+    leader.register(json!({"Node": "c", "Address": "10.0.0.7", "ID": node_id(7)}), json!([]));
+    assert_eq!(leader.row("c"), "10.0.0.7 passing");
+}
+
+#[test]
+fn check_that_a_member_reports_as_failed_becomes_critical() {
+    let mut leader = Leader::default();
+    let check =
+        |id: &str| json!({"CheckID": id, "Name": id, "ServiceID": "web", "Status": "passing"});
+    let node = json!({"Node": "c", "Address": "10.0.0.7", "ID": node_id(7)});
+    leader.register(node, json!([check("a"), check("b")]));
+    let digests = format!("x,{:08x},{:08x}", check_digest("b"), check_digest(SERF_HEALTH));
+    leader.gossip("c", 7, Alive, &[(tag::FAILED_CHECKS, &digests)]);
+    assert_eq!(leader.row("c"), "10.0.0.7 passing");
+    let query = NodeChecks { scope: Scope::default(), namespace: default_name(), node: "c".into() };
+    let checks = leader.store.query(&query);
+    let critical = checks.iter().filter(|check| check.status == CheckStatus::Critical);
+    assert_eq!(critical.map(|check| &*check.check_id).collect::<Vec<_>>(), ["b"]);
 }
