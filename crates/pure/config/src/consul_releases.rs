@@ -9,6 +9,7 @@ use crate::{keys, settings::Settings};
 const ADDED_BY_PROCONSUL: &[&str] = &[
     "acl.disabled_ttl",
     "acl.enforce_export_permission",
+    "acl.enforce_host_node",
     "acl.enforce_mesh_gateway_permission",
     "acl.enforce_name_spelling",
     "agent_ca",

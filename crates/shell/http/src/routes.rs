@@ -281,6 +281,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/cluster/join-token", [PUT], join::create_token),
     endpoint!("/v1/cluster/join-token/", [DELETE], join::revoke_token),
     endpoint!("/v1/cluster/join-tokens", [GET], join::list_tokens),
+    endpoint!("/v1/cluster/hosts", [GET], join::list_hosts),
     endpoint!("/v1/cluster/host/", [PUT, DELETE], join::host),
     endpoint!("/v1/cluster/own-host/service/", [PUT, DELETE], own_host::service),
     endpoint!("/v1/cluster/own-host/leave", [PUT], own_host::leave),

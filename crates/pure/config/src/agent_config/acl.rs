@@ -42,6 +42,7 @@ pub(super) fn build(settings: &Settings) -> Result<AclSettings, ConfigError> {
         enforces_name_spelling: is_enabled(settings, "acl.enforce_name_spelling"),
         enforces_gateway_permission: is_enabled(settings, "acl.enforce_mesh_gateway_permission"),
         enforces_export_permission: is_enabled(settings, "acl.enforce_export_permission"),
+        enforces_host_node: is_enabled(settings, "acl.enforce_host_node"),
         down_policy: down_policy.to_owned(),
         initial_management: initial_management.map(|text| Secret::new(text.to_owned())),
     })

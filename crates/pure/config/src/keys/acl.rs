@@ -38,6 +38,13 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("true"),
     key(
+        "acl.enforce_host_node",
+        Bool,
+        "On servers, lets the ACL tokens of a joined host register and deregister only on its own \
+         node.",
+    )
+    .default("true"),
+    key(
         "acl.enforce_mesh_gateway_permission",
         Bool,
         "On servers, uses a mesh gateway only if it was registered with `mesh:write`, or its proxy \

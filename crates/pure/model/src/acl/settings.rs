@@ -16,6 +16,8 @@ pub struct AclSettings {
     pub enforces_gateway_permission: bool,
     /// `enforce_export_permission`: writing a v2 `ExportedServices` resource needs `mesh:write`.
     pub enforces_export_permission: bool,
+    /// `enforce_host_node`: a joined host's tokens write only to its own node in the catalog.
+    pub enforces_host_node: bool,
     /// The `down_policy` setting, which applies when no server is reachable. Servers report it but
     /// do not act on it.
     pub down_policy: String,
@@ -33,6 +35,7 @@ impl Default for AclSettings {
             enforces_name_spelling: true,
             enforces_gateway_permission: true,
             enforces_export_permission: true,
+            enforces_host_node: true,
             down_policy: "extend-cache".to_owned(),
             initial_management: None,
         }

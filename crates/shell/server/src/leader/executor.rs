@@ -2,6 +2,7 @@
 //! the required permissions depend.
 
 mod config_trial;
+mod confinement;
 mod gateway_certificate;
 mod running;
 mod transact;
@@ -121,7 +122,9 @@ impl Executor {
                 }
                 _ => Extent::Service,
             };
-            self.acl.authorize_spellings(caller, &*self.acl.resolve(caller)?, &required, extent)?;
+            let identity = self.acl.resolve(caller)?;
+            self.acl.authorize_spellings(caller, &identity, &required, extent)?;
+            self.confine(&identity, command)?;
             self.authorize_export(caller, command)?;
         } else {
             // With ACLs disabled, only the agent-only and server-only restrictions apply. They do
