@@ -91,8 +91,8 @@ impl Subcommand for TokenDelete {
         let client = call.client(&self.http)?;
         let id = TOKEN_KIND.id(&client, accessor).await.context("Error determining token ID")?;
         let deleted = client.delete(&format!("{}/{id}", TOKEN_KIND.item_path)).send_ok().await;
-        deleted.context(&format!("Error deleting token {id:?}"))?;
-        Ok(Report::text(format!("Token {id:?} deleted successfully")))
+        let response = deleted.context(&format!("Error deleting token {id:?}"))?;
+        Ok(Report::text(format!("Token {id:?} deleted successfully")).warnings(response.warnings()))
     }
 }
 

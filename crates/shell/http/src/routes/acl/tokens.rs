@@ -103,6 +103,10 @@ pub(crate) async fn self_token(call: Call) -> Result<Reply, HttpError> {
     read_token(&call, query::TokenGetSelf { fingerprint: fingerprint(secret) }).await
 }
 
+const CERTIFICATES_REMAIN: &str = "any certificates that this token obtained stay valid until they \
+     expire, by default within 72 hours; to end them now, deny its services with intentions, or \
+     remove its host with `consul cluster remove` if it is a host's token";
+
 /// `GET`, `PUT`, `DELETE /v1/acl/token/ACCESSOR`, `PUT /v1/acl/token/ACCESSOR/clone`
 pub(crate) async fn token(call: Call) -> Result<Reply, HttpError> {
     require_acls_enabled(&call)?;
@@ -121,12 +125,11 @@ pub(crate) async fn token(call: Call) -> Result<Reply, HttpError> {
         (&Method::DELETE, _) => {
             let caller_fingerprint = caller_secret(&call.caller).map(fingerprint);
             let tenancy = call.tenancy()?;
-            delete_object(
-                &call,
-                "token",
-                AclCommand::TokenDelete { tenancy, accessor, caller_fingerprint },
-            )
-            .await
+            let command = AclCommand::TokenDelete { tenancy, accessor, caller_fingerprint };
+            let reply = delete_object(&call, "token", command).await?;
+            // Without an agent CA there is no host to remove, and the response is Consul's.
+            let has_hosts = call.api.agent().config().agent_ca.is_some();
+            Ok(if has_hosts { reply.with_warning(CERTIFICATES_REMAIN) } else { reply })
         }
         _ if call.params.has("expanded") => read_expanded_token(&call, accessor).await,
         _ => read_token(&call, query::TokenGet { tenancy: call.tenancy()?, accessor }).await,
