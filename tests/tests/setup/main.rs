@@ -13,3 +13,4 @@ mod processes;
 mod quick_start;
 mod released;
 mod secrets;
+mod withdrawal;
