@@ -8,6 +8,7 @@ use aws_lc_rs::digest;
 use model::{
     Secret, Timestamp,
     agent_ca::{AgentCa, DEFAULT_CA_TTL, DEFAULT_CERT_TTL},
+    join::HostId,
 };
 use rcgen::{KeyPair, PublicKeyData, SubjectPublicKeyInfo};
 
@@ -103,11 +104,12 @@ pub(crate) fn pin_of_der(der: &[u8]) -> Result<Pin, CertificateError> {
 /// Generates a key and its certificate, and returns the contents of the server's file.
 pub fn issue_server_file(
     ca: &AgentCa,
+    host: Option<HostId>,
     ttl: Duration,
     now: u64,
 ) -> Result<Secret<String>, SignError> {
     let key = KeyPair::generate()?;
-    Ok(server_file(&sign(ca, &key, ttl, now)?, &Secret::new(key.serialize_pem())))
+    Ok(server_file(&sign(ca, &key, host, ttl, now)?, &Secret::new(key.serialize_pem())))
 }
 
 /// Returns the contents of [`model::agent_ca::SERVER_FILE`].
@@ -122,22 +124,28 @@ pub fn generate_server_csr() -> Result<ServiceKeyAndCsr, SignError> {
 }
 
 /// Certifies the CSR's key as a server's, whatever names it requests. Returns the PEM chain.
-pub fn sign_server_csr(ca: &AgentCa, csr_pem: &str, now: u64) -> Result<String, ServerCsrError> {
+pub fn sign_server_csr(
+    ca: &AgentCa,
+    csr_pem: &str,
+    host: Option<HostId>,
+    now: u64,
+) -> Result<String, ServerCsrError> {
     let request = VerifiedCsr::from_pem(csr_pem)?;
     let key =
         SubjectPublicKeyInfo::from_der(&request.public_key_der).map_err(|_| CsrError::Malformed)?;
-    Ok(sign(ca, &key, DEFAULT_CERT_TTL, now)?)
+    Ok(sign(ca, &key, host, DEFAULT_CERT_TTL, now)?)
 }
 
 fn sign(
     ca: &AgentCa,
     key: &impl PublicKeyData,
+    host: Option<HostId>,
     ttl: Duration,
     now: u64,
 ) -> Result<String, SignError> {
     let (issued, lifetime) = period(now, ttl);
     let spec = AgentCertParams {
-        common_name: ca.server_name.clone(),
+        common_name: host.map_or_else(|| ca.server_name.clone(), HostId::common_name),
         dns_names: vec![ca.server_name.clone()],
         addresses: Vec::new(),
         lifetime,

@@ -90,7 +90,7 @@ pub(crate) fn is_request_for(requested: &str, approved: &str) -> bool {
 pub struct AgentCsr {
     /// The requested identity. The caller must authorize the sender for this node.
     pub id: AgentId,
-    request: VerifiedCsr,
+    pub(crate) request: VerifiedCsr,
 }
 
 impl AgentCsr {

@@ -6,7 +6,7 @@
 //! A root's `intermediate_certs` hold the signing intermediate, which `signing_key_id` identifies,
 //! and the cross-signed certificates that lead to earlier roots.
 
-use model::{Secret, connect::CaRoot};
+use model::{Secret, connect::CaRoot, join::HostId};
 use x509_parser::{
     certificate::X509Certificate,
     extensions::{GeneralName, ParsedExtension},
@@ -16,6 +16,7 @@ use crate::{
     agent_leaf::is_request_for,
     cert_info::{self, CertificateError, CertificateInfo, describe_certificate},
     cross_sign::attach_chain,
+    host_subject::host_of,
     leaf::ServerLeaf,
     name::{peering_server_name, server_uri, trust_domain},
     pem,
@@ -34,12 +35,17 @@ pub enum ExternalCaError {
     #[error("the signed certificate does not descend from the cluster's active root")]
     OtherRoot,
     #[error(
-        "the signed certificate differs from the approved identity; remove the common name and any additional names from the CSR"
+        "the signed certificate differs from the approved identity; remove the common name and any additional names from the CSR, and any subject fields from Vault's role"
     )]
     NotApproved,
 }
 
 impl ApprovedCsr {
+    /// Returns the common name that the CA must be told to certify.
+    pub fn common_name(&self) -> Option<String> {
+        self.0.host.map(HostId::common_name)
+    }
+
     /// Checks the certificate `leaf`, which `issuer` has signed, and completes its chain.
     pub fn accept(
         &self,
@@ -68,7 +74,7 @@ impl ApprovedCsr {
 
     /// Returns the certificate's only URI, or `None` if it has anything that was not approved.
     fn certified_uri(&self, leaf: &X509Certificate<'_>) -> Option<String> {
-        let VerifiedCsr { uri, dns_names, addresses, public_key_der } = &self.0;
+        let VerifiedCsr { uri, dns_names, addresses, public_key_der, host } = &self.0;
         let mut uris = Vec::new();
         for name in alternative_names(leaf) {
             let is_approved = match name {
@@ -88,7 +94,13 @@ impl ApprovedCsr {
                 return None;
             }
         }
-        let is_plain = !leaf.is_ca() && leaf.subject().iter_common_name().next().is_none();
+        // Vault prefers the CSR's common name to the requested one, so a host could otherwise
+        // replace its ID.
+        let has_subject = match host {
+            Some(_) => host_of(leaf) == *host,
+            None => leaf.subject().iter_common_name().next().is_none(),
+        };
+        let is_plain = !leaf.is_ca() && has_subject;
         let has_key = leaf.public_key().raw == public_key_der.as_slice();
         if is_plain && has_key && uris.len() == 1 { uris.pop() } else { None }
     }

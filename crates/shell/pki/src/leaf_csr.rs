@@ -5,6 +5,7 @@ use std::time::Duration;
 use model::{
     Secret,
     connect::{CaRoot, SpiffeId},
+    join::HostId,
 };
 
 use crate::{
@@ -40,6 +41,18 @@ impl LeafCsr {
             }
             _ => ServiceCsr::from_verified(request).map(Self::Service),
         }
+    }
+
+    /// Makes `host` the subject of the certificate.
+    #[must_use]
+    pub fn for_host(mut self, host: Option<HostId>) -> Self {
+        match &mut self {
+            Self::Service(csr) => csr.host = host,
+            Self::MeshGateway(MeshGatewayCsr { request, .. })
+            | Self::Ingress(IngressCsr { request, .. })
+            | Self::Agent(AgentCsr { request, .. }) => request.host = host,
+        }
+        self
     }
 
     /// Signs the request. The arguments are those of [`crate::issue_service_leaf`].

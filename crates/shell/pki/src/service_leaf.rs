@@ -9,8 +9,9 @@ use aws_lc_rs::{
 use model::{
     Secret, Timestamp,
     connect::{CaRoot, ServiceId, SpiffeId, trust_domain},
+    join::HostId,
 };
-use rcgen::{CertificateParams, DistinguishedName, KeyPair, SanType, SubjectPublicKeyInfo};
+use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, SanType, SubjectPublicKeyInfo};
 use x509_parser::{
     certification_request::X509CertificationRequest,
     extensions::{GeneralName, ParsedExtension},
@@ -42,6 +43,7 @@ pub struct ServiceCsr {
     uri: String,
     /// DER of the SubjectPublicKeyInfo.
     public_key_der: Vec<u8>,
+    pub(crate) host: Option<HostId>,
 }
 
 /// The contents of a validly signed CSR with one URI SAN.
@@ -52,6 +54,8 @@ pub(crate) struct VerifiedCsr {
     pub(crate) addresses: Vec<IpAddr>,
     /// DER of the SubjectPublicKeyInfo.
     pub(crate) public_key_der: Vec<u8>,
+    /// The certificate's subject. The signer sets it; the CSR's own subject is never read.
+    pub(crate) host: Option<HostId>,
 }
 
 /// A signed service leaf certificate. It does not include the private key, which never leaves the
@@ -178,11 +182,11 @@ impl ServiceCsr {
     }
 
     pub(crate) fn from_verified(request: VerifiedCsr) -> Result<Self, CsrError> {
-        let VerifiedCsr { uri, public_key_der, .. } = request;
+        let VerifiedCsr { uri, public_key_der, host, .. } = request;
         let Some(SpiffeId::Service(service)) = SpiffeId::parse(&uri) else {
             return Err(CsrError::NotAService(uri.chars().take(255).collect()));
         };
-        Ok(Self { service, uri, public_key_der })
+        Ok(Self { service, uri, public_key_der, host })
     }
 
     pub(crate) fn approve(
@@ -198,6 +202,7 @@ impl ServiceCsr {
             dns_names: Vec::new(),
             addresses: Vec::new(),
             public_key_der: self.public_key_der.clone(),
+            host: self.host,
         })
     }
 
@@ -241,7 +246,7 @@ impl VerifiedCsr {
             return Err(CsrError::AmbiguousName(name.chars().take(255).collect()));
         }
         let public_key_der = request.certification_request_info.subject_pki.raw.to_vec();
-        Ok(Self { uri: uri.to_owned(), dns_names, addresses, public_key_der })
+        Ok(Self { uri: uri.to_owned(), dns_names, addresses, public_key_der, host: None })
     }
 }
 
@@ -308,6 +313,9 @@ pub(crate) fn sign(
     let names = alternative_names(&approved.dns_names, &approved.addresses)?;
     let key = SubjectPublicKeyInfo::from_der(&approved.public_key_der)?;
     let mut params = leaf::base_params(&key)?;
+    if let Some(host) = approved.host {
+        params.distinguished_name.push(DnType::CommonName, host.common_name());
+    }
     params.subject_alt_names = vec![SanType::URI(uri.try_into()?)];
     params.subject_alt_names.extend(names);
     validity::set_period(&mut params, now, ttl)

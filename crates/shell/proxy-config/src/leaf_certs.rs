@@ -1,6 +1,9 @@
 //! Cache of leaf certificates for local services and gateways. A certificate is issued on first use
 //! and renewed in the background by [`renewal`]. Private keys are returned only to callers with
 //! [`Identity::required_permission`].
+//!
+//! A certificate names the joined host whose token requested it, so the tokens of different hosts
+//! never share one. Otherwise a host could fetch a key that outlives its removal.
 
 mod leaf;
 mod renewal;
@@ -15,7 +18,7 @@ use std::{
 use config::AgentConfig;
 use futures_util::future::BoxFuture;
 use mesh::plan::Identity;
-use model::{Caller, connect::CaRoots};
+use model::{Caller, connect::CaRoots, join::HostId};
 use parking_lot::{Mutex, MutexGuard};
 use server::{ClusterClient, ReadOptions, RpcError, SignLeaf, SignedLeaf};
 use state::query;
@@ -30,7 +33,9 @@ use crate::wall_clock::now;
 pub use leaf::Leaf;
 pub use renewal::run_renewals;
 
-/// Cache of leaf certificates by identity. Clones share it.
+type Slots = BTreeMap<(Identity, Option<HostId>), Arc<Slot>>;
+
+/// Cache of leaf certificates by identity and host. Clones share it.
 #[derive(Clone, Debug)]
 pub struct LeafCertCache {
     shared: Arc<Shared>,
@@ -43,13 +48,14 @@ struct Shared {
     is_server: bool,
     /// The roots as last read, used while no server is reachable.
     last_roots: Mutex<Option<CaRoots>>,
-    slots: Mutex<BTreeMap<Identity, Arc<Slot>>>,
+    slots: Mutex<Slots>,
 }
 
-/// Cache entry for one identity.
+/// Cache entry for one identity and host.
 #[derive(Debug)]
 struct Slot {
     identity: Identity,
+    host: Option<HostId>,
     current: watch::Sender<Option<Arc<Leaf>>>,
     /// Held during signing, so that concurrent callers share one request.
     signing_lock: AsyncMutex<()>,
@@ -83,7 +89,7 @@ impl LeafCertCache {
     ) -> BoxFuture<'a, Result<Arc<Leaf>, RpcError>> {
         Box::pin(async move {
             self.authorize(caller, identity)?;
-            let slot = self.slot(identity, caller);
+            let slot = self.slot(identity, caller)?;
             let roots = self.roots().await?;
             let is_valid =
                 |leaf: &Leaf| leaf.root_id == roots.active_root_id && leaf.not_after > now();
@@ -117,7 +123,7 @@ impl LeafCertCache {
         wait: Duration,
     ) -> Result<Arc<Leaf>, RpcError> {
         self.authorize(caller, identity)?;
-        let slot = self.slot(identity, caller);
+        let slot = self.slot(identity, caller)?;
         let mut current = slot.current.subscribe();
         let has_changed = |leaf: &Option<Arc<Leaf>>| leaf.as_ref().is_none_or(|l| l.index != index);
         let token = self.shared.cluster.identify(caller)?;
@@ -128,7 +134,8 @@ impl LeafCertCache {
         }
         self.shared.cluster.prepare(caller).await;
         self.authorize(caller, identity)?;
-        let found = current.borrow().clone();
+        // Look the slot up again, because an upgrade may have given the token a host meanwhile.
+        let found = self.slot(identity, caller)?.current();
         match found {
             Some(leaf) => Ok(leaf),
             // No certificate is cached, for example because the agent has restarted since the
@@ -154,10 +161,11 @@ impl LeafCertCache {
     }
 
     /// Requests a signature. A server's agent first uses its own permissions, so that renewal
-    /// outlasts the caller's token.
+    /// outlasts the caller's token. It never does so for a host's token, from which the leader
+    /// takes the certificate's subject.
     async fn sign(&self, slot: &Slot, csr_pem: &str) -> Result<SignedLeaf, RpcError> {
         let request = || SignLeaf { csr_pem: csr_pem.to_owned() };
-        if self.shared.is_server {
+        if self.shared.is_server && slot.host.is_none() {
             match self.shared.cluster.operate(&Caller::Agent, request()).await {
                 Err(error) if error.is_denial() => {}
                 signed => return signed,
@@ -180,23 +188,26 @@ impl LeafCertCache {
         }
     }
 
-    fn slot(&self, identity: &Identity, caller: &Caller) -> Arc<Slot> {
+    fn slot(&self, identity: &Identity, caller: &Caller) -> Result<Arc<Slot>, RpcError> {
+        let host = self.shared.cluster.identify(caller)?.host();
         let mut slots = self.slots();
-        let slot = slots.entry(identity.clone()).or_insert_with(|| Arc::new(Slot::new(identity)));
+        let slot = slots.entry((identity.clone(), host));
+        let slot = slot.or_insert_with(|| Arc::new(Slot::new(identity, host)));
         *slot.last_used.lock() = Instant::now();
         slot.caller.lock().clone_from(caller);
-        Arc::clone(slot)
+        Ok(Arc::clone(slot))
     }
 
-    fn slots(&self) -> MutexGuard<'_, BTreeMap<Identity, Arc<Slot>>> {
+    fn slots(&self) -> MutexGuard<'_, Slots> {
         self.shared.slots.lock()
     }
 }
 
 impl Slot {
-    fn new(identity: &Identity) -> Self {
+    fn new(identity: &Identity, host: Option<HostId>) -> Self {
         Self {
             identity: identity.clone(),
+            host,
             current: watch::Sender::new(None),
             signing_lock: AsyncMutex::default(),
             last_used: Mutex::new(Instant::now()),

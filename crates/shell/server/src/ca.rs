@@ -25,6 +25,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use model::{
     Timestamp,
     connect::{CaState, VaultStatus},
+    join::HostId,
 };
 use pki::{LeafCsr, PeeringCertificate};
 use raft::rt;
@@ -316,14 +317,20 @@ impl CaManager {
         }
     }
 
-    /// Signs a leaf certificate with the active root, valid for `LeafCertTTL`.
+    /// Signs a leaf certificate with the active root, valid for `LeafCertTTL`. `host` is the one to
+    /// which the requester's ACL token belongs, and becomes the subject.
     ///
     /// # Errors
     /// Fails if the CSR is malformed or for another cluster, or if the signing rate limit is
     /// exceeded.
-    pub(crate) async fn sign_leaf(&self, params: SignLeaf) -> Result<SignedLeaf, RpcError> {
+    pub(crate) async fn sign_leaf(
+        &self,
+        params: SignLeaf,
+        host: Option<HostId>,
+    ) -> Result<SignedLeaf, RpcError> {
         let invalid = |error: &dyn std::fmt::Display| RpcError::InvalidRequest(error.to_string());
         let request = LeafCsr::from_pem(&params.csr_pem).map_err(|error| invalid(&error))?;
+        let request = request.for_host(host);
         self.replica.wait_ready().await?;
         if let LeafCsr::Ingress(request) = &request {
             leaf::check_ingress_names(&self.replica.store(), request)?;
@@ -342,6 +349,9 @@ impl CaManager {
         let ca = self.wait_for_ca().await?;
         let index = signing_index::next(&self.replica, rt::unix_millis()).await;
         let _permit = self.signing_limiter.acquire(ca.settings().signing_limit()).await?;
+        if let Some(host) = host {
+            Box::pin(leaf::record_for_removal(&self.replica, host, &request)).await?;
+        }
         let leaf = if ca.vault.is_some() {
             self.vault.sign(&request, &params.csr_pem).await?
         } else {

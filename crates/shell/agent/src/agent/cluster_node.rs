@@ -68,8 +68,8 @@ impl ClusterNode {
             is_server: config.server,
         };
         let rpc = rpc::Client::new(hello.clone(), Arc::new(rpc::TcpDial), rpc_tls.handle());
-        let tokens = tokens.clone();
-        let agent_token = Arc::new(move || tokens.agent_caller().token().cloned());
+        let shared = tokens.clone();
+        let agent_token = Arc::new(move || shared.agent_caller().token().cloned());
         if let Some(cluster) = followed {
             rpc.trust().follow(cluster);
         }
@@ -107,7 +107,7 @@ impl ClusterNode {
         // Renew the certificate now if it is due, because it may have expired while this server was
         // off.
         if let Some(files) = managed {
-            Box::pin(files.refresh(&server)).await;
+            Box::pin(files.refresh(&server, tokens)).await;
         }
         // Trust the stored roots before the listener starts. Client agents reconnect at once, and
         // would conclude from a rejection that their certificate is invalid.

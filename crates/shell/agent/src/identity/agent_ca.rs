@@ -16,6 +16,7 @@ use config::{AgentCaConfig, AgentConfig};
 use model::{
     Caller, Secret, Timestamp,
     agent_ca::{AgentCa, BOOTSTRAP_TOKEN_FILE, CA_FILE, CA_KEY_FILE, SERVER_FILE, TrustedCas},
+    join::HostId,
 };
 use pki::{ClientCaBundle, OperatorChain, agent_ca};
 use server::{AgentCaLink, ClusterClient, ReadOptions, Server};
@@ -23,7 +24,7 @@ use state::query::TrustedCasGet;
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    StartError,
+    AgentTokens, StartError,
     storage::small_file,
     system::wall_clock::now,
     tls::rpc::{RpcTls, server_name},
@@ -85,26 +86,33 @@ impl ManagedFiles {
     }
 
     /// Keeps the credentials current. Never returns.
-    pub(crate) async fn run(self, server: Option<&Server>, cluster: &ClusterClient) {
+    pub(crate) async fn run(
+        self,
+        server: Option<&Server>,
+        cluster: &ClusterClient,
+        tokens: &AgentTokens,
+    ) {
         match server.and_then(|it| Some((it, it.options().links.agent_ca.as_deref()?))) {
-            Some((server, link)) => self.follow_store(server, link).await,
+            Some((server, link)) => self.follow_store(server, link, tokens).await,
             None => self.follow_servers(cluster).await,
         }
     }
 
     /// Brings a server's credentials up to date with its store.
-    pub(crate) async fn refresh(&mut self, server: &Server) {
+    pub(crate) async fn refresh(&mut self, server: &Server, tokens: &AgentTokens) {
         let Some(link) = &server.options().links.agent_ca else { return };
         let stored = state::query::agent_ca(&server.store()).cloned();
-        let result = self.renew(stored, link).await;
+        let caller = tokens.agent_caller();
+        let token = caller.token().and_then(|it| server.store().acl_token(it.expose(), now()));
+        let result = self.renew(stored, token.and_then(|token| token.host), link).await;
         self.report(result);
     }
 
-    async fn follow_store(mut self, server: &Server, link: &AgentCaLink) {
+    async fn follow_store(mut self, server: &Server, link: &AgentCaLink, tokens: &AgentTokens) {
         let wait = MAX_WAIT.min(link.cert_ttl / 16);
         loop {
             let watch = server.cached_result(&TrustedCasGet);
-            self.refresh(server).await;
+            self.refresh(server, tokens).await;
             match watch {
                 Ok(watch) => timeout(wait, watch.changed()).await.unwrap_or_default(),
                 Err(_) => sleep(wait).await,
@@ -130,7 +138,13 @@ impl ManagedFiles {
         }
     }
 
-    async fn renew(&mut self, stored: Option<AgentCa>, link: &AgentCaLink) -> Result<(), String> {
+    /// `host` is the ID in the agent token, which a certificate without an ID takes over.
+    async fn renew(
+        &mut self,
+        stored: Option<AgentCa>,
+        host: Option<HostId>,
+        link: &AgentCaLink,
+    ) -> Result<(), String> {
         let now = now();
         let pem = self.identity.as_ref().map_or("", |it| it.expose());
         let current = OperatorChain::from_pem(pem.as_bytes()).map_err(|it| it.to_string())?;
@@ -150,13 +164,15 @@ impl ManagedFiles {
             }
             return Ok(());
         };
+        let certified = pki::pem_host(pem);
+        let host = certified.or(host);
+        let is_outdated = is_due || host != certified || !agent_ca::has_issued(&ca, pem);
         // Also reissue a certificate that outlives `cert_ttl`, which happens to a server's first
         // certificate and after `cert_ttl` was lowered.
-        let identity = (is_due || remaining > link.cert_ttl || !agent_ca::has_issued(&ca, pem))
-            .then(|| {
-                let seconds = u64::try_from(now.0 / 1_000_000_000).unwrap_or_default();
-                agent_ca::issue_server_file(&ca, link.cert_ttl, seconds)
-            });
+        let identity = (is_outdated || remaining > link.cert_ttl).then(|| {
+            let seconds = u64::try_from(now.0 / 1_000_000_000).unwrap_or_default();
+            agent_ca::issue_server_file(&ca, host, link.cert_ttl, seconds)
+        });
         let trusted = ca.trusted();
         let revision = trusted.revision;
         self.install(trusted, identity.transpose().map_err(|it| it.to_string())?)?;

@@ -184,7 +184,18 @@ impl Requester {
         }
     }
 
-    /// Returns when `leaf` is old, its root is no longer active, or the servers stop responding.
+    /// Returns `true` if the agent token has a host ID that `leaf` lacks, as after an upgrade.
+    async fn lacks_host_id(&self, leaf: &Leaf) -> bool {
+        if pki::pem_host(&leaf.chain_pem).is_some() {
+            return false;
+        }
+        let caller = self.tokens.agent_caller();
+        self.cluster.prepare(&caller).await;
+        self.cluster.identify(&caller).is_ok_and(|token| token.host().is_some())
+    }
+
+    /// Returns when `leaf` is old or lacks the host ID, its root is no longer active, or the servers
+    /// stop responding.
     async fn wait_until_due(&self, leaf: &Leaf) {
         let mut index = 0;
         let mut last_response = Instant::now();
@@ -201,6 +212,9 @@ impl Requester {
                         let agents = u32::try_from(self.members.borrow().len()).unwrap_or(u32::MAX);
                         let spread = MAX_WAIT.min(ROTATION_SPREAD_PER_AGENT * agents);
                         return sleep(spread.mul_f64(rand::random())).await;
+                    }
+                    if self.lacks_host_id(leaf).await {
+                        return;
                     }
                 }
                 Err(_) if Instant::now() >= last_response + MAX_DISCONNECTED => return,

@@ -148,8 +148,18 @@ impl<'m> PkiMount<'m> {
     }
 
     /// Returns a leaf certificate and its issuer.
-    pub async fn sign_leaf(&self, csr: &str, ttl: u64) -> Result<(String, String), String> {
-        let signed = self.write("sign/leaf-cert", json!({"csr": csr, "ttl": ttl})).await?;
+    pub async fn sign_leaf(
+        &self,
+        csr: &str,
+        common_name: Option<&str>,
+        ttl: u64,
+    ) -> Result<(String, String), String> {
+        let mut request = json!({"csr": csr, "ttl": ttl});
+        if let Some(name) = common_name {
+            request["common_name"] = name.into();
+            request["exclude_cn_from_sans"] = true.into();
+        }
+        let signed = self.write("sign/leaf-cert", request).await?;
         Ok((self.field(&signed, "certificate")?, self.field(&signed, "issuing_ca")?))
     }
 }

@@ -30,7 +30,7 @@ async fn sign(
     responses: &[(u16, &str)],
 ) -> (Result<(String, String), String>, Vec<String>) {
     let mount = PkiMount::intermediate(client);
-    mock.serve(Box::pin(mount.sign_leaf("csr", 60)), responses).await
+    mock.serve(Box::pin(mount.sign_leaf("csr", None, 60)), responses).await
 }
 
 #[tokio::test]
@@ -185,7 +185,7 @@ async fn address_may_be_a_unix_socket() {
         std::future::pending::<()>().await;
     };
     let signed = tokio::select! {
-        signed = Box::pin(mount.sign_leaf("csr", 60)) => signed,
+        signed = Box::pin(mount.sign_leaf("csr", None, 60)) => signed,
         () = serve => unreachable!(),
     };
     assert_eq!(signed.unwrap().0, "leaf");

@@ -27,6 +27,8 @@ fn certify(signer: &NewRoot, request: &ApprovedCsr, names: &[&str]) -> String {
     for name in names.iter().copied() {
         if let Some(name) = name.strip_prefix("CN=") {
             params.distinguished_name.push(DnType::CommonName, name);
+        } else if let Some(name) = name.strip_prefix("O=") {
+            params.distinguished_name.push(DnType::OrganizationName, name);
         } else if let Ok(address) = name.parse() {
             params.subject_alt_names.push(SanType::IpAddress(address));
         } else {
@@ -59,6 +61,26 @@ fn only_approved_names_under_the_active_root_are_accepted() {
     let csr = id.generate_csr(&["localhost".to_owned()], &[[127, 0, 0, 1].into()]).unwrap();
     accept(&csr, &[&id.requested_uri(), "localhost", "127.0.0.1"], &root.root).unwrap();
     assert!(accept(&csr, &["spiffe://c2.consul/agent/client/dc/dc1/id/n"], &root.root).is_err());
+}
+
+#[test]
+fn certificate_of_a_host_must_have_exactly_its_subject() {
+    let [root, signer] = [(); 2].map(|()| authority());
+    let issuer = signed_by(&signer, &root);
+    let csr = generate_ingress_csr(GATEWAY, &[]).unwrap();
+    let is_accepted = |host, subject: &[&str]| {
+        let request = LeafCsr::from_pem(&csr.csr_pem).unwrap().for_host(host);
+        let request = request.approve(&root.root, "dc1", NOW).unwrap();
+        let leaf = certify(&signer, &request, &[&[GATEWAY][..], subject].concat());
+        request.accept(&leaf, &issuer, &root.root, NOW).is_ok()
+    };
+    let host = Some(HostId(1));
+    let own = "CN=h-0000000000000001";
+    assert!(is_accepted(host, &[own]));
+    assert!(!is_accepted(host, &[]));
+    assert!(!is_accepted(host, &["CN=h-0000000000000002"]));
+    assert!(!is_accepted(host, &[own, "O=corp"]));
+    assert!(!is_accepted(None, &[own]));
 }
 
 #[test]

@@ -41,7 +41,10 @@ fn config_with(ca: &AgentCa, file: &[u8]) -> RpcTlsConfig {
 }
 
 fn config(ca: &AgentCa, issued_at: u64) -> RpcTlsConfig {
-    config_with(ca, agent_ca::issue_server_file(ca, HOUR, issued_at).unwrap().expose().as_bytes())
+    config_with(
+        ca,
+        agent_ca::issue_server_file(ca, None, HOUR, issued_at).unwrap().expose().as_bytes(),
+    )
 }
 
 async fn pin_failure(pinned: &AgentCa, name: &str, server: RpcTlsConfig) -> Option<PinError> {
@@ -87,13 +90,13 @@ async fn pin_survives_five_rotations() {
 async fn server_csr_obtains_only_the_server_name() {
     let ca = agent_ca::create(NAME, now()).unwrap();
     let csr = pki::generate_ingress_csr("spiffe://a/b", &["a.example".to_owned()]).unwrap();
-    let chain = agent_ca::sign_server_csr(&ca, &csr.csr_pem, now()).unwrap();
+    let chain = agent_ca::sign_server_csr(&ca, &csr.csr_pem, None, now()).unwrap();
     let file = agent_ca::server_file(&chain, &csr.private_key);
     for (name, is_valid) in [(NAME, true), ("a.example", false)] {
         let failure = pin_failure(&ca, name, config_with(&ca, file.expose().as_bytes())).await;
         assert_eq!(failure.is_none(), is_valid, "{name}");
     }
-    assert!(agent_ca::sign_server_csr(&ca, &chain, now()).is_err());
+    assert!(agent_ca::sign_server_csr(&ca, &chain, None, now()).is_err());
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,12 +8,13 @@ use model::{
     acl::{Access::Write, Permission, Required, Resource},
     connect::ServiceId,
     intention::Service,
+    join::HostId,
 };
 use pki::{IngressCsr, LeafCsr};
 use serde::{Deserialize, Serialize};
 use state::{Reader, Store, query::ConfigEntryGet};
 
-use crate::RpcError;
+use crate::{RpcError, replica::Replica};
 
 /// A certificate signing request. The private key stays on the requesting agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -65,6 +66,30 @@ impl SignLeaf {
 fn service_of(id: &ServiceId) -> Service {
     let tenancy = Tenancy { partition: id.partition.clone(), namespace: id.namespace.clone() };
     Service { name: id.name.clone().into(), tenancy }
+}
+
+/// Makes sure that a removal of `host` will deny the requested certificate. Proxies get only the
+/// denials of the services that they admit, so the host's record must cover this one.
+pub(super) async fn record_for_removal(
+    replica: &Replica,
+    host: HostId,
+    request: &LeafCsr,
+) -> Result<(), RpcError> {
+    let service = match request {
+        LeafCsr::Agent(_) => return Ok(()),
+        LeafCsr::MeshGateway(_) => None,
+        LeafCsr::Service(request) => Some(service_of(request.service())),
+        LeafCsr::Ingress(request) => Some(service_of(&request.service)),
+    };
+    let service = service.as_ref().map(|service| (&service.tenancy, service.name.as_str()));
+    let Some(command) = state::hosts::certify(&replica.store(), host, service) else {
+        return Ok(());
+    };
+    if replica.command(command).await?.is_success() {
+        return Ok(());
+    }
+    let text = "Permission denied: the token's host was removed; join it again with a new token";
+    Err(RpcError::PermissionDenied(text.to_owned()))
 }
 
 /// Checks that the service's `ingress-gateway` entry justifies each requested DNS name. Otherwise

@@ -117,7 +117,9 @@ impl VaultIssuer {
         let end = external_ca::signing_intermediate(root).map_or(root.not_after, |it| it.not_after);
         let ttl =
             lifetime(self.settings.leaf_cert_ttl, end, now_secs()).map_err(LeafError::Vault)?;
-        let signed = PkiMount::intermediate(&self.client).sign_leaf(csr_pem, ttl).await;
+        let name = approved.common_name();
+        let mount = PkiMount::intermediate(&self.client);
+        let signed = mount.sign_leaf(csr_pem, name.as_deref(), ttl).await;
         let (leaf, issuer) = signed.map_err(LeafError::Vault)?;
         approved.accept(&leaf, &issuer, root, now_secs()).map_err(LeafError::Discarded)
     }

@@ -72,7 +72,7 @@ pub(super) async fn auto_configure(
         _ => return Err(denied(format!("the CSR does not identify the client agent {node:?}"))),
     }
     // Sign first: a request that exceeds the signing rate must not leave a token behind.
-    let leaf = ca.sign_leaf(SignLeaf { csr_pem }).await?;
+    let leaf = ca.sign_leaf(SignLeaf { csr_pem }, None).await?;
     let (roots, roots_index) = read_roots(replica)?;
     let agent_token = if options.acl.enabled {
         Some(tokens.create_node_token(request, &partition, node).await?.secret_id.clone())

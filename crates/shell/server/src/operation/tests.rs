@@ -69,7 +69,7 @@ async fn generate_test_token(server: &Server, request: RequestId) -> String {
         server_external_addresses: vec!["10.0.0.1:8503".to_owned()],
     };
     let outcome =
-        server.cluster().backend().operations.operate(request, params.into()).await.unwrap();
+        server.cluster().backend().operations.operate(request, None, params.into()).await.unwrap();
     GenerateToken::outcome(outcome).unwrap().token.expose().clone()
 }
 
@@ -106,7 +106,7 @@ async fn repeated_intention_create_is_idempotent() {
             .cluster()
             .backend()
             .operations
-            .operate(request, params.clone().into())
+            .operate(request, None, params.clone().into())
             .await
             .unwrap();
     }

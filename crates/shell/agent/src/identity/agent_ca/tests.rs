@@ -17,7 +17,7 @@ fn open(data_dir: &Path, ca: &AgentCa, age: u64) -> (ManagedFiles, Arc<AgentCaLi
     let [trusted, own] = [CA_FILE, SERVER_FILE].map(|name| directory.join(name));
     fs::create_dir(&directory).unwrap();
     fs::write(&trusted, ca.trusted().to_file()).unwrap();
-    let identity = agent_ca::issue_server_file(ca, HOUR, seconds() - age).unwrap();
+    let identity = agent_ca::issue_server_file(ca, None, HOUR, seconds() - age).unwrap();
     fs::write(&own, identity.expose()).unwrap();
     let hcl = format!(
         "data_dir = {data_dir:?} agent_ca {{ enabled = true cert_ttl = \"1h\" }}
@@ -41,10 +41,12 @@ async fn outdated_or_foreign_store_never_replaces_the_credentials() {
     let (mut files, link) = open(data_dir.path(), &current, 7_200);
     let expired = files.identity.clone();
     for stored in [None, Some(old), Some(foreign)] {
-        assert!(files.renew(stored, &link).await.unwrap_err().contains("lacks the current CA"));
+        assert!(
+            files.renew(stored, None, &link).await.unwrap_err().contains("lacks the current CA")
+        );
         assert_eq!(files.identity, expired);
     }
-    files.renew(Some(rotating), &link).await.unwrap();
+    files.renew(Some(rotating), None, &link).await.unwrap();
     assert_ne!(files.identity, expired);
     let saved = fs::read_to_string(files.directory.join(CA_FILE)).unwrap();
     assert_eq!(saved, current.trusted().to_file());
@@ -58,10 +60,24 @@ async fn unsaved_certificate_is_used_but_holds_the_rotation() {
     let (mut files, link) = open(data_dir.path(), &old, 0);
     let obstacle = files.directory.join("server.pem.new");
     fs::create_dir(&obstacle).unwrap();
-    assert!(files.renew(Some(new.clone()), &link).await.unwrap_err().contains(SERVER_FILE));
+    assert!(files.renew(Some(new.clone()), None, &link).await.unwrap_err().contains(SERVER_FILE));
     assert!(agent_ca::has_issued(&new, files.identity.as_ref().unwrap().expose()));
     assert_eq!(link.applied.load(Ordering::Acquire), 0);
     fs::remove_dir(obstacle).unwrap();
-    files.renew(Some(new), &link).await.unwrap();
+    files.renew(Some(new), None, &link).await.unwrap();
     assert_eq!(link.applied.load(Ordering::Acquire), 3);
+}
+
+#[tokio::test]
+async fn certificate_takes_the_host_id_and_keeps_it() {
+    let old = agent_ca::create(NAME, seconds()).unwrap();
+    let new = agent_ca::rotate(&old, HOUR, seconds()).unwrap();
+    let data_dir = tempfile::tempdir().unwrap();
+    let (mut files, link) = open(data_dir.path(), &old, 0);
+    for (ca, host) in [(old, Some(HostId(7))), (new, None)] {
+        files.renew(Some(ca.clone()), host, &link).await.unwrap();
+        let saved = fs::read_to_string(files.directory.join(SERVER_FILE)).unwrap();
+        assert!(agent_ca::has_issued(&ca, &saved));
+        assert_eq!(pki::pem_host(&saved), Some(HostId(7)));
+    }
 }

@@ -191,7 +191,7 @@ impl Init {
             format!("server.{}.{}", identity.datacenter, config.dns.domain.trim_matches('.'));
         let context = "Error creating the agent CA; check -datacenter";
         let ca = pki::agent_ca::create(&name, unix_now()).context(context)?;
-        let certificate = pki::agent_ca::issue_server_file(&ca, DEFAULT_CERT_TTL, unix_now());
+        let certificate = pki::agent_ca::issue_server_file(&ca, None, DEFAULT_CERT_TTL, unix_now());
         let mut pending = vec![
             (SetupFile::Ca, ca.trusted().to_file()),
             (SetupFile::CaKey, ca.private_key.expose().clone()),

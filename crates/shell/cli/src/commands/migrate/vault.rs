@@ -47,7 +47,7 @@ async fn sign(
     // This URI is not the identity of any service or agent.
     let uri = format!("spiffe://{}/migration-check", trust_domain(&root.external_trust_domain));
     let csr = pki::generate_service_csr(&uri).map_err(|error| error.to_string())?.csr_pem;
-    let (_, issuer) = PkiMount::intermediate(&client).sign_leaf(&csr, TEST_TTL_SECS).await?;
+    let (_, issuer) = PkiMount::intermediate(&client).sign_leaf(&csr, None, TEST_TTL_SECS).await?;
     let now = raft::rt::unix_millis() / 1_000;
     external_ca::set_signing_intermediate(&mut root.clone(), &issuer, now)
         .map_err(|error| format!("{error}; check the default issuer at IntermediatePKIPath"))?;
