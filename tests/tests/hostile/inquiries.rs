@@ -19,7 +19,7 @@ async fn connect(scratch: &Scratch, inquiries: bool) -> (Cluster, PeerStreamSess
     let alpha = Cluster::start(scratch, &consul_binary(), "alpha", "mallory");
     let mut mallory = dial(&PeeringToken::decode(&alpha.generate_token()).unwrap()).await;
     let abilities =
-        Some(Abilities { namespaces: true, proofs: true, inquiries, quotas: false, deltas: false });
+        Some(Abilities { namespaces: true, proofs: true, inquiries, ..Abilities::default() });
     let request = Request { resource_url: TRUST_BUNDLE.into(), abilities, ..Request::default() };
     mallory.send(Payload::Request(request)).await;
     mallory.next_resource().await;

@@ -10,7 +10,11 @@ mod list;
 mod rows;
 mod update;
 
-use model::{CheckServiceNode, QualifiedName, Str, peering::TrustBundle};
+use model::{
+    CheckServiceNode, QualifiedName, Str,
+    join::{DeniedHost, MAX_REMOVALS},
+    peering::TrustBundle,
+};
 use state::{ImportedService, MAX_IMPORT_BYTES};
 use wire::fields::fields;
 use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};
@@ -18,7 +22,7 @@ use wire::{Any, Message};
 
 use crate::identity::WireName;
 use crate::truncate::truncate_untrusted;
-use crate::{PeerList, Resource, resource::ENTRIES_FIELD};
+use crate::{PeerList, Resource, removals, resource::ENTRIES_FIELD};
 
 pub use error::ImportError;
 pub use list::ListReader;
@@ -73,8 +77,8 @@ pub enum ImportRequest {
     /// stream; the peer does not send it.
     RemoveProxies(Vec<QualifiedName>),
     /// Replaces the peer's CA roots. The next connection to the peer is verified against the new
-    /// roots.
-    TrustBundle(TrustBundle),
+    /// roots. Also replaces the peer's removed hosts, if it sent them.
+    TrustBundle(TrustBundle, Option<Vec<DeniedHost>>),
     /// Replaces the server addresses at which the peer is dialed. The list is never empty.
     ServerAddresses(Vec<Str>),
 }
@@ -118,7 +122,12 @@ pub fn decode_upsert(
         Resource::ExportedService => ImportRequest::Service(decode_service(id, bytes, local)?),
         Resource::ExportedServiceList => ImportRequest::List(lists.read(bytes)?),
         Resource::TrustBundle => {
-            ImportRequest::TrustBundle(convert_trust_bundle(decode_bounded(bytes)?, local)?)
+            let payload: PeeringTrustBundle = decode_bounded(bytes)?;
+            let invalid = ImportError::InvalidRemovals { limit: MAX_REMOVALS };
+            let removed =
+                payload.removals.as_ref().map(|it| removals::from_wire(it).ok_or(invalid));
+            let removed = removed.transpose()?;
+            ImportRequest::TrustBundle(convert_trust_bundle(payload, local)?, removed)
         }
         Resource::ServerAddresses => {
             ImportRequest::ServerAddresses(convert_server_addresses(&decode_bounded(bytes)?)?)

@@ -151,7 +151,7 @@ impl ImportWriter {
     /// Queues an import request at time `now` of the link's clock. Unusable CA roots are rejected,
     /// because storing them would make the next dial fail.
     pub fn enqueue(&mut self, ticket: Ticket, request: ImportRequest, now: u64) {
-        if let ImportRequest::TrustBundle(bundle) = &request
+        if let ImportRequest::TrustBundle(bundle, _) = &request
             && let Err(error) = (self.options.check_roots)(&bundle.root_pems)
         {
             return self.notify(Event::Imported { ticket, result: Err(error) });
@@ -362,13 +362,23 @@ impl ImportWriter {
             ImportRequest::RemoveProxies(names) => {
                 list::remove_proxies(names, store, &self.options)
             }
-            ImportRequest::TrustBundle(bundle) => {
+            ImportRequest::TrustBundle(bundle, removed) => {
                 if let Some(conflict) = trust_domain::find_conflict(bundle, &id, store) {
                     let result = Err(conflict.to_string());
                     self.batch = Some(Batch::new(1, []));
                     return self.complete_batch(&result, store);
                 }
-                vec![Command::TrustBundlePut { id, epoch, bundle: bundle.clone() }]
+                let is_new = |hosts: &&Vec<_>| {
+                    store.apply_version() >= state::REMOVALS_VERSION
+                        && hosts.as_slice() != state::peer_removals::stored(store, &id)
+                };
+                // Write the hosts first, so that no proxy trusts the roots without denying them.
+                let hosts = removed.as_ref().filter(is_new).cloned();
+                let put =
+                    hosts.map(|hosts| Command::PeerRemovalsPut { id: id.clone(), epoch, hosts });
+                put.into_iter()
+                    .chain([Command::TrustBundlePut { id, epoch, bundle: bundle.clone() }])
+                    .collect()
             }
             ImportRequest::ServerAddresses(addresses) => {
                 vec![Command::PeeringAddresses { id, epoch, addresses: addresses.clone() }]
@@ -502,7 +512,7 @@ impl ImportWriter {
                     digests.remove(&qualified_proxy_name(name));
                 }
             }
-            ImportRequest::TrustBundle(_) | ImportRequest::ServerAddresses(_) => {}
+            ImportRequest::TrustBundle(..) | ImportRequest::ServerAddresses(_) => {}
         }
         event
     }

@@ -22,6 +22,7 @@
 
 mod code;
 mod proof;
+mod removals;
 mod resource;
 mod truncate;
 
@@ -65,7 +66,7 @@ pub use import::{ImportError, ImportRequest};
 pub use import_writer::{ImportStep, ImportWriter, ImportWriterOptions};
 pub use link::{
     Effect, Event, ExportsChanged, InquiryEffect, InquiryError, Link, LinkOptions, LinkStatus,
-    MAX_OPEN_INQUIRIES, NackRecord, Role, Ticket, VerifiedProof,
+    MAX_OPEN_INQUIRIES, NackRecord, RemovalStatus, Role, Ticket, VerifiedProof,
 };
 pub use peer_list::PeerList;
 pub use rejection::classify_rejection;

@@ -29,6 +29,7 @@ mod oversized;
 mod payload;
 mod queue;
 mod quota_report;
+mod removal_feed;
 mod repairs;
 mod request;
 mod status;
@@ -49,6 +50,7 @@ use crate::{Code, ExportSource, StoredServices};
 
 pub use event::{DeltaMismatch, Effect, Event, ExportsChanged, LocalQuota, Ticket};
 pub use inquiries::{InquiryEffect, InquiryError, MAX_OPEN_INQUIRIES};
+pub use removal_feed::RemovalStatus;
 pub use status::{LinkStatus, NackRecord, VerifiedProof};
 
 use exporter::Exporter;
@@ -153,6 +155,24 @@ impl Link {
         }
     }
 
+    /// Omits the ability `Removals` from the unsent subscriptions, for a store that cannot hold them
+    /// until an upgrade is complete.
+    pub fn withhold_removals(&mut self) {
+        for frame in &mut self.control {
+            if let Some(Payload::Request(Request { abilities: Some(own), .. })) = &mut frame.payload
+            {
+                own.removals = false;
+            }
+        }
+    }
+
+    /// Announces the ability that [`Self::withhold_removals`] has omitted.
+    pub fn accept_removals(&mut self) {
+        if self.phase == Phase::Running {
+            self.control.push_back(frame::late_subscription());
+        }
+    }
+
     /// Processes one event. Its output is available from [`Self::poll_effect`] and
     /// [`Self::poll_transmit`].
     pub fn handle(&mut self, event: Event, now: u64) {
@@ -240,6 +260,7 @@ impl Link {
         if let Some(payload) = self.inquiries.poll_transmit() {
             return Some(frame::frame(payload));
         }
+        self.exporter.refresh_removals(source, now);
         if let Some(response) =
             self.exporter.next_response(source, &self.peer_name, &mut self.status)
         {
@@ -266,7 +287,8 @@ impl Link {
         match self.phase {
             Phase::Running => {
                 let recovery = self.importer.over_quota.next_timeout().unwrap_or(u64::MAX);
-                Some(self.timers.next_deadline().min(recovery))
+                let removals = self.exporter.removals.next_timeout().unwrap_or(u64::MAX);
+                Some(self.timers.next_deadline().min(recovery).min(removals))
             }
             Phase::Draining { until } => Some(until),
             Phase::Closed => None,
@@ -375,6 +397,9 @@ impl Link {
             }
             Err(message) => self.fail(Code::InvalidArgument, message),
         }
+        if request.abilities.is_some_and(|abilities| abilities.removals) {
+            self.exporter.enable_removals();
+        }
     }
 
     fn on_response(&mut self, response: Response, now: u64) {
@@ -460,6 +485,7 @@ impl Link {
             }
             Phase::Running => {
                 self.importer.expire_updates(now, &mut self.status);
+                self.exporter.removals.on_timer(now);
                 self.recover_over_quota(now);
                 if self.resend_requests.is_empty() {
                     self.resend_requests = self.importer.repairs.request_overdue(now).into();

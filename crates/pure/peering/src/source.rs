@@ -2,7 +2,7 @@
 
 use std::{any::Any, collections::BTreeSet, sync::Arc, task::Poll};
 
-use model::{CheckServiceNode, CheckStatus, Protocol, Str};
+use model::{CheckServiceNode, CheckStatus, Protocol, Str, join::DeniedHost};
 
 use crate::encoded::EncodedService;
 use crate::identity::{ClusterIdentity, WireName};
@@ -79,6 +79,11 @@ pub trait ExportSource {
     /// Returns the PEMs of all local CA roots, active or not. Empty if Connect is disabled, in
     /// which case no bundle is sent.
     fn roots(&self) -> Vec<String>;
+
+    /// Returns the removed hosts whose certificates the peer must refuse, sorted by host ID.
+    fn denied_hosts(&self) -> Vec<DeniedHost> {
+        Vec::new()
+    }
 
     /// Returns the `host:port` addresses of the local servers. An empty list is not sent.
     fn server_addresses(&self) -> Vec<String>;

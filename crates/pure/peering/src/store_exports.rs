@@ -9,7 +9,7 @@ use std::{
 
 use model::{
     CheckServiceNode, QualifiedName, Scope, ServiceName, Str, config_entry::Subset,
-    tenancy::DEFAULT,
+    join::DeniedHost, tenancy::DEFAULT,
 };
 use state::{
     Key, Reader, Store,
@@ -197,6 +197,10 @@ impl ExportSource for StoreExports<'_> {
             .unwrap_or_default()
     }
 
+    fn denied_hosts(&self) -> Vec<DeniedHost> {
+        Reader::new(&self.store).denials_for_peers(self.partition)
+    }
+
     fn server_addresses(&self) -> Vec<String> {
         [self.former_gateways, &(self.server_addresses)(&self.store)].concat()
     }
@@ -216,7 +220,7 @@ impl ExportsChanged {
             membership_changed: to_wire(affected.membership_changed),
             gateways: affected.gateways,
             proxies: affected.proxies,
-            bundle: affected.roots,
+            bundle: affected.roots || affected.removals,
             addresses: affected.addresses,
         }
     }

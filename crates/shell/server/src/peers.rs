@@ -53,6 +53,7 @@ mod pump;
 mod reachability;
 mod reconcile;
 mod relay;
+mod removal_delivery;
 mod reply_cache;
 mod streams;
 

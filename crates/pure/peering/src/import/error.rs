@@ -115,6 +115,8 @@ pub enum ImportError {
     InvalidTrustDomain,
     #[error("RootPEMs must contain at least one certificate")]
     NoRoots,
+    #[error("Removals must list at most {limit} hosts, in ascending order of their IDs")]
+    InvalidRemovals { limit: usize },
     /// The address list is empty or contains an empty address.
     #[error("Addresses must contain at least one address, and none may be empty")]
     NoAddresses,

@@ -287,11 +287,13 @@ fn deleted_peering_notifies_the_link() {
 #[test]
 fn rejects_unusable_roots_without_writing() {
     let mut fixture = Fixture::new();
-    fixture.enqueue(ImportRequest::TrustBundle(TrustBundle::default()));
+    fixture.enqueue(ImportRequest::TrustBundle(TrustBundle::default(), None));
     assert_eq!(fixture.step(), Some(Observed::Reported(0, Err("no roots".into()))));
     let root_pems = vec!["a root".to_owned()];
-    fixture
-        .enqueue(ImportRequest::TrustBundle(TrustBundle { root_pems, ..TrustBundle::default() }));
+    fixture.enqueue(ImportRequest::TrustBundle(
+        TrustBundle { root_pems, ..TrustBundle::default() },
+        None,
+    ));
     assert_eq!(fixture.step(), expected_write(&["TrustBundlePut"]));
 }
 
@@ -362,7 +364,7 @@ fn rejects_conflicting_trust_bundle_and_continues() {
     let roots = vec!["x".to_owned()];
     let bundle =
         TrustBundle { trust_domain: "home.consul".into(), root_pems: roots, ..Default::default() };
-    fixture.enqueue(ImportRequest::TrustBundle(bundle));
+    fixture.enqueue(ImportRequest::TrustBundle(bundle, None));
     fixture.enqueue_service("web", &["a"]);
     let Some(Observed::Reported(0, Err(message))) = fixture.step() else { panic!("stored") };
     assert!(message.contains("belongs to this cluster"), "{message}");

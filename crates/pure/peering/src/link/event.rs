@@ -109,7 +109,7 @@ pub struct ExportsChanged {
     pub gateways: bool,
     /// `true` if any synthetic proxy may have changed.
     pub proxies: bool,
-    /// `true` if the CA roots changed.
+    /// `true` if the CA roots or the removed hosts changed.
     pub bundle: bool,
     /// `true` if the server addresses changed.
     pub addresses: bool,

@@ -20,6 +20,7 @@ use super::export_list::{ExportList, ListRefresh};
 use super::oversized;
 use super::payload::resource_id;
 use super::queue::{Queue, ResourceKey};
+use super::removal_feed::RemovalFeed;
 use super::status::LinkStatus;
 use super::transfers::Transfers;
 use super::window::Window;
@@ -79,6 +80,7 @@ pub(super) struct Exporter {
     /// The services that the peer stored when it subscribed. Cleared when a service list or a
     /// withdrawal may have removed one of them.
     stored_at_peer: StoredServices,
+    pub(super) removals: RemovalFeed,
 }
 
 /// The state of a resource whose prepared data is behind the store.
@@ -119,10 +121,27 @@ impl Exporter {
         }
     }
 
+    /// Includes the removed hosts in the trust bundle from now on.
+    pub(super) fn enable_removals(&mut self) {
+        if self.subscriptions.contains(&Resource::TrustBundle) && self.removals.enable() {
+            self.queue.push(ResourceKey::TrustBundle);
+        }
+    }
+
+    /// Queues the trust bundle if a new version of the removed hosts is due.
+    pub(super) fn refresh_removals(&mut self, source: &dyn ExportSource, now: u64) {
+        if self.removals.refresh(source, now) {
+            // Send it first, because a large export could delay it for minutes.
+            self.queue.push_front(ResourceKey::TrustBundle);
+            self.blocked_bytes = None;
+        }
+    }
+
     pub(super) fn on_exports_changed(&mut self, change: ExportsChanged) {
         self.index = self.index.max(change.index);
         let subscribed = |resource| self.subscriptions.contains(&resource);
         if change.bundle && subscribed(Resource::TrustBundle) {
+            self.removals.invalidate();
             self.queue.push(ResourceKey::TrustBundle);
         }
         if change.addresses && subscribed(Resource::ServerAddresses) {
@@ -162,6 +181,9 @@ impl Exporter {
         {
             self.clear_over_quota(&key);
             self.transfers.on_ack(&key);
+            if key == ResourceKey::TrustBundle {
+                self.removals.on_ack();
+            }
         }
     }
 
@@ -172,6 +194,9 @@ impl Exporter {
         self.clear_over_quota(&key);
         self.window.abandon_parts(&key);
         self.transfers.on_nack(&key, is_over_quota);
+        if key == ResourceKey::TrustBundle {
+            self.removals.on_nack();
+        }
         if self.sent.contains(&key) {
             self.sent.put(key.clone(), None);
             if is_over_quota {
@@ -313,6 +338,9 @@ impl Exporter {
         status.supports_proofs = self.supports_proofs;
         status.unacknowledged = self.window.len();
         status.unsent = self.unsent();
+        if self.subscriptions.contains(&Resource::TrustBundle) {
+            status.removals = Some(self.removals.status.clone());
+        }
     }
 
     /// Returns the next response, if one is queued and fits in the send window.

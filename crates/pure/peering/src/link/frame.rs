@@ -12,6 +12,15 @@ use super::Role;
 use crate::identity::wire_tenancy_name;
 use crate::{Resource, StoredServices};
 
+const ABILITIES: Abilities = Abilities {
+    namespaces: true,
+    proofs: true,
+    inquiries: true,
+    quotas: true,
+    deltas: true,
+    removals: true,
+};
+
 /// Returns the first frames of a stream: an `Open` message (dialer only), then the subscriptions in
 /// the order that Consul uses. An acceptor must not subscribe to server addresses, because a
 /// peering with stored addresses is treated as a dialer (`peering/T-33` in
@@ -43,13 +52,7 @@ pub(super) fn initial_frames(
         request(Request {
             peer_id: peer_id.clone(),
             resource_url: resource.url().to_owned(),
-            abilities: Some(Abilities {
-                namespaces: true,
-                proofs: true,
-                inquiries: true,
-                quotas: true,
-                deltas: true,
-            }),
+            abilities: Some(ABILITIES),
             stored: if resource == Resource::ExportedService {
                 stored.encode()
             } else {
@@ -59,6 +62,13 @@ pub(super) fn initial_frames(
         })
     }));
     frames
+}
+
+/// Announces the ability `Removals` after the subscriptions. A peer that does not know it takes the
+/// frame for an acknowledgement of nothing.
+pub(super) fn late_subscription() -> ReplicationMessage {
+    let resource_url = Resource::TrustBundle.url().to_owned();
+    request(Request { resource_url, abilities: Some(ABILITIES), ..Request::default() })
 }
 
 pub(super) const fn heartbeat(

@@ -1,5 +1,6 @@
 //! Encoded resources, and their IDs on the wire.
 
+use model::join::DeniedHost;
 use wire::peering::PeeringTrustBundle;
 use wire::peerstream::replication_message::{Response, Unchanged};
 use wire::peerstream::{ExportedService, Operation};
@@ -7,7 +8,7 @@ use wire::{Any, Message};
 
 use super::queue::ResourceKey;
 use crate::identity::{proxy_name, wire_tenancy_name};
-use crate::{ExportSource, Resource};
+use crate::{ExportSource, Resource, removals};
 
 /// An encoded resource, ready to be wrapped in a response.
 pub(super) struct ResourcePayload {
@@ -46,6 +47,7 @@ impl ResourcePayload {
 pub(super) fn trust_bundle_payload(
     id: String,
     source: &dyn ExportSource,
+    removed: Option<&[DeniedHost]>,
 ) -> Option<ResourcePayload> {
     let roots = source.roots();
     if roots.is_empty() {
@@ -56,6 +58,7 @@ pub(super) fn trust_bundle_payload(
         trust_domain: identity.trust_domain.to_string(),
         root_pe_ms: roots,
         exported_partition: wire_tenancy_name(&identity.partition),
+        removals: removed.map(removals::to_wire),
         ..PeeringTrustBundle::default()
     };
     Some(ResourcePayload::new(Resource::TrustBundle, id, &message))

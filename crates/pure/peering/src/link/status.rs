@@ -7,6 +7,7 @@ use model::import_quota::{OverQuota, QuotaStatus};
 use model::{QualifiedName, Str};
 use serde::{Deserialize, Serialize};
 
+use super::removal_feed::RemovalStatus;
 use crate::PeerList;
 use crate::import::imported_name;
 
@@ -109,6 +110,9 @@ pub struct LinkStatus {
     /// service over quota do not count.
     #[serde(default)]
     pub repairs: u64,
+    /// `None` until the peer has subscribed to the trust bundle. Only the leader has it.
+    #[serde(skip)]
+    pub removals: Option<RemovalStatus>,
 }
 
 impl LinkStatus {

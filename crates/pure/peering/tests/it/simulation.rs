@@ -118,7 +118,7 @@ impl Side {
                     self.services.remove(&*format!("{name}-sidecar-proxy"));
                 }
             }
-            ImportRequest::TrustBundle(bundle) => self.bundle = Some(bundle),
+            ImportRequest::TrustBundle(bundle, _) => self.bundle = Some(bundle),
             ImportRequest::ServerAddresses(addresses) => self.addresses = Some(addresses),
         }
         Ok(())

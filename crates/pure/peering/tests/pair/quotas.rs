@@ -15,8 +15,14 @@ use crate::simulation::Simulation;
 
 const SERVICES: [&str; 2] = ["api", "db"];
 const MAX_INSTANCES: u64 = 8;
-const CONSUL: Abilities =
-    Abilities { namespaces: false, proofs: false, inquiries: false, quotas: false, deltas: false };
+const CONSUL: Abilities = Abilities {
+    namespaces: false,
+    proofs: false,
+    inquiries: false,
+    quotas: false,
+    deltas: false,
+    removals: false,
+};
 pub(crate) const WITHOUT_QUOTAS: Abilities = Abilities { namespaces: true, proofs: true, ..CONSUL };
 
 /// Returns peered clusters whose importer checks for partial updates after every log entry.

@@ -40,6 +40,8 @@ pub struct Affected {
     pub proxies: bool,
     /// `true` if the local CA roots changed.
     pub roots: bool,
+    /// `true` if the records of removed hosts changed.
+    pub removals: bool,
     /// `true` if the server addresses changed.
     pub addresses: bool,
 }
@@ -53,6 +55,7 @@ impl Affected {
             gateways: true,
             proxies: true,
             roots: true,
+            removals: true,
             addresses: true,
             ..Self::default()
         }
@@ -75,11 +78,11 @@ impl Affected {
         affected
     }
 
-    /// Returns the partitions for which [`Self::from_touched`] may find a change. The CA roots and
-    /// the server addresses are reported for the default partition, but affect all.
+    /// Returns the partitions for which [`Self::from_touched`] may find a change. The CA roots, the
+    /// removals and the server addresses are reported for the default partition, but affect all.
     pub fn partitions(touched: &[Touched]) -> BTreeSet<String> {
         let partition = |row: &Touched| match row.table {
-            TableId::Ca => Some(Key::of(&[DEFAULT])),
+            TableId::Ca | TableId::Removals => Some(Key::of(&[DEFAULT])),
             _ => row.key.head(1),
         };
         let keys: BTreeSet<Key> =
@@ -135,6 +138,7 @@ impl<'s> Changes<'s> {
             self.affected.proxies = true;
             return;
         }
+        self.affected.removals |= touched.table == TableId::Removals;
         if part(0) != self.partition {
             return;
         }

@@ -168,7 +168,7 @@ impl State {
                     }
                 });
             }
-            if name == DEFAULT && (affected.roots || affected.addresses) {
+            if name == DEFAULT && (affected.roots || affected.removals || affected.addresses) {
                 for (number, slot) in &mut self.slots {
                     slot.pending.add_cluster_changes(&affected);
                     woken.insert(*number);

@@ -13,7 +13,7 @@ use raft::rt::{
     self, Instant,
     channel::mpsc::{self, error::TrySendError},
 };
-use state::MAX_IMPORT_BYTES;
+use state::{MAX_IMPORT_BYTES, REMOVALS_VERSION};
 use tonic::{Code, Status};
 use wire::{Message, peerstream::ReplicationMessage};
 
@@ -103,7 +103,15 @@ impl Pump {
         let mut inquiries = self.new_inquiry_driver();
         let mut health = self.peerings.replica.consensus().health();
         let mut recorded = [0; 2];
+        let mut withholds_removals = !self.can_store_removals();
+        if withholds_removals {
+            self.link.withhold_removals();
+        }
         loop {
+            if withholds_removals && self.can_store_removals() {
+                withholds_removals = false;
+                self.link.accept_removals();
+            }
             self.record_metrics(&mut recorded);
             inquiries.drain(&mut self.link);
             let cannot_write = health.borrow_and_update().rejection_reason().is_some();
@@ -163,6 +171,10 @@ impl Pump {
             };
             self.handle(event);
         }
+    }
+
+    fn can_store_removals(&self) -> bool {
+        self.peerings.replica.store().apply_version() >= REMOVALS_VERSION
     }
 
     fn new_import_driver(&self) -> ImportDriver {
@@ -323,7 +335,7 @@ impl Pump {
         match effect {
             Effect::Import(ticket, mut request) => {
                 // The writer rejects roots that have no canonical form.
-                if let ImportRequest::TrustBundle(bundle) = &mut request
+                if let ImportRequest::TrustBundle(bundle, _) = &mut request
                     && let Ok(roots) = pki::canonical_roots(&bundle.root_pems)
                 {
                     bundle.root_pems = roots;

@@ -75,7 +75,7 @@ impl Exporter {
             ResourceKey::Proxy(name) => {
                 return self.read_proxy(id, name, source, peer_name, min_index);
             }
-            ResourceKey::TrustBundle => trust_bundle_payload(id, source),
+            ResourceKey::TrustBundle => trust_bundle_payload(id, source, self.removals.current()),
             ResourceKey::ServerAddresses => {
                 let message = PeeringServerAddresses { addresses: source.server_addresses() };
                 (!message.addresses.is_empty())

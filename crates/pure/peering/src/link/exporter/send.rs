@@ -213,6 +213,9 @@ impl Exporter {
     ) {
         status.too_large.remove(resource_id(&key).as_str());
         self.resend_newer_than(&key);
+        if key == ResourceKey::TrustBundle {
+            self.removals.on_sent();
+        }
         if key == ResourceKey::List {
             self.has_sent_list = true;
             status.exported = self.list.names().clone();

@@ -24,6 +24,7 @@ impl Pending {
         // domain.
         self.affected.proxies |= commit.roots;
         self.affected.addresses |= commit.addresses;
+        self.affected.removals |= commit.removals;
     }
 
     pub(super) const fn add_partition_changes(&mut self, commit: &Affected) {

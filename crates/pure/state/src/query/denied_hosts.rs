@@ -1,0 +1,85 @@
+//! The query for the hosts whose certificates proxies must refuse, here and at peers.
+
+use std::sync::Arc;
+
+use model::{PeerName, Str, acl::Required, join::DeniedHost, tenancy::DEFAULT};
+use serde::{Deserialize, Serialize};
+
+use super::{Filter, KeyListPolicy, StoreQuery};
+use crate::{Key, Reader};
+
+/// The denied hosts of one cluster. They apply only to that cluster's certificates.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct DomainDenials {
+    /// Local name of the peer; empty for this cluster.
+    pub peer: PeerName,
+    /// The cluster's trust domain in lowercase. A peer's is that of its stored trust bundle.
+    pub trust_domain: Str,
+    /// Sorted by host ID, and never empty.
+    pub denials: Arc<Vec<DeniedHost>>,
+}
+
+/// Query for the denied hosts of this cluster, followed by those of a partition's peers. It needs
+/// no permission, like the CA roots: the result has no names besides those of peers.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct DeniedHosts {
+    pub partition: Str,
+}
+
+impl StoreQuery for DeniedHosts {
+    type Rows = Vec<DomainDenials>;
+
+    const CACHEABLE: bool = true;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        let mut rows = Vec::new();
+        // Include the hosts of all partitions, because a service can admit callers from any.
+        let local: Vec<_> = reader.denials().iter().filter_map(DeniedHost::of).collect();
+        if !local.is_empty()
+            && let Some(ca) = reader.ca()
+        {
+            let trust_domain = ca.trust_domain().to_ascii_lowercase().into();
+            rows.push(DomainDenials {
+                peer: PeerName::local(),
+                trust_domain,
+                denials: local.into(),
+            });
+        }
+        for (key, hosts) in reader.range(&reader.store.peer_removals, &Key::of(&[&self.partition]))
+        {
+            let Some(bundle) = reader.get(&reader.store.trust_bundles, key) else { continue };
+            rows.push(DomainDenials {
+                peer: bundle.peer_name.clone(),
+                trust_domain: bundle.trust_domain.to_ascii_lowercase().into(),
+                denials: Arc::clone(hosts),
+            });
+        }
+        rows
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::none()
+    }
+
+    fn size(rows: &Self::Rows) -> usize {
+        rows.iter().map(|row| row.denials.len()).sum()
+    }
+}
+
+impl Reader<'_> {
+    /// Returns the denied hosts that the peers of `partition` need, sorted by host ID.
+    pub fn denials_for_peers(&self, partition: &str) -> Vec<DeniedHost> {
+        let mut denials = self.denials();
+        // Only a token of the default partition can have permissions in another one.
+        denials.retain(|it| {
+            &*it.partition == partition || (it.services.any && &*it.partition == DEFAULT)
+        });
+        let hosts = denials.iter().filter_map(DeniedHost::of);
+        hosts.map(|host| DeniedHost { index: 0, ..host }).collect()
+    }
+}
