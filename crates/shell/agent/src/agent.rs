@@ -22,6 +22,7 @@ mod reload;
 mod remote_exec;
 mod shutdown;
 mod start;
+mod token_rotation;
 
 use std::{
     sync::{Arc, OnceLock},

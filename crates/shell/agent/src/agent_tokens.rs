@@ -3,6 +3,7 @@
 //! is set.
 
 mod file;
+mod former;
 
 use std::{
     collections::BTreeMap,
@@ -11,10 +12,11 @@ use std::{
 };
 
 use config::{AgentTokenConfig as TokenConfig, AgentTokenKind};
-use model::{Caller, Secret};
+use model::{Caller, Secret, join::CurrentTokens};
 use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::Notify;
 
+use self::former::FormerTokens;
 use crate::{StartError, storage::small_file};
 
 const TOKENS_FILE: &str = "acl-tokens.json";
@@ -39,6 +41,7 @@ struct Tokens {
     configured: BTreeMap<AgentTokenKind, Secret<String>>,
     /// Tokens set through the API. An empty secret hides the configured token of the same kind.
     overrides: BTreeMap<AgentTokenKind, Secret<String>>,
+    former: FormerTokens,
 }
 
 impl Tokens {
@@ -61,7 +64,10 @@ impl AgentTokens {
             Some(path) => file::load(path)?,
             None => BTreeMap::new(),
         };
-        let tokens = Tokens { configured: configured.secrets.clone(), overrides: persisted };
+        let former = file.as_ref().map(|it| FormerTokens::load(&it.with_file_name(former::FILE)));
+        let former = former.transpose()?.unwrap_or_default();
+        let tokens =
+            Tokens { configured: configured.secrets.clone(), overrides: persisted, former };
         tokens.warn_of_overrides();
         Ok(Self {
             shared: Arc::new(Shared {
@@ -105,6 +111,39 @@ impl AgentTokens {
         tokens.overrides = set;
         self.shared.changed.notify_one();
         Ok(())
+    }
+
+    /// Returns `true` if a token that is [set](Self::set) outlasts a restart.
+    pub(crate) fn are_persisted(&self) -> bool {
+        self.shared.file.is_some()
+    }
+
+    /// Saves the host's current tokens in place of their predecessors. Only one task may call this.
+    pub(crate) fn follow_rotation(&self, current: &CurrentTokens) -> Result<(), StartError> {
+        let Some(file) = &self.shared.file else { return Ok(()) };
+        let former = self.tokens().former.updated(current);
+        if former != self.tokens().former {
+            former.save(&file.with_file_name(former::FILE))?;
+            self.shared.tokens.write().former = former;
+            self.shared.changed.notify_one();
+        }
+        let kinds: Vec<AgentTokenKind> = {
+            let tokens = self.tokens();
+            tokens.configured.keys().chain(tokens.overrides.keys()).copied().collect()
+        };
+        // The recovery token is checked only by this agent, so it has no successor.
+        for kind in kinds.into_iter().filter(|kind| *kind != AgentTokenKind::AgentRecovery) {
+            let secret = self.tokens().get(kind).cloned();
+            if let Some(successor) = secret.and_then(|secret| self.successor(&secret)) {
+                self.set(kind, successor)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the token that has replaced `secret` through rotations, if any.
+    pub(crate) fn successor(&self, secret: &Secret<String>) -> Option<Secret<String>> {
+        self.tokens().former.successor(secret).cloned()
     }
 
     /// Waits until a token may have changed. Only one task may call this.
@@ -173,7 +212,10 @@ impl AgentTokens {
 
 impl Tokens {
     fn warn_of_overrides(&self) {
-        for token in self.overrides.keys().filter(|token| self.configured.contains_key(token)) {
+        let is_hidden = |token: &&AgentTokenKind| {
+            self.configured.get(*token).is_some_and(|it| self.former.successor(it).is_none())
+        };
+        for token in self.overrides.keys().filter(is_hidden) {
             let name = token.as_str();
             tracing::warn!(
                 "\"{name}\" token present in both the configuration and persisted token store, using the persisted token"

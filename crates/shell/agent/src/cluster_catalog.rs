@@ -38,7 +38,9 @@ impl ClusterCatalog {
 
     fn registrant_caller(&self, Registrant { source, token }: &Registrant) -> Caller {
         match (token, source) {
-            (Some(token), _) => Caller::Client(Some(token.clone())),
+            (Some(token), _) => {
+                Caller::Client(self.tokens.successor(token).or_else(|| Some(token.clone())))
+            }
             (None, Source::File) => self.tokens.file_registration_caller(),
             (None, Source::Api) => self.tokens.caller(None),
         }

@@ -36,6 +36,7 @@ fn debug_and_json_of_commands_hide_secrets() {
         "PreparedQueryPut",
         "PreparedQueryPut",
         "HostJoin",
+        "HostTokensRotate",
     ];
     assert_eq!(with_secrets, expected);
 }

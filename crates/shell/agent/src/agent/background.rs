@@ -78,7 +78,7 @@ pub(super) fn spawn_auto_reload(agent: &Agent, watcher: Option<FileWatcher>) {
 pub(super) fn spawn_agent_ca(agent: &Agent, files: Option<ManagedFiles>) {
     let Some(files) = files else { return };
     spawn(agent, |agent| async move {
-        let renew = Box::pin(files.run(agent.server(), agent.cluster()));
+        let renew = Box::pin(files.run(agent.server(), agent.cluster(), agent.agent_tokens()));
         agent.stopping().run_until_cancelled(renew).await;
     });
 }
@@ -144,6 +144,12 @@ pub(super) fn spawn_last_seen_updates(agent: &Agent) {
 
 pub(super) fn unix_seconds() -> u64 {
     u64::try_from(wall_clock::now().0 / 1_000_000_000).unwrap_or_default()
+}
+
+pub(super) fn spawn_token_rotation(agent: &Agent) {
+    spawn(agent, |agent| async move {
+        agent.stopping().run_until_cancelled(Box::pin(super::token_rotation::run(&agent))).await;
+    });
 }
 
 /// Spawns the leaf certificate renewal task.

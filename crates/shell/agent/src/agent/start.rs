@@ -139,6 +139,7 @@ impl Agent {
             background::spawn_cluster_choice(&agent);
             background::spawn_expiry_warnings(&agent);
             background::spawn_leaf_cert_renewal(&agent);
+            background::spawn_token_rotation(&agent);
             background::spawn_last_seen_updates(&agent);
             background::spawn_coordinate_updates(&agent);
             background::spawn_proxy_reports(&agent);
