@@ -184,6 +184,7 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         | TableId::ReservedNames
         | TableId::LeafHorizon
         | TableId::ImportBytes
+        | TableId::PeerRemovals
         | TableId::StagedImports
         | TableId::PeeringOutages
         | TableId::AgentCa

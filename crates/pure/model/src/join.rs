@@ -8,16 +8,19 @@
 //! The text only tells the host how to find and verify the servers. The stored row alone decides
 //! what the host is granted.
 
+mod denied_host;
 mod error;
 mod host;
 mod host_id;
 mod listing;
 mod removal;
 mod request;
+mod rotation;
 mod stored;
 mod text;
 mod workloads;
 
+pub use denied_host::{DeniedHost, PeerDelivery, ServiceHash};
 pub use error::{JoinError, NameOwner};
 pub use host::{
     HostRemoval, HostToken, JoinClaim, JoinedHost, ProposedToken, TokenPurpose, Unrecorded,
@@ -32,6 +35,7 @@ pub use removal::{
 pub use request::{
     JoinAccepted, JoinGrant, JoinRequest, JoinResponse, MAX_CLOCK_SKEW, UDP_TEST_PREFIX,
 };
+pub use rotation::{CurrentToken, CurrentTokens, RotationStatus, RotationStep};
 pub use stored::{
     CreatedJoinToken, JoinRole, JoinTokenInfo, JoinTokenSpec, JoinTokenStatus, MAX_JOIN_TOKENS,
     StoredJoinToken,

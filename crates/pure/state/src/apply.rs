@@ -35,6 +35,7 @@ mod kv;
 mod leaf_horizon;
 pub mod migration;
 pub mod node_ids;
+pub mod peer_removals;
 pub mod peering;
 pub mod peering_outages;
 pub mod peering_tombstones;
@@ -50,6 +51,7 @@ mod service_exports;
 mod session;
 pub mod tenancy;
 mod tenancy_cleanup;
+mod token_rotation;
 pub mod tombstones;
 mod transaction;
 pub(crate) mod txn;
@@ -223,6 +225,7 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         Command::TrustBundlePut { id, epoch, bundle } => {
             peering::put_trust_bundle(tx, id, *epoch, bundle)
         }
+        Command::PeerRemovalsPut { id, epoch, hosts } => peer_removals::put(tx, id, *epoch, hosts),
         Command::PeeringAddresses { id, epoch, addresses } => {
             peering::put_addresses(tx, id, *epoch, addresses)
         }
@@ -256,6 +259,7 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
             Ok(awaited_nodes::force_leave(tx, partition, node))
         }
         Command::AgentCa(change) => Ok(agent_ca::apply(tx, change)),
+        Command::HostTokensRotate(step) => token_rotation::apply(tx, step),
         Command::JoinTokenPut(token) => join::put_token(tx, token),
         Command::JoinTokenRevoke { partition, id } => Ok(join::revoke_token(tx, partition, id)),
         Command::HostJoin { partition, node, claim, tokens } => {

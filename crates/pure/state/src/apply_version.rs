@@ -173,6 +173,8 @@ commands! {
     AgentCa since 8,
     PeeringOutages since 8,
     Freeze since 8,
+    PeerRemovalsPut since 9,
+    HostTokensRotate since 9,
     Removal since 9,
     HostService since 9,
 }

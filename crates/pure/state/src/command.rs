@@ -13,7 +13,7 @@ use model::{
     catalog::{Deregistration, PeeredName, Registration},
     connect::CaState,
     import_quota::ImportQuotaConfig,
-    join::{JoinClaim, ProposedToken, RemovalChange, StoredJoinToken},
+    join::{DeniedHost, JoinClaim, ProposedToken, RemovalChange, RotationStep, StoredJoinToken},
     mesh::config_graph::RouteVerdict,
     peering::{DialerCluster, PeerRoute, RemoteInfo, StoredPeering, TrustBundle},
     tenancy::default_name,
@@ -272,6 +272,8 @@ pub enum Command {
         /// The bundle. Its peer name and partition are replaced with the local ones.
         bundle: TrustBundle,
     },
+    /// Replaces the hosts that the peer has removed. `id` and `epoch` are as in `TrustBundlePut`.
+    PeerRemovalsPut { id: Str, epoch: u64, hosts: Vec<DeniedHost> },
     /// Replaces the addresses at which a dialer reaches the acceptor's servers. The initial
     /// addresses come from the peering token.
     PeeringAddresses {
@@ -429,6 +431,8 @@ pub enum Command {
         claim: Option<JoinClaim>,
         tokens: Vec<ProposedToken>,
     },
+    /// Gives a host's ACL tokens successors, or deletes their predecessors.
+    HostTokensRotate(RotationStep),
     /// Deletes a host's ACL tokens, and its node unless its agent is running. Proposed only until
     /// the apply version has [`Self::Removal`].
     HostRemove { partition: Str, node: NodeName, is_running: bool },

@@ -26,8 +26,10 @@ mod batch;
 mod catalog;
 mod config;
 mod coordinate;
+mod denied_hosts;
 mod filter;
 mod gateway;
+mod host_tokens;
 mod import_quota;
 mod intention;
 mod join;
@@ -61,8 +63,10 @@ pub use self::{
     catalog::*,
     config::*,
     coordinate::*,
+    denied_hosts::*,
     filter::{AclFilter, Filter},
     gateway::*,
+    host_tokens::*,
     import_quota::*,
     intention::*,
     join::*,

@@ -149,6 +149,8 @@ macro_rules! tables {
             joined_hosts: JoinedHosts of model::join::JoinedHost,
             /// Names of deregistered nodes, which no host may join under. Key: as in `nodes`.
             reserved_names: ReservedNames of (),
+            /// The hosts that peers have removed. Key: as in `trust_bundles`.
+            peer_removals: PeerRemovals of Vec<model::join::DeniedHost>,
             /// Removed hosts. Key: (partition, empty peer, node, host ID).
             removals: Removals of model::join::Removal,
             /// Expiry of the last leaf certificate issued under a longer `LeafCertTTL`. The table

@@ -90,6 +90,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<cluster::Join>(),
     CommandEntry::command::<cluster::remove::Remove>(),
     CommandEntry::command::<cluster::RotateCa>(),
+    CommandEntry::command::<cluster::RotateTokens>(),
     CommandEntry::group(cluster::token::GROUP),
     CommandEntry::command::<cluster::token::Create>(),
     CommandEntry::command::<cluster::token::List>(),

@@ -48,6 +48,7 @@ mod session;
 mod snapshot;
 mod status;
 mod tenancy;
+mod token_rotation;
 mod traffic;
 mod troubleshoot_call;
 mod txn;
@@ -279,6 +280,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/operator/keyring", [GET, POST, PUT, DELETE], keyring::keyring),
     // Join tokens and joined hosts
     endpoint!("/v1/cluster/join-token", [PUT], join::create_token),
+    endpoint!("/v1/cluster/token-rotation/", [GET, PUT], token_rotation::rotate),
     endpoint!("/v1/cluster/join-token/", [DELETE], join::revoke_token),
     endpoint!("/v1/cluster/join-tokens", [GET], join::list_tokens),
     endpoint!("/v1/cluster/hosts", [GET], join::list_hosts),

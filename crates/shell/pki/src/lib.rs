@@ -14,6 +14,8 @@
 //!   caller's certificate. [`LeafCsr`] signs the certificates of client agents, and
 //!   [`agent_ca`] those of servers. A joining host verifies them with a [`PinVerifier`].
 //!
+//! The certificates of a joined host have its ID as their subject; see [`certificate_host`].
+//!
 //! [`external_ca`] checks and chains the certificates that Vault signs in place of a local key.
 //!
 //! The crate also verifies JWT signatures for auth methods.
@@ -31,6 +33,7 @@ mod validity;
 // Certificate inspection.
 mod cert_info;
 mod client_chain;
+mod host_subject;
 mod name_constraints;
 
 // Certificate issuance.
@@ -83,6 +86,7 @@ pub use client_chain::{ClientChain, describe_client_chain};
 pub use client_hello::client_hello;
 pub use cross_sign::attach_cross_signed;
 pub use gateway_leaf::{IngressCsr, MeshGatewayCsr};
+pub use host_subject::{certificate_host, pem_host};
 pub use https_client::https_client_config;
 pub use jwt_key::{has_valid_hmac, is_signed_by, parse_signing_key, sign_rs256};
 pub use leaf::{ServerLeaf, SignError, is_key_of, issue_server_leaf};

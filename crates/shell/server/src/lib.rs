@@ -84,8 +84,8 @@ pub use operation::{
     RemoveHost, UpdateCoordinate,
 };
 pub use operation::{
-    ChangeIntention, Operate, Operation, Outcome, RemoveServer, SetPreparedQuery,
-    TransferLeadership,
+    ChangeIntention, Operate, Operation, Outcome, RemoveServer, RotateHostTokens, RotationAction,
+    SetPreparedQuery, TransferLeadership,
 };
 pub use options::{Bootstrap, ServerOptions};
 pub use peers::AcceptedStream;

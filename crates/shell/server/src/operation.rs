@@ -13,6 +13,7 @@ mod own_host;
 mod prepared_query;
 mod remove_host;
 mod servers;
+mod token_rotation;
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ use model::{
         Access::{Read, Write},
         Permission, Required, Resource, Token,
     },
-    join::{HostRemoval, HostToken, JoinRequest, JoinResponse, JoinToken, JoinTokenInfo},
+    join::{HostId, HostRemoval, HostToken, JoinRequest, JoinResponse, JoinToken, JoinTokenInfo},
     peering::Diagnosis,
 };
 use serde::{Deserialize, Serialize};
@@ -71,6 +72,7 @@ pub use own_host::{ChangeOwnHost, OwnHostChange};
 pub use prepared_query::SetPreparedQuery;
 pub use remove_host::RemoveHost;
 pub use servers::{RemoveServer, TransferLeadership};
+pub use token_rotation::{RotateHostTokens, RotationAction};
 
 /// A request type that corresponds to one [`Operation`] variant.
 pub trait Operate: Into<Operation> {
@@ -181,6 +183,8 @@ operations! {
     RemoveHost => HostRemoval,
     /// Adds or drops a service of the calling host, or removes that host.
     ChangeOwnHost => Option<HostToken>,
+    /// Begins or continues the rotation of a host's ACL tokens.
+    RotateHostTokens => model::join::RotationStatus,
     /// Admits a server that has no credential.
     ApproveServer => (),
     /// Removes a server from the Raft configuration.
@@ -226,6 +230,7 @@ impl Operation {
             | Self::BootstrapAcl(_)
             | Self::AutoConfigure(_)
             | Self::CreateJoinToken(_)
+            | Self::RotateHostTokens(_)
             | Self::JoinRequest(_)
             | Self::IssueHostTokens(_)
             | Self::RemoveHost(_)
@@ -289,6 +294,7 @@ impl Operation {
             | Self::BeginOidc(_)
             | Self::JoinRequest(_)
             | Self::AutoConfigure(_) => Required::Nothing,
+            Self::RotateHostTokens(request) => request.required_permissions(),
             Self::CreateJoinToken(request) => request.required_permissions(),
             Self::IssueHostTokens(request) => request.required_permissions(),
             Self::ChangeOwnHost(request) => request.required_permissions(),
@@ -320,19 +326,22 @@ pub(crate) struct OperationRouter {
 
 impl OperationRouter {
     /// Runs an operation. The future is boxed and the function is never inlined, so that calling
-    /// crates do not each compile a copy of every operation.
+    /// crates do not each compile a copy of every operation. `host` is the joined host to which the
+    /// caller's token belongs.
     #[inline(never)]
     pub(crate) fn operate(
         &self,
         request: RequestId,
+        host: Option<HostId>,
         operation: Operation,
     ) -> BoxFuture<'_, Result<Outcome, RpcError>> {
-        Box::pin(self.dispatch(request, operation))
+        Box::pin(self.dispatch(request, host, operation))
     }
 
     async fn dispatch(
         &self,
         request: RequestId,
+        host: Option<HostId>,
         operation: Operation,
     ) -> Result<Outcome, RpcError> {
         Ok(match operation {
@@ -391,7 +400,9 @@ impl OperationRouter {
             Operation::RotateAgentCa(_) => {
                 Outcome::RotateAgentCa(agent_ca::rotate(&self.replica, request).await?)
             }
-            Operation::SignLeaf(params) => Outcome::SignLeaf(self.ca.sign_leaf(params).await?),
+            Operation::SignLeaf(params) => {
+                Outcome::SignLeaf(self.ca.sign_leaf(params, host).await?)
+            }
             Operation::SetAclObject(params) => {
                 Outcome::SetAclObject(self.acl_objects.set_acl_object(request, params).await?)
             }
@@ -407,6 +418,9 @@ impl OperationRouter {
                 Outcome::AutoConfigure(
                     auto_configure(replica, logins, tokens, ca, request, params).await?,
                 )
+            }
+            Operation::RotateHostTokens(params) => {
+                Outcome::RotateHostTokens(params.run(&self.replica, request).await?)
             }
             Operation::CreateJoinToken(params) => {
                 Outcome::CreateJoinToken(params.run(&self.replica, request).await?)

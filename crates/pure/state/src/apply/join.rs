@@ -323,7 +323,7 @@ pub(super) fn add_host(
     Ok(Reply::Done)
 }
 
-fn remove_policy(tx: &mut Transaction<'_>, partition: &Str, token: &HostToken) {
+pub(super) fn remove_policy(tx: &mut Transaction<'_>, partition: &Str, token: &HostToken) {
     // Ignore a missing policy: only a gateway's token has one, and an operator may have deleted it.
     let _ = acl::delete_policy(tx, &acl_key(&token.purpose.tenancy(partition), &token.accessor_id));
 }

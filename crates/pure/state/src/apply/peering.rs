@@ -222,6 +222,7 @@ fn remove_terminated(tx: &mut Transaction<'_>, row: Option<&StoredPeering>) {
     let key = peering_key(&row.peering.partition, &row.peering.name);
     former_peers::record(tx, &key);
     tx.remove(|store| &mut store.trust_bundles, &key);
+    tx.remove(|store| &mut store.peer_removals, &key);
     tx.remove(|store| &mut store.peerings, &key);
     tx.remove(|store| &mut store.peerings_by_id, &Key::of(&[&row.peering.id]));
 }
@@ -310,6 +311,7 @@ pub(super) fn cleanup(tx: &mut Transaction<'_>, id: &Str) -> Reply {
     let key = peering_key(&peering.partition, &peering.name);
     former_peers::record(tx, &key);
     tx.remove(|store| &mut store.trust_bundles, &key);
+    tx.remove(|store| &mut store.peer_removals, &key);
     if peering.state == PeeringState::Deleting {
         tx.remove(|store| &mut store.peerings, &key);
         tx.remove(|store| &mut store.peerings_by_id, &Key::of(&[id]));

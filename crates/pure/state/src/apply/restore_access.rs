@@ -27,6 +27,7 @@ const RENAMED_PREFIX: &str = "kept-";
 /// Replaces the joined hosts of `archive` with those of `running`, and adds the `caller`'s token.
 /// Returns warnings for the operator. Changes nothing unless `running` has an agent CA.
 pub fn keep(archive: &mut Store, running: &Store, caller: Option<&Secret<String>>) -> Vec<String> {
+    super::peer_removals::keep(&mut Transaction::new(archive), running);
     if running.agent_ca.rows.is_empty() {
         return Vec::new();
     }

@@ -119,6 +119,8 @@ impl Command {
             | Self::PeeringTerminate { .. }
             | Self::PeeringCleanup { .. }
             | Self::TrustBundlePut { .. }
+            | Self::PeerRemovalsPut { .. }
+            | Self::HostTokensRotate(_)
             | Self::PeeringAddresses { .. }
             | Self::ImportBegin { .. }
             | Self::ReplaceImported { .. }

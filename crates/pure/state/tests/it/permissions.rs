@@ -51,6 +51,7 @@ const ALLOWED_CALLERS: &[(&str, AllowedCallers)] = &[
     ("CaInitialise CaReplace PreparedQueryPut RestorePart Restore RaiseApplyVersion", Servers),
     ("PeeringGenerate PeeringExchange PeeringPromote PeeringEstablish PeeringTerminate", Servers),
     ("AgentCa", Servers),
+    ("PeerRemovalsPut HostTokensRotate", Servers),
     ("Freeze PeeringDialer PeeringOutages StageImported PatchImported", Servers),
     ("ImportBegin TrustBundlePut PeeringAddresses ReplaceImported RetainImported", Servers),
     (

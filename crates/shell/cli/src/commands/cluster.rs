@@ -11,6 +11,7 @@ mod record;
 pub(crate) mod remove;
 mod restore;
 mod rotate_ca;
+mod rotate_tokens;
 mod settings;
 mod setup;
 pub(crate) mod token;
@@ -18,6 +19,7 @@ pub(crate) mod token;
 pub(crate) use init::Init;
 pub(crate) use join::Join;
 pub(crate) use rotate_ca::RotateCa;
+pub(crate) use rotate_tokens::RotateTokens;
 
 use crate::help::HelpPage;
 

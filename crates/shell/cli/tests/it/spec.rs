@@ -86,6 +86,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ),
     ("cluster join", "", "token-file node bind gateway foreground timeout dry-run format"),
     ("cluster rotate-ca", "CS", "dry-run format timeout"),
+    ("cluster rotate-tokens", "CP", "dry-run format timeout"),
     ("config delete", "CSM", "filename kind name cas modify-index"),
     ("config list", "CSM", "kind filter"),
     ("config read", "CSM", "kind name"),

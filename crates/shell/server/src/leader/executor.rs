@@ -212,15 +212,18 @@ impl Executor {
         operation: Operation,
     ) -> Result<Outcome, RpcError> {
         self.acl.require(caller, &operation.required_permissions(&self.replica.store()))?;
+        // Fail if the token has vanished since that check, or the certificate would lack its host.
+        let is_signing = matches!(operation, Operation::SignLeaf(_));
+        let host = if is_signing { self.acl.resolve(caller)?.host() } else { None };
         if operation.one_time_credential().is_none() {
-            return self.operations.operate(request, operation).await;
+            return self.operations.operate(request, host, operation).await;
         }
         // If the connection fails after the credential was used, the operation must still commit,
         // and its next attempt must wait for that instead of using the credential again.
         let (running, router) = (self.running.enter(request).await?, Arc::clone(&self.operations));
         let to_completion = async move {
             let _running = running;
-            router.operate(request, operation).await
+            router.operate(request, host, operation).await
         };
         rt::SpawnOnDrop::new(to_completion).await
     }

@@ -185,12 +185,20 @@ async fn admit(
     if params.check_only {
         return Ok(accepted);
     }
-    // Sign before committing, so that a malformed CSR does not consume a use of the join token.
     let seconds = now.0.unsigned_abs() / 1_000_000_000;
-    let signed = params.server_csr_pem.map(|csr| pki::agent_ca::sign_server_csr(ca, &csr, seconds));
-    let server_cert_pem = signed.transpose().map_err(invalid_request)?;
+    let sign = |host| {
+        let csr = params.server_csr_pem.as_deref();
+        let signed = csr.map(|csr| pki::agent_ca::sign_server_csr(ca, csr, host, seconds));
+        signed.transpose().map_err(invalid_request)
+    };
+    // Try the CSR before committing, so that a malformed one does not consume a use of the join
+    // token. The host's ID is known only afterwards.
+    sign(None)?;
     let tokens =
         commit_host(replica, request, &token.partition, &node, Some(claim), &purposes).await?;
+    let stored =
+        tokens.first().and_then(|it| replica.store().acl_token(it.secret_id.expose(), now));
+    let server_cert_pem = sign(stored.ok_or_else(removed_meanwhile)?.host)?;
     tracing::info!(%node, %role, join_token = %token.id, "issued the credentials of a new host");
     let ca_pem = ca.trusted().to_file();
     accepted.grant =
@@ -255,7 +263,11 @@ async fn commit_host(
     let find =
         |purpose: &TokenPurpose| host?.tokens.iter().find(|it| it.purpose == *purpose).cloned();
     let tokens: Option<Vec<HostToken>> = purposes.iter().map(find).collect();
-    tokens.ok_or_else(|| RpcError::Conflict("the host was removed meanwhile".to_owned()))
+    tokens.ok_or_else(removed_meanwhile)
+}
+
+fn removed_meanwhile() -> RpcError {
+    RpcError::Conflict("the host was removed meanwhile".to_owned())
 }
 
 /// An operator's request for the ACL tokens of a host, such as the first server.

@@ -193,6 +193,8 @@ rpc_queries! {
     HostList: query::HostList,
     RemovalList: query::RemovalList,
     TrustBundleGet: query::TrustBundleGet,
+    DeniedHosts: query::DeniedHosts,
+    OwnHostTokens: query::OwnHostTokens,
     TrustedCasGet: query::TrustedCasGet,
     CaRootsGet: query::CaRootsGet,
     CaConfigurationGet: query::CaConfigurationGet,

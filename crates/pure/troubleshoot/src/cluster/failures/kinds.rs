@@ -138,6 +138,14 @@ pub(super) const KINDS: &[Kind] = &[
         remedy: "Fix the cause that the message gives. The agent retries by itself.",
     },
     Kind {
+        code: "failure.token-rotation",
+        rule: Rule::UntilRecovered,
+        modules: &[],
+        causes: OUTAGE,
+        summary: "cannot finish the rotation of its host's ACL tokens",
+        remedy: "Fix the cause that the message gives. The agent retries by itself.",
+    },
+    Kind {
         code: "failure.reload",
         rule: Rule::UntilRecovered,
         modules: &[],

@@ -159,6 +159,9 @@ fn check_mesh(checker: &mut RoundTripChecker) {
     checker.check(RemovalList);
     checker.check(JoinTokenList { partition: "default".into() });
     checker.check(CaRootsGet);
+    checker.check(DeniedHosts { partition: default_name() });
+    let agent_token = model::Secret::default();
+    checker.check(OwnHostTokens { partition: default_name(), node: "node-1".into(), agent_token });
     checker.check(CaConfigurationGet);
     checker.check(VirtualAddressGet {
         scope: scope(),
