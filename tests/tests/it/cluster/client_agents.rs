@@ -224,7 +224,8 @@ fn failed_instance_leaves_the_catalog_after_its_token_is_deleted() {
     dc.set_token(ROOT);
     dc.launch_all();
     let (accessor, web) = create_token(dc.leader(), "web", r#"service "web" { policy = "write" }"#);
-    let (_, node) = create_token(dc.leader(), "node", r#"node "c1" { policy = "write" }"#);
+    let (node_accessor, node) =
+        create_token(dc.leader(), "node", r#"node "c1" { policy = "write" }"#);
     launch_client(&mut dc, "c1", &format!("acl {{ tokens {{ agent = \"{node}\" }} }}"));
     let server = dc.leader();
     let client = dc.agent("c1");
@@ -245,6 +246,17 @@ fn failed_instance_leaves_the_catalog_after_its_token_is_deleted() {
         let report = String::from_utf8(client.cli(&["doctor"])?.stdout).unwrap();
         report.contains("c1 cannot sync check service:web, service web").then_some(()).ok_or(report)
     });
+
+    // Without the agent token too, the leader learns of the failure through gossip.
+    let (accessor, db) = create_token(server, "db", r#"service "db" { policy = "write" }"#);
+    let body = json!({"Name": "db", "Check": {"TTL": "1h", "Status": "passing"}}).to_string();
+    assert_eq!(request_as(client, &db, "PUT", "/v1/agent/service/register", &body).status, 200);
+    wait_for_rows(server, "/v1/health/service/db?passing", 1);
+    for accessor in [accessor, node_accessor] {
+        server.request_json("DELETE", &format!("/v1/acl/token/{accessor}"), "").unwrap();
+    }
+    put(client, "/v1/agent/check/fail/service:db", &Value::Null);
+    wait_for_rows(server, "/v1/health/service/db?passing", 0);
 }
 
 /// Covers cluster/C-22.
