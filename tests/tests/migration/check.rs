@@ -41,8 +41,11 @@ fn cannot_run_without_a_token_or_on_proconsul() {
 fn consul_cluster_is_ready_only_when_everything_was_read() {
     let scratch = Scratch::new("check").unwrap();
     let spec = ClusterSpec::new("east").with_binary(&binary::oracle()).with_servers(3).with_acls();
+    let mut cluster = spec.start(&scratch);
     // Autopilot would remove the server that is killed below, possibly before a check sees it.
-    let mut cluster = spec.with_hcl("autopilot { cleanup_dead_servers = false }").start(&scratch);
+    let mut autopilot = cluster.get("/v1/operator/autopilot/configuration");
+    autopilot["CleanupDeadServers"] = false.into();
+    cluster.request("PUT", "/v1/operator/autopilot/configuration", &autopilot);
     std::fs::create_dir(scratch.path("consul.d")).unwrap();
     let hcl = cluster.agent().spec.render_config(&cluster.datacenter.data_dir("east-s1"));
     scratch.write("consul.d/consul.hcl", &hcl).unwrap();
