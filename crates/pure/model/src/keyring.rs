@@ -1,11 +1,22 @@
 //! Gossip encryption keys. Any installed key can decrypt a message, and the primary key encrypts.
 
+mod status;
+mod stored;
+
 use base64::{DecodeError, Engine, engine::general_purpose::STANDARD};
+use serde::{Deserialize, Serialize};
 
 use crate::Secret;
 
-/// A gossip encryption key of 16, 24 or 32 bytes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+pub use status::{KeyringGap, KeyringStatus, RotationState, list as list_members};
+pub use stored::{Observation, RemovedMember, STEP_TIMEOUT, StoredKeyring};
+
+/// Maximum number of installed keys. A list of this many fits into one query response.
+pub const MAX_KEYS: usize = 16;
+
+/// A gossip encryption key of 16, 24 or 32 bytes. Decoding does not check the length.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
 pub struct GossipKey(Secret<Vec<u8>>);
 
 /// An invalid key or keyring operation. The messages match Consul's and never include a key.
@@ -47,6 +58,16 @@ impl GossipKey {
         }
     }
 
+    /// Creates a key for AES-256 from random bytes.
+    pub fn from_random(bytes: [u8; 32]) -> Self {
+        Self(Secret::new(bytes.to_vec()))
+    }
+
+    /// Returns a name for the key that does not reveal it.
+    pub fn digest(&self) -> String {
+        hex::encode(&crate::acl::hmac(self.0.expose(), b"gossip key")[..8])
+    }
+
     /// Returns the unredacted key.
     pub fn expose_bytes(&self) -> &[u8] {
         self.0.expose()
@@ -59,7 +80,8 @@ impl GossipKey {
 }
 
 /// The encryption keys of a gossip pool. The first key is the primary key.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
 pub struct Keyring {
     keys: Vec<GossipKey>,
 }

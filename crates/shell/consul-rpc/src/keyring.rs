@@ -34,8 +34,8 @@ async fn operate(call: &Call) -> Result<Reply, Error> {
     let Ok(relay_factor @ 0..=MAX_RELAY_FACTOR) = u8::try_from(body.unsigned("RelayFactor")) else {
         return Err("Relay factor must be in range: [0, 5]".into());
     };
-    let report = Box::pin(call.agent.pool().serf().keyring(operation, relay_factor)).await;
-    let report = report.map_err(|error| error.to_string())?;
+    let report =
+        agent::run_key_operation(&call.agent, &call.caller, operation, relay_factor).await?;
     let pools: &[Pool] =
         if body.flag("LocalOnly") { &[Pool::Lan] } else { &[Pool::Wan, Pool::Lan] };
     let responses = pools.iter().map(|pool| {

@@ -27,7 +27,9 @@ use crate::{
     consul_agent::{self, ConsulConnection, ConsulHandler, ConsulProtocol},
     dial::Io,
     error::{Rejection, one_line},
-    handler::{AUTO_CONFIG_METHOD, AUTO_ENCRYPT_METHOD, Handler, JOIN_METHOD, Peer},
+    handler::{
+        AUTO_CONFIG_METHOD, AUTO_ENCRYPT_METHOD, Handler, JOIN_METHOD, KEYRING_METHOD, Peer,
+    },
     handshake::{self, Greeting, Hello, RPC_BYTE, Reply, Standing, TLS_BYTE},
     keep_alive::{KeepAlive, LastRead, Monitored},
     log_limiter::LogLimiter,
@@ -377,7 +379,7 @@ impl Shared {
                 // Reaping here instead of awaiting the set saves a wake-up for each call.
                 while calls.try_join_next().is_some() {}
                 if *role == RpcRole::Anonymous
-                    && ![AUTO_ENCRYPT_METHOD, AUTO_CONFIG_METHOD, JOIN_METHOD]
+                    && ![AUTO_ENCRYPT_METHOD, AUTO_CONFIG_METHOD, JOIN_METHOD, KEYRING_METHOD]
                         .contains(&method(&request))
                 {
                     let rejection = Rejection::forbidden(certificate_required());

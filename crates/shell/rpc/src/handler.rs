@@ -18,6 +18,9 @@ pub const AUTO_ENCRYPT_METHOD: &str = "AutoEncrypt.Sign";
 pub const AUTO_CONFIG_METHOD: &str = "AutoConfig.InitialConfiguration";
 /// A method that needs no certificate. Its request carries a join token.
 pub const JOIN_METHOD: &str = "Cluster.Join";
+/// A method that needs no certificate, because an agent without the current gossip key finds no
+/// server to obtain one from. Its request carries an ACL token.
+pub const KEYRING_METHOD: &str = "Keyring.Fetch";
 
 /// The methods of a server.
 pub trait Handler: Send + Sync + 'static {

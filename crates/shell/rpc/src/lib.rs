@@ -42,7 +42,8 @@ pub use consul_agent::{ConsulConnection, ConsulHandler, ConsulProtocol};
 pub use dial::{Dial, Io, TcpDial};
 pub use error::{BodyError, CallError, Rejection, RejectionKind};
 pub use handler::{
-    AUTO_CONFIG_METHOD, AUTO_ENCRYPT_METHOD, Handler, JOIN_METHOD, LocalServer, Peer,
+    AUTO_CONFIG_METHOD, AUTO_ENCRYPT_METHOD, Handler, JOIN_METHOD, KEYRING_METHOD, LocalServer,
+    Peer,
 };
 pub use handshake::Hello;
 pub use keep_alive::SILENCE_TIMEOUT;

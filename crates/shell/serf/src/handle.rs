@@ -1,8 +1,9 @@
 //! The handle through which the agent uses its gossip pool.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -10,7 +11,7 @@ use gossip::{
     ConfigError, EventTooLarge, ForceLeaveError, KeyOperation, KeyReport, PoolState, QueryError,
     Stats, Tags, UserEvent,
 };
-use model::{coordinate::Coordinate, member::Members};
+use model::{Keyring, NodeName, Str, coordinate::Coordinate, member::Members};
 use tokio::{
     net::{TcpListener, UdpSocket},
     sync::{broadcast, watch},
@@ -138,6 +139,36 @@ impl Serf {
         keyring::list(&self.0, limit).await
     }
 
+    /// Installs the keys that the servers manage, and keeps the `excluded` names and node IDs out
+    /// of the pool. Empty `keys` end the management, and leave the installed keys in place.
+    ///
+    /// # Errors
+    /// Fails if the keys cannot be saved. They take effect anyway, and the next call retries.
+    pub async fn manage(
+        &self,
+        keys: Keyring,
+        excluded: Vec<(NodeName, Str)>,
+    ) -> Result<(), String> {
+        self.0.update_and_publish(|pool, now| pool.exclude(excluded, now));
+        keyring::manage(&self.0, keys).await
+    }
+
+    /// Returns `true` if the servers manage the keys, so that gossip can neither change nor read
+    /// them.
+    pub fn is_managed(&self) -> bool {
+        self.0.is_managed.load(Ordering::Acquire)
+    }
+
+    /// Makes the keys of the members at these addresses equal `keys`, by queries that no other
+    /// member sees. Returns the members that have confirmed it.
+    pub async fn send_keys(
+        &self,
+        keys: &Keyring,
+        targets: BTreeMap<Str, SocketAddr>,
+    ) -> BTreeSet<Str> {
+        keyring::send(&self.0, keys, targets).await
+    }
+
     /// Serves the [requests](Self::request) of other members. Only the first call has an effect.
     pub fn set_responder(&self, responder: Arc<dyn Responder>) {
         self.0.responder.get_or_init(|| responder);
@@ -189,8 +220,7 @@ impl Serf {
 
     /// Returns the installed keys, the primary key first.
     pub fn installed_keys(&self) -> Vec<model::GossipKey> {
-        let envelope = self.0.envelope();
-        envelope.cipher.as_ref().map(|cipher| cipher.keyring.keys().to_vec()).unwrap_or_default()
+        self.0.keyring().keys().to_vec()
     }
 
     /// Returns the number of installed keys.

@@ -39,6 +39,8 @@ pub struct SerfOptions {
     /// Another member's keys, which replace `keyring` and the verification settings. This
     /// member then rejects keyring operations, so that its pool cannot change the other's keys.
     pub key_source: Option<SharedKeys>,
+    /// The initial value of [`crate::Serf::is_managed`].
+    pub is_managed: bool,
     /// `encrypt_verify_incoming`.
     pub verify_incoming: bool,
     /// `encrypt_verify_outgoing`.
@@ -59,6 +61,7 @@ impl SerfOptions {
             keyring: Keyring::default(),
             keyring_store: None,
             key_source: None,
+            is_managed: false,
             verify_incoming: true,
             verify_outgoing: true,
             rejoin: Vec::new(),

@@ -3,13 +3,13 @@
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Duration,
 };
 
 use gossip::{
-    ConfigError, Dial, IncomingQuery, Output, Pool, PoolState, QueryError, QueryOptions,
-    QueryResult, UserEvent, codec::Envelope,
+    ConfigError, Dial, IncomingQuery, Output, Pool, PoolState, QueryError, QueryResult, UserEvent,
+    codec::Envelope,
 };
 use model::{Keyring, member::Members};
 use parking_lot::{Mutex, RwLock};
@@ -65,6 +65,9 @@ pub(crate) struct Shared {
     pub(crate) codec_permit: Arc<Semaphore>,
     /// Serializes keyring operations, so that none changes keys that another has just checked.
     pub(crate) keyring_permit: Semaphore,
+    /// Locked while the keys change. Holds `false` if the keys in use have not been saved.
+    pub(crate) is_keyring_saved: tokio::sync::Mutex<bool>,
+    pub(crate) is_managed: AtomicBool,
     pub(crate) warnings: Warnings,
     pub(crate) responder: OnceLock<Arc<dyn Responder>>,
     pub(crate) undecryptable: UndecryptableSenders,
@@ -136,6 +139,8 @@ impl Shared {
             buffer_budget: Arc::new(Semaphore::new(MAX_BUFFERED_BYTES)),
             codec_permit: Arc::new(Semaphore::new(1)),
             keyring_permit: Semaphore::new(1),
+            is_keyring_saved: tokio::sync::Mutex::new(true),
+            is_managed: options.is_managed.into(),
             warnings: Warnings::new(options.config.is_wan()),
             undecryptable: UndecryptableSenders::default(),
             udp_echoes: broadcast::Sender::new(MAX_QUEUED_ECHOES),
@@ -155,6 +160,10 @@ impl Shared {
 
     pub(crate) fn envelope(&self) -> Arc<Envelope<AesGcm>> {
         self.keys.0.read().clone()
+    }
+
+    pub(crate) fn keyring(&self) -> Keyring {
+        self.envelope().cipher.as_ref().map(|cipher| cipher.keyring.clone()).unwrap_or_default()
     }
 
     pub(crate) fn set_keyring(&self, keyring: Keyring) {
@@ -185,16 +194,15 @@ impl Shared {
         state.scheduled.map(|deadline| self.epoch + deadline)
     }
 
+    /// Waits up to `limit` for the responses to the query that `start` sends.
     pub(crate) async fn query(
         &self,
-        name: &str,
-        payload: Vec<u8>,
-        options: QueryOptions,
+        start: impl FnOnce(&mut Pool, Duration) -> Result<u32, QueryError>,
         limit: Duration,
     ) -> Result<QueryResult, QueryError> {
         let (sender, result) = oneshot::channel();
         self.with_state(|state, now| {
-            let id = state.pool.query(name, payload, options, now)?;
+            let id = start(&mut state.pool, now)?;
             state.pool.limit_query(id, now.saturating_add(limit));
             state.query_waiters.insert(id, sender);
             Ok(())

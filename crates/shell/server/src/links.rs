@@ -2,6 +2,7 @@
 //! a server can also be tested without it.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     fmt, io,
     net::SocketAddr,
     sync::{Arc, OnceLock, atomic::AtomicU64},
@@ -10,14 +11,14 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use model::{
-    GossipKey, Secret,
+    GossipKey, Keyring, Secret, Str,
     agent_ca::{AgentCa, ServerProgress},
     member::Members,
 };
 use parking_lot::Mutex;
 use raft::rt::channel::watch;
 
-use crate::node_dials::NodeDials;
+use crate::{key_confirmations::KeyConfirmations, node_dials::NodeDials};
 
 /// The gossip event that makes every agent run anti-entropy. Its payload is the sender's name.
 pub(crate) const NEW_LEADER_EVENT: &str = "consul:new-leader";
@@ -56,6 +57,16 @@ pub trait Gossip: Send + Sync + 'static {
     fn keys(&self) -> Vec<GossipKey> {
         Vec::new()
     }
+
+    /// Makes the keys of the members at these addresses equal `keys`, by queries that no other
+    /// member sees. Returns the members that have confirmed it.
+    fn send_keys<'a>(
+        &'a self,
+        _keys: &'a Keyring,
+        _targets: BTreeMap<Str, SocketAddr>,
+    ) -> BoxFuture<'a, BTreeSet<Str>> {
+        Box::pin(async { BTreeSet::new() })
+    }
 }
 
 /// The secret with which the servers of a cluster recognize each other.
@@ -79,6 +90,8 @@ pub trait SecretStore: Send + Sync + 'static {
 pub struct AgentCaLink {
     pub cert_ttl: Duration,
     pub ca_ttl: Duration,
+    /// `agent_ca.manage_keyring`.
+    pub manages_keyring: bool,
     /// The CA from `consul cluster init`, until the store has one.
     pub first: Mutex<Option<AgentCa>>,
     /// The management token from `consul cluster init`, until the store has a CA.
@@ -108,6 +121,7 @@ pub struct ClusterLinks {
     agent_token: Option<AgentToken>,
     pub(crate) peer_dial: PeerDial,
     pub(crate) node_dials: NodeDials,
+    pub(crate) key_confirmations: KeyConfirmations,
     default_allow: Arc<OnceLock<DefaultAllow>>,
 }
 
@@ -122,6 +136,7 @@ impl ClusterLinks {
             agent_token: None,
             peer_dial: PeerDial::default(),
             node_dials: NodeDials::default(),
+            key_confirmations: KeyConfirmations::default(),
             default_allow: Arc::default(),
         }
     }

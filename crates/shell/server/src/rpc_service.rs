@@ -10,6 +10,8 @@ use rpc::{Body, ClusterInfo, LocalServer, Peer, Rejection};
 use crate::{
     agent_ca, archives,
     forward::{unary, unary_up_to},
+    key_confirmations::CONFIRMATIONS,
+    keyring::fetch::{FetchKeyring, KeySource},
     leader::request::{READ_TXN, READY, ReadTxn, STATUS, SUBMIT},
     local_backend::LocalBackend,
     membership::{
@@ -74,6 +76,11 @@ impl rpc::Handler for RpcService {
 }
 
 impl RpcService {
+    pub(crate) fn key_source(&self) -> KeySource<'_> {
+        let LocalBackend { replica, acl, barrier, .. } = &*self.backend;
+        KeySource { replica, acl, barrier }
+    }
+
     fn route(
         self: Arc<Self>,
         peer: Arc<Peer>,
@@ -112,6 +119,17 @@ impl RpcService {
                 peer.require_server(method)?;
                 let revision = agent_ca::local_revision(&backend.replica);
                 unary(body, |()| async move { Ok(revision) }).boxed()
+            }
+            rpc::KEYRING_METHOD => {
+                unary_up_to(body, MAX_UNPROVEN_BYTES, |request: FetchKeyring| async move {
+                    self.key_source().serve(&request, Some(&*peer)).await
+                })
+                .boxed()
+            }
+            CONFIRMATIONS => {
+                peer.require_server(method)?;
+                let list = backend.replica.options().links.key_confirmations.list();
+                unary(body, |()| async move { Ok(list) }).boxed()
             }
             archives::SAVE => save(backend, peer, body).boxed(),
             archives::RESTORE => restore(backend, peer, body).boxed(),

@@ -190,6 +190,14 @@ impl Server {
         self.rpc_service.clone()
     }
 
+    /// Waits for the next revision of the gossip keys, for this server's own agent.
+    pub fn fetch_keyring(
+        &self,
+        request: crate::FetchKeyring,
+    ) -> BoxFuture<'_, Result<crate::KeyringOffer, RpcError>> {
+        Box::pin(async move { self.rpc_service.key_source().serve(&request, None).await })
+    }
+
     /// Returns the findings about server admission. Meaningful only on the leader.
     pub fn admission_findings(&self) -> Vec<troubleshoot::report::Finding> {
         self.rpc_service.backend.operations.admission.findings()

@@ -25,6 +25,8 @@ pub struct AgentCaConfig {
     pub directory: PathBuf,
     pub cert_ttl: Duration,
     pub ca_ttl: Duration,
+    /// `false` leaves the gossip keys to the members, as in Consul.
+    pub manages_keyring: bool,
 }
 
 impl AgentCaConfig {
@@ -63,6 +65,7 @@ impl AgentCaConfig {
             listeners.all(|it| !it.certificate.path.starts_with(&directory)),
             "another cert_file for HTTPS and gRPC, because only RPC gets the renewed certificate",
         )?;
-        Ok(Some(Self { directory, cert_ttl, ca_ttl }))
+        let manages_keyring = is_enabled(settings, "agent_ca.manage_keyring");
+        Ok(Some(Self { directory, cert_ttl, ca_ttl, manages_keyring }))
     }
 }

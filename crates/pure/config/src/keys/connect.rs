@@ -162,6 +162,12 @@ pub(super) const KEYS: &[Key] = &[
         .default("720h"),
     key("agent_ca.ca_ttl", Duration, "Lifetime of the CA that a rotation creates. Set on servers.")
         .default("87600h"),
+    key(
+        "agent_ca.manage_keyring",
+        Bool,
+        "Distributes the gossip keys, and replaces them when a host is removed. Set on servers.",
+    )
+    .default("true"),
     key("auto_encrypt.tls", Bool, "Requests a client TLS certificate from the servers."),
     key("auto_encrypt.allow_tls", Bool, "Allows this server to issue TLS certificates to clients."),
     key("auto_encrypt.dns_san", StringList, "Additional DNS SANs for auto-encrypt certificates."),

@@ -54,6 +54,8 @@ pub enum Rejection {
     Incompatible(Str),
     #[error("the gossip pool has reached its limit of {MAX_MEMBERS} members; prune failed members")]
     Full,
+    #[error("the host '{0}' was removed from the cluster; join it again with a new join token")]
+    Removed(Str),
     #[error("the agent has left the gossip pool; join another member")]
     Stopped,
 }
@@ -102,6 +104,9 @@ pub(super) fn check(config: &Config, roster: &Roster, member: &Member) -> Result
         return Err(Rejection::AddressNotAllowed(member.address.ip()));
     }
     check_datacenter(config, member)?;
+    if roster.is_excluded(member) {
+        return Err(Rejection::Removed(member.name.clone()));
+    }
     if roster.len() >= MAX_MEMBERS && roster.get(&member.name).is_none() {
         return Err(Rejection::Full);
     }

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use model::{GossipKey, Keyring, Str, keyring::KeyError};
+use model::{
+    GossipKey, Keyring, Str,
+    keyring::{KeyError, MAX_KEYS},
+};
 
 use crate::codec::{
     DecodeError,
@@ -16,9 +19,6 @@ const LIST: &str = "_serf_list-keys";
 const INSTALL: &str = "_serf_install-key";
 const USE: &str = "_serf_use-key";
 const REMOVE: &str = "_serf_remove-key";
-
-/// Maximum number of installed keys. A list of this many fits into one query response.
-const MAX_KEYS: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyOperation {
@@ -95,6 +95,8 @@ pub struct KeyResponse {
     pub message: String,
     pub keys: Vec<GossipKey>,
     pub primary: Option<GossipKey>,
+    /// Digests of the installed keys that `keys` omits. Consul ignores them.
+    pub digests: Vec<String>,
 }
 
 impl KeyResponse {
@@ -102,7 +104,42 @@ impl KeyResponse {
         let keys = if *operation == KeyOperation::List { keyring.keys() } else { &[] };
         let primary = keys.first().cloned();
         let keys = keys.iter().take(MAX_KEYS).cloned().collect();
-        Self { succeeded: true, message: String::new(), keys, primary }
+        Self { succeeded: true, message: String::new(), keys, primary, digests: Vec::new() }
+    }
+
+    /// Lists the keys without revealing any but the primary key, which encrypts the response
+    /// anyway. A removed host could otherwise ask for the key that is about to replace its own.
+    pub fn concealing(keyring: &Keyring) -> Self {
+        let primary = keyring.keys().first().cloned();
+        let digests = keyring.keys().iter().skip(1).map(GossipKey::digest).collect();
+        let keys = Vec::from_iter(primary.clone());
+        Self { succeeded: true, message: String::new(), keys, primary, digests }
+    }
+
+    /// Adds to an encoded listing those `known` keys of which it has only the digests.
+    pub fn reveal(payload: &mut Vec<u8>, known: &Keyring) {
+        if let Some(mut response) = Self::decode(payload).ok().filter(|it| !it.digests.is_empty()) {
+            let listed = known.keys().iter().filter(|it| response.digests.contains(&it.digest()));
+            response.keys.extend(listed.cloned());
+            *payload = response.encode();
+        }
+    }
+
+    /// Returns the operation that brings the listed keys closer to `goal`, or `None` once they
+    /// equal it.
+    pub fn step_towards(&self, goal: &Keyring) -> Option<KeyOperation> {
+        let primary = goal.keys().first()?;
+        let mut missing = goal.keys().iter().filter(|key| !self.keys.contains(key));
+        let mut extra = self.keys.iter().filter(|key| !goal.keys().contains(key));
+        // Remove before installing, because a full keyring takes no further key.
+        let removable = extra.find(|key| self.primary.as_ref() != Some(key));
+        if self.primary.as_ref() != Some(primary) && self.keys.contains(primary) {
+            Some(KeyOperation::Use(primary.clone()))
+        } else if let Some(key) = removable {
+            Some(KeyOperation::Remove(key.clone()))
+        } else {
+            missing.next().cloned().map(KeyOperation::Install)
+        }
     }
 
     pub fn failure(message: String) -> Self {
@@ -110,7 +147,12 @@ impl KeyResponse {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let keys = Writer::message(RESPONSE).map(4).raw("Keys").array(self.keys.len());
+        let writer = Writer::message(RESPONSE);
+        let writer = match self.digests.len() {
+            0 => writer.map(4),
+            len => self.digests.iter().fold(writer.map(5).raw("Digests").array(len), Writer::raw),
+        };
+        let keys = writer.raw("Keys").array(self.keys.len());
         (self.keys.iter().fold(keys, |writer, key| writer.raw(key.expose())))
             .bytes("Message", &self.message)
             .bytes("PrimaryKey", self.primary.as_ref().map(GossipKey::expose).unwrap_or_default())
@@ -129,6 +171,7 @@ impl KeyResponse {
             message: fields.text("Message")?.to_owned(),
             keys: fields.get("Keys").list(64, key)?,
             primary: key(&mut fields.get("PrimaryKey")).ok(),
+            digests: fields.get("Digests").list(64, |it| Ok(it.text()?.to_owned()))?,
         })
     }
 }

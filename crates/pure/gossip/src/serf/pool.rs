@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
 
 use model::{
-    Str,
+    NodeName, Str,
     coordinate::Coordinate,
     member::{Member, MemberStatus},
     shuffle::SplitMix64,
@@ -21,7 +21,10 @@ use super::{
 };
 use crate::{
     broadcasts::{Broadcasts, PART_OVERHEAD},
-    codec::{Alive, DecodeError, MAX_NAME_LEN, MAX_PACKET_LEN, Message, NONCE_LEN, Ping, TAG_LEN},
+    codec::{
+        Accusation, Alive, DecodeError, MAX_NAME_LEN, MAX_PACKET_LEN, Message, NONCE_LEN, Ping,
+        TAG_LEN,
+    },
     config::{Config, Tags},
     memberlist::{Event, Memberlist},
     output::{Dial, Notice, Output, UserEvent},
@@ -261,6 +264,27 @@ impl Pool {
     pub fn force_leave_unresponsive(&mut self, name: &str, prune: bool, now: Duration) {
         let kind = if prune { IntentKind::Prune } else { IntentKind::Leave };
         self.broadcast_intent(kind, name.into(), now);
+        self.process_events(now);
+    }
+
+    /// Replaces the names and node IDs that may not enter the pool. Other members that have them
+    /// count as left.
+    pub fn exclude(&mut self, hosts: Vec<(NodeName, Str)>, now: Duration) {
+        self.roster.excluded = hosts;
+        self.roster.excluded.retain(|(name, _)| !name.matches(&self.config.name));
+        let is_due = |it: &&Arc<Member>| it.status != MemberStatus::Left;
+        let due = self.members().filter(is_due).filter(|it| self.roster.is_excluded(it));
+        let names: Vec<Str> = due.map(|member| member.name.clone()).collect();
+        for name in names {
+            // The intent covers a failed member, and the notice one that would refute the intent.
+            let intent = Intent { kind: IntentKind::Leave, time: self.clock.time(), name };
+            self.roster.apply(&intent, now);
+            if let Some(node) = self.memberlist.node(&intent.name) {
+                let left =
+                    Accusation { from: intent.name, ..self.memberlist.accusation(&node.alive) };
+                self.memberlist.handle_dead(left, None, now);
+            }
+        }
         self.process_events(now);
     }
 

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
+    net::SocketAddr,
     time::Duration,
 };
 
@@ -85,6 +86,29 @@ impl Pool {
         options: QueryOptions,
         now: Duration,
     ) -> Result<u32, QueryError> {
+        self.start_query(name, payload, options, None, now)
+    }
+
+    /// Like [`Self::query`], but sends the query only to the named members at these addresses, and
+    /// they do not pass it on.
+    pub fn query_directly(
+        &mut self,
+        name: &str,
+        payload: Vec<u8>,
+        targets: &BTreeMap<Str, SocketAddr>,
+        now: Duration,
+    ) -> Result<u32, QueryError> {
+        self.start_query(name, payload, QueryOptions::default(), Some(targets), now)
+    }
+
+    fn start_query(
+        &mut self,
+        name: &str,
+        payload: Vec<u8>,
+        options: QueryOptions,
+        targets: Option<&BTreeMap<Str, SocketAddr>>,
+        now: Duration,
+    ) -> Result<u32, QueryError> {
         if self.is_stopped() {
             return Err(QueryError::Stopped);
         }
@@ -99,7 +123,7 @@ impl Pool {
             source: self.config.name.clone(),
             filters: Vec::new(),
             wants_ack: options.wants_ack,
-            no_broadcast: false,
+            no_broadcast: targets.is_some(),
             relay_factor: options.relay_factor,
             timeout: self.config.timing.query_timeout(self.roster.living_count()),
             name: name.into(),
@@ -111,13 +135,21 @@ impl Pool {
         }
 
         // Only the members that are alive now are expected to respond.
-        let responses: BTreeMap<_, _> =
-            self.roster.living().map(|m| (m.name.clone(), None)).collect();
+        let responses: BTreeMap<_, _> = match targets {
+            Some(targets) => targets.keys().map(|name| (name.clone(), None)).collect(),
+            None => self.roster.living().map(|m| (m.name.clone(), None)).collect(),
+        };
         let time = query.time;
         let deadline = now + query.timeout;
         let pending = responses.len();
         let open = OpenQuery { time, deadline, responses, pending, acks: BTreeSet::new() };
         self.queries.open.insert(id, open);
+        if let Some(targets) = targets {
+            self.queries.recent.clock.witness(time);
+            let packet = Message::User(message).encode();
+            targets.values().for_each(|address| self.send(*address, packet.clone()));
+            return Ok(id);
+        }
         // A lone member would otherwise deliver the query to members that join much later.
         if self.memberlist.len() > 1 {
             self.query_queue.push(None, Message::User(message).encode());

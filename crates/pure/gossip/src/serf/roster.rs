@@ -8,7 +8,7 @@ use std::{
 
 use imbl::OrdMap;
 use model::{
-    Str,
+    NodeName, Str,
     member::{Member, MemberStatus},
 };
 use syntax::duration::GoDuration;
@@ -42,6 +42,8 @@ pub(super) struct Roster {
     departed: BTreeMap<Str, Duration>,
     /// The last intent about each unknown member, with the time of its arrival.
     early_intents: BTreeMap<Str, (IntentKind, u64, Duration)>,
+    /// Names and node IDs of the hosts that were removed from the cluster.
+    pub(super) excluded: Vec<(NodeName, Str)>,
     pub(super) outputs: VecDeque<Output>,
 }
 
@@ -76,6 +78,11 @@ impl Roster {
 
     pub(super) fn departed(&self, status: MemberStatus) -> impl Iterator<Item = &Arc<Member>> {
         self.departed.keys().filter_map(|name| self.get(name)).filter(move |m| m.status == status)
+    }
+
+    pub(super) fn is_excluded(&self, member: &Member) -> bool {
+        let id = member.node_id().unwrap_or_default();
+        self.excluded.iter().any(|it| it.1.eq_ignore_ascii_case(id) && it.0.matches(&member.name))
     }
 
     pub(super) fn has_departed(&self) -> bool {

@@ -190,3 +190,28 @@ fn member_removed_during_a_partition_returns_as_alive() {
         assert!(network.is_all_alive(), "prune: {prune}");
     }
 }
+
+#[test]
+fn excluded_member_counts_as_left_and_cannot_return() {
+    let mut network = Network::converged(4, 1);
+    network.kill(2);
+    let hosts = [2, 3].map(|host| {
+        let config = network.hosts[host].pool.config();
+        ((&config.name).into(), config.tags["id"].clone())
+    });
+    for host in [0, 1] {
+        network.call(host, |pool, now| pool.exclude(hosts.to_vec(), now));
+    }
+    // n3 keeps running, and refutes its leave.
+    network.seconds(60);
+    network.join(3, 0);
+    network.seconds(5);
+    let error = network.hosts[3].errors.pop().expect("an error");
+    assert!(error.contains("'n3' was removed from the cluster"), "{error}");
+    network.hosts[3].is_running = false;
+    assert!(network.agrees("n2", Some(Left)) && network.agrees("n3", Some(Left)));
+
+    // The name is free for a host with another node ID.
+    network.add(config("n3", 9, 9));
+    network.wait(40, |network| network.agrees("n3", Some(Alive)));
+}

@@ -405,7 +405,7 @@ fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
         add(
             GOSSIP_UNENCRYPTED,
             format!("{name} accepts unencrypted gossip on {address}"),
-            "Any host that reaches that port can join the pool or declare members failed.",
+            "Other hosts can join the pool, declare members failed, and read doctor's findings.",
             "Set encrypt to a key from consul keygen on all agents, with encrypt_verify_incoming.",
         );
     }

@@ -32,6 +32,10 @@ pub(super) async fn keyring(call: Call) -> Result<Reply, HttpError> {
         Method::DELETE => apply_change(&call, KeyOperation::Remove).await,
         _ => list(&call).await,
     }?;
+    let reply = match agent::skipped_members_warning(call.api.agent()) {
+        Some(warning) => reply.with_warning(&warning),
+        None => reply,
+    };
     let is_remote = |member: &Member| {
         member.status != MemberStatus::Left
             && member.tags.get(tag::DATACENTER) != Some(call.datacenter())
@@ -75,8 +79,8 @@ async fn run(
     operation: KeyOperation,
     relay_factor: u8,
 ) -> Result<KeyReport, HttpError> {
-    let report = Box::pin(call.api.agent().pool().serf().keyring(operation, relay_factor)).await;
-    let report = report.map_err(|error| HttpError::internal(error.to_string()))?;
+    let report = agent::run_key_operation(call.api.agent(), &call.caller, operation, relay_factor);
+    let report = report.await.map_err(HttpError::internal)?;
     match report.error() {
         Some(summary) => Err(pool_error(pools, call.datacenter(), &summary, &report.messages)),
         None => Ok(report),

@@ -94,3 +94,53 @@ async fn adjacent_stages_of_turning_on_encryption_interoperate() {
         assert_eq!(report.messages.get("a").map(String::as_str), expected);
     }
 }
+
+#[tokio::test]
+async fn managed_member_neither_changes_nor_reveals_its_keys() {
+    let store = Arc::new(Store(Mutex::new((Keyring::default(), true))));
+    let managed = TestMember::start("managed", |options| {
+        encrypted(1)(options);
+        options.keyring_store = Some(store.clone());
+    })
+    .await;
+    let other = TestMember::start("other", encrypted(1)).await;
+    other.join(&managed).await;
+
+    // Keys take effect although the disk is full, and are saved by the next call.
+    let keys = Keyring::new([key(1), key(2)]);
+    assert!(managed.serf.manage(keys.clone(), Vec::new()).await.is_err());
+    assert_eq!(managed.serf.installed_keys(), keys.keys());
+    store.0.lock().1 = false;
+    managed.serf.manage(keys.clone(), Vec::new()).await.unwrap();
+    assert_eq!(store.0.lock().0, keys);
+
+    let listed = |report: KeyReport| Vec::from_iter(report.keys.into_iter().map(|it| it.key));
+    assert_eq!(listed(run(&other, KeyOperation::List).await), [key(1)]);
+    assert_eq!(listed(run(&managed, KeyOperation::List).await), keys.keys());
+    for change in [KeyOperation::Install(key(3)), KeyOperation::Remove(key(2))] {
+        assert!(run(&other, change).await.messages["managed"].contains("the servers manage"));
+    }
+    assert_eq!(managed.serf.installed_keys(), keys.keys());
+
+    managed.serf.manage(Keyring::default(), Vec::new()).await.unwrap();
+    assert_eq!(run(&other, KeyOperation::Remove(key(2))).await.error(), None);
+    assert_eq!(managed.serf.installed_keys(), [key(1)]);
+}
+
+#[tokio::test]
+async fn keys_that_are_sent_to_one_member_reach_no_other() {
+    let sender = TestMember::start("sender", encrypted(1)).await;
+    let target = TestMember::start("target", encrypted(1)).await;
+    let bystander = TestMember::start("bystander", encrypted(1)).await;
+    target.join(&sender).await;
+    bystander.join(&sender).await;
+    target.wait_for("bystander", Alive).await;
+    // The target skips the second step of the rotation.
+    for keys in [Keyring::new([key(1), key(2)]), Keyring::new([key(2)])] {
+        sender.serf.manage(keys.clone(), Vec::new()).await.unwrap();
+        let send = || sender.serf.send_keys(&keys, [("target".into(), target.address)].into());
+        timeout(DEADLINE, async { while send().await.is_empty() {} }).await.unwrap();
+        assert_eq!(target.serf.installed_keys(), keys.keys());
+    }
+    assert_eq!(bystander.serf.installed_keys(), [key(1)]);
+}

@@ -1,0 +1,51 @@
+//! The revisions of the gossip keyring that agents have confirmed to this server.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use model::Str;
+use parking_lot::Mutex;
+use raft::rt::{self, Instant};
+use serde::{Deserialize, Serialize};
+
+/// The RPC method that lists a server's confirmations.
+pub(crate) const CONFIRMATIONS: &str = "keyring.confirmations";
+
+/// Time after which a confirmation is dropped. A connected agent repeats it sooner.
+const LIFETIME: Duration = Duration::from_secs(90);
+const MAX_AGENTS: usize = 20_000;
+
+/// An agent's partition and node name.
+pub(crate) type AgentName = (Str, Str);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Confirmation {
+    pub(crate) revision: u64,
+    /// `true` if the agent fetches its keys, and `false` if the leader has sent them by gossip.
+    pub(crate) is_fetched: bool,
+}
+
+/// Clones share the confirmations.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct KeyConfirmations(Arc<Mutex<BTreeMap<AgentName, (Confirmation, Instant)>>>);
+
+impl KeyConfirmations {
+    /// Records a confirmation. At the size limit, a new agent stays unconfirmed.
+    pub(crate) fn record(&self, agent: AgentName, confirmation: Confirmation) {
+        let now = rt::now();
+        let mut agents = self.0.lock();
+        if !agents.contains_key(&agent) {
+            agents.retain(|_, (_, at)| now < *at + LIFETIME);
+            if agents.len() >= MAX_AGENTS {
+                return;
+            }
+        }
+        agents.insert(agent, (confirmation, now));
+    }
+
+    pub(crate) fn list(&self) -> Vec<(AgentName, Confirmation)> {
+        let now = rt::now();
+        let mut agents = self.0.lock();
+        agents.retain(|_, (_, at)| now < *at + LIFETIME);
+        agents.iter().map(|(agent, (confirmation, _))| (agent.clone(), *confirmation)).collect()
+    }
+}
