@@ -3,6 +3,7 @@
 mod backup;
 mod certificates;
 mod connect_run;
+mod gossip_keys;
 mod harness;
 mod init_and_join;
 mod install;

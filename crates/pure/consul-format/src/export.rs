@@ -188,6 +188,7 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         | TableId::StagedImports
         | TableId::PeeringOutages
         | TableId::AgentCa
+        | TableId::GossipKeyring
         | TableId::PendingRoutes
         | TableId::Restores
         | TableId::AwaitedNodes

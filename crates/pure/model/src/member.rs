@@ -41,6 +41,8 @@ pub mod tag {
     /// The failed checks that no token of the agent may write, as [`super::check_digest`]s in eight
     /// hexadecimal digits each, separated by commas. The leader makes them critical.
     pub const FAILED_CHECKS: &str = "failed";
+    /// `1` on an agent that fetches its gossip keys from the servers, if they manage them.
+    pub const FETCHES_KEYS: &str = "fetches_keys";
 }
 
 pub const SERVER_ROLE: &str = "consul";

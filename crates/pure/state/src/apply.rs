@@ -20,6 +20,7 @@ mod coordinates;
 mod derived_indexes;
 pub(crate) mod former_peers;
 pub mod gateway_verification;
+pub mod gossip_keyring;
 pub mod host_services;
 pub mod hosts;
 mod import;
@@ -260,6 +261,7 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         }
         Command::AgentCa(change) => Ok(agent_ca::apply(tx, change)),
         Command::HostTokensRotate(step) => token_rotation::apply(tx, step),
+        Command::GossipKeyring(keyring) => Ok(gossip_keyring::put(tx, keyring)),
         Command::JoinTokenPut(token) => join::put_token(tx, token),
         Command::JoinTokenRevoke { partition, id } => Ok(join::revoke_token(tx, partition, id)),
         Command::HostJoin { partition, node, claim, tokens } => {

@@ -27,6 +27,9 @@ const HEADER_LIMIT_VERSION: u32 = 9;
 /// First version in which hosts have IDs, and a removal leaves a record.
 pub const REMOVALS_VERSION: u32 = 9;
 
+/// First version that stores the gossip keyring.
+pub(crate) const GOSSIP_KEYRING_VERSION: u32 = 9;
+
 /// First version with the Vault CA provider. An earlier release would drop its settings.
 pub const VAULT_CA_VERSION: u32 = 8;
 
@@ -171,6 +174,7 @@ commands! {
     HostJoin since 8,
     HostRemove since 8,
     AgentCa since 8,
+    GossipKeyring since 9,
     PeeringOutages since 8,
     Freeze since 8,
     PeerRemovalsPut since 9,

@@ -419,6 +419,8 @@ pub enum Command {
     },
     /// Writes the agent CA. Replies `Bool(false)` if nothing changes.
     AgentCa(model::agent_ca::AgentCaChange),
+    /// Writes the gossip keyring. Replies `Bool(false)` unless it is the next revision.
+    GossipKeyring(Box<model::keyring::StoredKeyring>),
     /// Stores a new join token, and deletes those that expired long ago.
     JoinTokenPut(StoredJoinToken),
     /// Revokes a join token. Replies `Bool(false)` if the partition has no such token.

@@ -86,9 +86,9 @@ pub use acl_warnings::acl_warnings;
 pub use agent_nodes::AgentNode;
 pub use apply::{
     Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES, awaited_nodes, config_write_error,
-    gateway_verification, host_services, hosts, join, migration, node_ids, peer_removals, peering,
-    peering_outages, peering_tombstones, removals, restore, restore_access, route_status, tenancy,
-    tombstones,
+    gateway_verification, gossip_keyring, host_services, hosts, join, migration, node_ids,
+    peer_removals, peering, peering_outages, peering_tombstones, removals, restore, restore_access,
+    route_status, tenancy, tombstones,
 };
 pub use apply_error::{AclApplyError, ApplyError};
 pub use apply_version::{

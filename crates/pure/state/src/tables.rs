@@ -141,6 +141,8 @@ macro_rules! tables {
             peering_outages: PeeringOutages of (),
             /// The agent CA. The table has a single row with an empty key.
             agent_ca: AgentCa of model::agent_ca::AgentCa,
+            /// The gossip keys. The table has a single row with an empty key.
+            gossip_keyring: GossipKeyring of model::keyring::StoredKeyring,
             /// The record of a migration. The table has a single row with an empty key.
             migration: Migration of crate::migration_state::MigrationState,
             /// Join tokens. Key: (token ID).

@@ -111,6 +111,7 @@ impl Command {
             | Self::PeeringPromote { .. }
             | Self::PeeringRoute { .. }
             | Self::AgentCa(_)
+            | Self::GossipKeyring(_)
             | Self::PeeringOutages { .. }
             | Self::Freeze(_)
             | Self::PeeringDialer { .. }

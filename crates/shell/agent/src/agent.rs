@@ -15,6 +15,7 @@ pub(crate) mod event_delivery;
 mod followed_cluster;
 mod gateway_dials;
 pub(crate) mod https;
+pub(crate) mod keyring;
 pub(crate) mod member_calls;
 mod options;
 mod proxy_reports;

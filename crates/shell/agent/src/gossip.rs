@@ -5,6 +5,7 @@
 //! - `tags` describes this agent, and `role` hides a server from a Consul cluster in the same pool.
 //! - `addresses` resolves names, and `retry_join` joins until another server is known.
 //! - `former_members` persists the members that a restarted agent contacts again.
+//! - `key_servers` persists the servers that manage the keys.
 //! - `search` looks for a running cluster before an empty server starts a new one.
 //! - `wan` runs a server's member of the WAN pool.
 //!
@@ -14,21 +15,28 @@ pub(crate) mod addresses;
 mod consul_servers;
 mod consul_snapshot;
 mod former_members;
+pub(crate) mod key_servers;
 mod retry_join;
 mod role;
 mod search;
 mod tags;
 pub(crate) mod wan;
 
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
 
 use addresses::{MAX_CONCURRENT_JOINS, OwnAddresses};
 use config::{AgentConfig, JoinConfig};
 use former_members::FormerMembers;
 use futures_util::{StreamExt, future::BoxFuture, stream};
+use key_servers::KeyServers;
 use metrics::Metrics;
 use model::{
-    Str,
+    Keyring, Str,
     member::{Member, MemberStatus, Members},
 };
 use parking_lot::Mutex;
@@ -48,6 +56,7 @@ pub use addresses::JoinFailure;
 /// Time for which a join can select the cluster that a client agent follows. It is long enough for
 /// gossip to detect that the former servers have failed.
 const JOIN_VALIDITY: Duration = Duration::from_secs(60);
+const MAX_LAST_TARGETS: usize = 16;
 
 /// A condition under which the agent must exit, because it cannot be a member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -79,6 +88,8 @@ struct Shared {
     /// The gossip addresses that `retry_join` or an operator's `join` reached, and when.
     joined: Mutex<BTreeMap<SocketAddr, Instant>>,
     join_error: Mutex<Option<String>>,
+    /// The addresses that the last attempts to join have contacted, the latest first.
+    last_targets: Mutex<Vec<SocketAddr>>,
     retries_exhausted: CancellationToken,
     /// Cancelled when the agent leaves or stops.
     stop_joining: CancellationToken,
@@ -115,6 +126,7 @@ impl LanPool {
         let options = SerfOptions {
             keyring,
             keyring_store: files.map(|files| Arc::new(files) as _),
+            is_managed: !KeyServers::load(config).servers.is_empty(),
             verify_incoming: config.gossip.verify_incoming,
             verify_outgoing: config.gossip.verify_outgoing,
             rejoin: former.members().to_vec(),
@@ -131,6 +143,7 @@ impl LanPool {
             role,
             joined: Mutex::default(),
             join_error: Mutex::default(),
+            last_targets: Mutex::default(),
             retries_exhausted: CancellationToken::new(),
             stop_joining: stop.child_token(),
             stop,
@@ -242,6 +255,7 @@ impl LanPool {
         let Shared { serf, own, role, .. } = &*self.0;
         let found = own.resolve_all(targets, &mut errors).await;
         let (local, others): (Vec<_>, Vec<_>) = found.into_iter().partition(|it| own.contains(*it));
+        self.record_targets(&others);
         let _first_contact = (!others.is_empty()).then(|| role.begin_join(serf));
         let join = |address: SocketAddr| async move {
             let joined = serf.join(address).await;
@@ -260,6 +274,32 @@ impl LanPool {
             tracing::warn!(error = errors.join("; "), "(LAN) reached no agent but this one");
         }
         Ok(joined + local.len())
+    }
+
+    fn record_targets(&self, addresses: &[SocketAddr]) {
+        let mut targets = self.0.last_targets.lock();
+        targets.retain(|target| !addresses.contains(target));
+        *targets = addresses.iter().chain(&*targets).take(MAX_LAST_TARGETS).copied().collect();
+    }
+
+    /// Returns the gossip addresses that this agent has last tried to join.
+    pub(crate) fn last_targets(&self) -> Vec<SocketAddr> {
+        self.0.last_targets.lock().clone()
+    }
+
+    /// Contacts servers in the background, if this agent is set to find its cluster by itself.
+    pub(crate) fn rejoin(&self, mut addresses: Vec<SocketAddr>) {
+        addresses.retain(|address| !self.0.own.contains(*address));
+        let is_wanted = self.0.join.rejoin_after_leave || self.may_retry_join();
+        if addresses.is_empty() || self.0.is_isolated || !is_wanted {
+            return;
+        }
+        let shared = Arc::clone(&self.0);
+        self.0.tasks.spawn(async move {
+            let joins: Vec<_> = addresses.into_iter().map(|it| shared.serf.join(it)).collect();
+            // Ignore failures, because the caller repeats while it knows no server.
+            shared.stop_joining.run_until_cancelled(futures_util::future::join_all(joins)).await;
+        });
     }
 
     /// Returns the gossip addresses that recent joins reached, with the times.
@@ -324,6 +364,14 @@ impl server::Gossip for LanPool {
 
     fn keys(&self) -> Vec<model::GossipKey> {
         self.0.serf.installed_keys()
+    }
+
+    fn send_keys<'a>(
+        &'a self,
+        keys: &'a Keyring,
+        targets: BTreeMap<Str, SocketAddr>,
+    ) -> BoxFuture<'a, BTreeSet<Str>> {
+        Box::pin(self.0.serf.send_keys(keys, targets))
     }
 
     fn fire_event(&self, name: &str, payload: &[u8]) {

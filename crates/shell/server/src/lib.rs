@@ -46,6 +46,7 @@ mod agent_ca;
 mod archives;
 mod ca;
 mod initial_state;
+mod keyring;
 mod membership;
 mod peers;
 mod proxy_status;
@@ -57,6 +58,7 @@ mod status;
 mod applications;
 mod client_settings;
 mod error;
+mod key_confirmations;
 mod links;
 mod node_dials;
 mod options;
@@ -73,6 +75,10 @@ pub use ca::{SetCa, SetVaultCa, SignLeaf, SignedLeaf};
 pub use client_settings::{AutoConfigOptions, ClientSettings};
 pub use cluster_client::ClusterClient;
 pub use error::RpcError;
+pub use keyring::{
+    ChangeKeyring, KeyringChanged,
+    fetch::{FetchKeyring, KeyringOffer},
+};
 pub use leader::request::TxnOutcome;
 pub use links::{
     AgentCaLink, AgentToken, ClusterLinks, ClusterSecret, Gossip, JoinOutcome, SecretStore,

@@ -40,6 +40,7 @@ use crate::{
     agent_ca::{self, InspectAgentCa, RotateAgentCa},
     ca::{CaManager, SetCa, SetVaultCa, SignLeaf, SignedLeaf},
     forward::Effect,
+    keyring::{ChangeKeyring, KeyringChanged},
     membership::{
         admission::{ApproveServer, ServerAdmission},
         autopilot::Autopilot,
@@ -149,6 +150,8 @@ operations! {
     InspectAgentCa => model::agent_ca::AgentCaStatus,
     /// Begins a rotation of the agent CA, and returns the new generation.
     RotateAgentCa => u64,
+    /// Changes the gossip keys that the servers manage.
+    ChangeKeyring => KeyringChanged,
     /// Creates a session and returns its ID.
     CreateSession => Str,
     /// Resets a session's TTL and returns the session, if it exists.
@@ -207,6 +210,7 @@ impl Operation {
             | Self::DialFromGateways(_)
             | Self::RetryPeering(_)
             | Self::InspectAgentCa(_)
+            | Self::ChangeKeyring(_)
             | Self::RenewSession(_)
             | Self::UpdateCoordinate(_)
             | Self::ReportProxies(_)
@@ -280,6 +284,9 @@ impl Operation {
             Self::BeginRollback(_) | Self::CancelRollback(_) => {
                 let write = |resource| Permission::unnamed(resource, Write, &Tenancy::default());
                 Required::All(vec![write(Resource::Operator), write(Resource::Acl)])
+            }
+            Self::ChangeKeyring(_) => {
+                Permission::unnamed(Resource::Keyring, Write, &Tenancy::default())
             }
             Self::InspectAgentCa(_) => {
                 Permission::unnamed(Resource::Operator, Read, &Tenancy::default())
@@ -402,6 +409,9 @@ impl OperationRouter {
             }
             Operation::SignLeaf(params) => {
                 Outcome::SignLeaf(self.ca.sign_leaf(params, host).await?)
+            }
+            Operation::ChangeKeyring(params) => {
+                Outcome::ChangeKeyring(Box::pin(params.run(&self.replica)).await?)
             }
             Operation::SetAclObject(params) => {
                 Outcome::SetAclObject(self.acl_objects.set_acl_object(request, params).await?)

@@ -14,7 +14,9 @@ use model::{
     },
 };
 
-use super::{agent_ca, former_peers, hosts, join, leaf_horizon, transaction::Transaction};
+use super::{
+    agent_ca, former_peers, gossip_keyring, hosts, join, leaf_horizon, transaction::Transaction,
+};
 use crate::{
     Key, Reply, Store,
     keys::{node_key, removal_key},
@@ -123,7 +125,12 @@ pub fn plan(store: &Store, order: &RemovalOrder, now: Timestamp) -> Option<Remov
 fn remove(tx: &mut Transaction<'_>, order: &RemovalOrder) -> Reply {
     let RemovalOrder { partition, node, kind, .. } = order;
     let is_known = raise_kind(tx, partition, node, *kind);
-    let Some(removal) = plan(tx.store, order, tx.now()) else { return Reply::Bool(is_known) };
+    let planned = plan(tx.store, order, tx.now());
+    // A repeated removal rotates the key again, because older agents may have revealed the last.
+    if let Some(it) = planned.clone().or_else(|| latest(tx.store, partition, node).cloned()) {
+        gossip_keyring::exclude(tx, partition, &it.node, &it.node_id, *kind == RemovalKind::Left);
+    }
+    let Some(removal) = planned else { return Reply::Bool(is_known) };
     join::remove_host(tx, partition, node, false);
     insert(tx, &removal);
     Reply::Bool(true)

@@ -100,6 +100,8 @@ pub(super) fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result
         join_tokens: Table::new(TableId::JoinTokens),
         staged_imports: Table::new(TableId::StagedImports),
         migration: tx.store.migration.clone(),
+        // The agents use the running keys, and a removed host may have the archive's.
+        gossip_keyring: tx.store.gossip_keyring.clone(),
         ..restored
     };
     discard_parts(tx);

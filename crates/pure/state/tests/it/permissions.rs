@@ -50,8 +50,8 @@ const ALLOWED_CALLERS: &[(&str, AllowedCallers)] = &[
     ("NamespacePut NamespaceDelete", WithRules(r#"partition "team-1" { operator = "write" }"#)),
     ("CaInitialise CaReplace PreparedQueryPut RestorePart Restore RaiseApplyVersion", Servers),
     ("PeeringGenerate PeeringExchange PeeringPromote PeeringEstablish PeeringTerminate", Servers),
-    ("AgentCa", Servers),
     ("PeerRemovalsPut HostTokensRotate", Servers),
+    ("AgentCa GossipKeyring", Servers),
     ("Freeze PeeringDialer PeeringOutages StageImported PatchImported", Servers),
     ("ImportBegin TrustBundlePut PeeringAddresses ReplaceImported RetainImported", Servers),
     (

@@ -365,6 +365,11 @@ fn version_8_samples() -> Vec<Value> {
             "partition": "default", "node": "joined", "created": "2023-02-01T00:00:00Z", "retired": [],
             "successors": [{"Purpose": {"Service": "web"}, "AccessorID": "next", "SecretID": format!("{SECRET}-next")}],
         }}),
+        json!({"GossipKeyring": {
+            "Revision": 1, "Keys": [[1, 2], [3, 4]], "KeysRevision": 1, "RetiredRevision": 1,
+            "NewKey": [3, 4], "Due": "Hourly", "LastRotation": "2026-01-01T00:00:00Z",
+            "Removed": [{"Partition": "default", "Name": "gone", "NodeID": ID, "Stage": "Rotating"}],
+        }}),
     ]
 }
 

@@ -74,9 +74,12 @@ pub(super) fn spawn_auto_reload(agent: &Agent, watcher: Option<FileWatcher>) {
     });
 }
 
-/// Renews the files of `agent_ca`, if it is enabled.
+/// Renews the files of `agent_ca` and follows the servers' gossip keys, if it is enabled.
 pub(super) fn spawn_agent_ca(agent: &Agent, files: Option<ManagedFiles>) {
     let Some(files) = files else { return };
+    spawn(agent, |agent| async move {
+        agent.stopping().run_until_cancelled(Box::pin(super::keyring::follow(&agent))).await;
+    });
     spawn(agent, |agent| async move {
         let renew = Box::pin(files.run(agent.server(), agent.cluster(), agent.agent_tokens()));
         agent.stopping().run_until_cancelled(renew).await;

@@ -147,6 +147,9 @@ impl LeaderTasks {
             self.spawn_for_term(term, |this, term| async move {
                 term.run(crate::agent_ca::maintain(&this.replica)).await
             });
+            self.spawn_for_term(term, |this, term| async move {
+                term.run(Box::pin(crate::keyring::maintain(&this.replica))).await
+            });
         }
         if self.replica.options().connect {
             self.spawn_for_term(

@@ -110,7 +110,10 @@ pub(super) fn retry_join(replica: &Replica) -> Vec<String> {
 }
 
 pub(super) fn gossip_key(replica: &Replica) -> Option<Secret<String>> {
-    replica.options().links.gossip.keys().first().map(|key| Secret::new(key.expose()))
+    // Prefer the store, which this server's own gossip member follows with a delay.
+    let stored = state::gossip_keyring::stored(&replica.store());
+    let installed = replica.options().links.gossip.keys();
+    stored.keys.keys().iter().chain(&installed).next().map(|key| Secret::new(key.expose()))
 }
 
 /// Returns the CA roots, and an index from which a blocking query misses no change to them.

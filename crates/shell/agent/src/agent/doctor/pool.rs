@@ -22,6 +22,8 @@ use crate::Agent;
 
 /// Maximum wait for the members to list their gossip keys.
 const KEY_TIMEOUT: Duration = Duration::from_secs(4);
+/// Time in which a rotation ends if every member responds.
+const ROTATION_TIME: Duration = Duration::from_secs(1);
 const RULES_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_CACHED_AGE: Duration = Duration::from_secs(60);
 
@@ -120,7 +122,14 @@ async fn list_keys(agent: &Agent, allow_cached: bool) -> Keys {
         }
     }
 
-    let keys = match Box::pin(agent.pool().serf().list_keys(KEY_TIMEOUT)).await {
+    let serf = agent.pool().serf();
+    let mut listed = Box::pin(serf.list_keys(KEY_TIMEOUT)).await;
+    // The members differ for a moment while the servers replace the key after a removal.
+    if serf.is_managed() && listed.as_ref().is_ok_and(|report| report.keys.len() > 1) {
+        tokio::time::sleep(ROTATION_TIME).await;
+        listed = Box::pin(serf.list_keys(KEY_TIMEOUT)).await;
+    }
+    let keys = match listed {
         Ok(report) => Keys::Listed(survey(&report)),
         Err(error) => return Keys::Failed(error.to_string()),
     };
