@@ -182,3 +182,21 @@ fn new_default_issuer_of_the_root_mount_is_reported_and_blocks_no_update() {
     sign(&east).unwrap();
     wait_until_reported(false);
 }
+
+#[test]
+#[ignore = "release: ecosystem"]
+fn certificate_of_a_host_has_its_id() {
+    let scratch = Scratch::new("vault-host").unwrap();
+    let vault = Vault::start(&scratch);
+    let east = ClusterSpec::new("east").with_acls().with_hcl(&vault.hcl(&vault.root_token));
+    let east = east.start(&scratch);
+    let tokens = east.request("PUT", "/v1/cluster/host/web-1", &json!({"Services": ["web"]}));
+    let token = text(&tokens[2]["SecretID"]);
+    let port = east.agent().spec.http_port;
+    let leaf = mesh::wait("Vault signs", || {
+        let path = "/v1/agent/connect/ca/leaf/web";
+        let reply = product_tests::http::request_with_token(Some(&token), port, "GET", path, "")?;
+        if reply.status == 200 { Ok(reply.json()) } else { Err(reply.body) }
+    });
+    assert!(pki::pem_host(&text(&leaf["CertPEM"])).is_some(), "{leaf}");
+}

@@ -12,6 +12,7 @@ mod oversized;
 mod proofs;
 mod random;
 mod regressions;
+mod removals;
 mod rules;
 mod scripted;
 mod simulation;

@@ -95,7 +95,7 @@ impl Cluster {
         })
     }
 
-    fn apply_json(&mut self, command: Value) {
+    pub(crate) fn apply_json(&mut self, command: Value) {
         self.apply(serde_json::from_value(command).unwrap());
     }
 

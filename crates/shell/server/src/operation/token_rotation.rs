@@ -102,3 +102,6 @@ fn predecessors_among(tokens: &CurrentTokens, accessors: &[Str]) -> Vec<Str> {
     let predecessors = tokens.0.iter().filter_map(|it| it.predecessor.as_ref());
     predecessors.map(|it| it.accessor_id.clone()).filter(|id| accessors.contains(id)).collect()
 }
+
+#[cfg(test)]
+mod tests;

@@ -72,7 +72,10 @@ impl Subcommand for RotateTokens {
         let RotationStatus { pending, unchanged } = wait(&client, &path, timeout).await?;
         if pending.is_empty() {
             out.step(true, "Delete the previous tokens");
-            out.finding(Finding::ok(CODE, format!("{node} uses its new tokens")));
+            out.finding(Finding::ok(CODE, format!("{node} uses its new tokens")).detail(format!(
+                "The certificates that the previous tokens obtained stay valid until they expire. To \
+                 end those too, run `consul cluster remove {node}` and join the host again."
+            )));
         } else {
             let summary = format!("The previous tokens are still valid: {}", list(&pending));
             out.finding(Finding::broken(CODE, summary).detail(format!(
