@@ -5,6 +5,7 @@ mod certificates;
 mod connect_run;
 mod gossip_keys;
 mod harness;
+mod host_tokens;
 mod init_and_join;
 mod install;
 mod join_tokens;
