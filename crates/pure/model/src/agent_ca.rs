@@ -147,6 +147,9 @@ pub struct AgentCaStatus {
     /// `true` while the previous CA, or one whose key a removed server has, is still trusted.
     pub rotating: bool,
     pub servers: Vec<ServerProgress>,
+    /// The reason why the leader would refuse to begin a rotation, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rotation_error: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

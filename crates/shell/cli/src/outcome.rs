@@ -90,6 +90,11 @@ impl Outcome {
         matches!(state, StepState::Done)
     }
 
+    /// Removes the last step, which could not be performed.
+    pub(crate) fn retract_step(&mut self) {
+        self.steps.pop();
+    }
+
     pub(crate) fn finding(&mut self, finding: Finding) {
         self.findings.push(finding);
     }

@@ -114,6 +114,7 @@ pub(crate) async fn inspect(replica: &Replica) -> Result<AgentCaStatus, RpcError
         created_at: ca.created_at,
         not_after: ca.not_after,
         rotating: ca.previous.is_some() || ca.needs_rotation,
+        rotation_error: link(replica).err().map(|error| error.to_string()),
         certificate: ca.certificate,
     })
 }

@@ -1,10 +1,16 @@
 //! `consul leave`.
 
+use rustix::process::geteuid;
+
+use crate::client::ClientError;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
+use crate::host::{Host, has_packaged_units};
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand, help_page};
+
+const USE_SUDO: &str = "\nIf `consul cluster init` or `join` set up this host, use sudo.";
 
 #[derive(Default)]
 pub(crate) struct Leave {
@@ -22,6 +28,9 @@ impl Subcommand for Leave {
              report its status as `left` instead of `failed`.",
             "A server first hands over leadership and is removed from the Raft configuration. It \
              refuses to leave if the remaining servers would have no quorum.",
+            "On a host that `consul cluster init` or `join` set up, the host's administrator needs \
+             no token; with systemd, use sudo. The host can return. `consul cluster leave` removes \
+             it for good.",
         ],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
@@ -41,14 +50,28 @@ impl Subcommand for Leave {
             let text = format!("Error found unexpected args: [{}]", call.args.join(" "));
             return Ok(Report::text(help_page::<Self>().trim_end()).notice(text).exit(1));
         }
-        let client = call.client(&self.http)?;
+        let mut client = call.client(&self.http)?;
+        let mut remedy = "";
+        let variables = ["CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"];
+        // An empty token counts as given, as it does for the saved management token.
+        let is_given = self.http.token.is_some()
+            || self.http.token_file.is_some()
+            || variables.iter().any(|name| call.environment.variables.contains_key(*name));
+        if !is_given && !client.has_token() {
+            let hosts = [false, true].map(|foreground| Host::detect(call.environment, foreground));
+            let as_agent = |host: &Host| self.http.as_agent(host, call.environment).ok()?;
+            match hosts.iter().flatten().find_map(as_agent) {
+                Some(flags) => client = call.client(&flags)?,
+                None if has_packaged_units() && !geteuid().is_root() => remedy = USE_SUDO,
+                None => {}
+            }
+        }
         let force = if self.force { "1" } else { "" };
-        client
-            .put("/v1/agent/leave")
-            .query_if_set("force", force)
-            .send_ok()
-            .await
-            .context("Error leaving")?;
+        let result = client.put("/v1/agent/leave").query_if_set("force", force).send_ok().await;
+        let is_denied = matches!(result, Err(ClientError::Status { code: 403, .. }));
+        result
+            .context("Error leaving")
+            .map_err(|it| it.append(if is_denied { remedy } else { "" }))?;
         Ok(Report::text("Graceful leave complete"))
     }
 }

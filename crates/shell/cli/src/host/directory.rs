@@ -2,6 +2,7 @@
 
 use std::fs::{DirBuilder, File, Permissions};
 use std::io::{self, Read, Write};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown};
 use std::path::PathBuf;
 
@@ -43,9 +44,7 @@ impl Directory {
     /// Returns the text of a file, or `None` if it does not exist.
     pub(crate) fn read(&self, name: &str) -> Result<Option<String>, Failure> {
         let read = || {
-            // Open with `NONBLOCK`, because the entry may be a named pipe, which would wait for a
-            // writer.
-            let file = self.open_entry(&self.open(false)?, name, OFlags::NONBLOCK)?;
+            let file = self.open_file(name)?;
             let metadata = file.metadata()?;
             if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
                 return Err(io::Error::other("not a regular file of at most 1 MiB; move it away"));
@@ -82,10 +81,63 @@ impl Directory {
 
     /// Creates or replaces a private file in which a command records its own state.
     pub(crate) fn replace(&self, name: &str, content: &str) -> Result<(), Failure> {
-        let renamed = self.write(name, content, 0o600, |directory, temporary| {
+        self.replace_with_mode(name, content, 0o600)
+    }
+
+    pub(crate) fn replace_with_mode(
+        &self,
+        name: &str,
+        content: &str,
+        mode: u32,
+    ) -> Result<(), Failure> {
+        let renamed = self.write(name, content, mode, |directory, temporary| {
             renameat(directory, temporary, directory, name)
         });
         renamed.map_err(|error| self.failure("writing", name, &error))
+    }
+
+    /// Creates the directory if necessary, and sets its permissions.
+    pub(super) fn set_mode(&self, mode: u32) -> Result<(), Failure> {
+        let changed =
+            self.open(true).and_then(|it| it.set_permissions(Permissions::from_mode(mode)));
+        changed.map_err(|error| self.failure("creating", "", &error))
+    }
+
+    /// Deletes a file, or a directory with its contents, if it exists. A mount point is emptied.
+    pub(super) fn remove(&self, name: &str) -> Result<(), Failure> {
+        let remove = || {
+            let directory = self.open(false)?;
+            // Go through the descriptor, so that no symbolic link in the path is followed.
+            // `remove_dir_all` follows none below it.
+            let path = format!("/proc/self/fd/{}/{}", directory.as_raw_fd(), entry_name(name)?);
+            if std::fs::symlink_metadata(&path)?.is_dir() {
+                std::fs::remove_dir_all(&path)?;
+            } else {
+                std::fs::remove_file(&path)?;
+            }
+            directory.sync_all()
+        };
+        let is_gone = |it: &io::Error| {
+            matches!(it.kind(), io::ErrorKind::NotFound | io::ErrorKind::ResourceBusy)
+        };
+        match remove() {
+            Err(error) if !is_gone(&error) => Err(self.failure("deleting", name, &error)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Lists the entries, sorted by name. A directory that cannot be read has none.
+    pub(super) fn names(&self) -> Vec<String> {
+        let entries = std::fs::read_dir(self.path()).into_iter().flatten().flatten();
+        let mut names: Vec<_> =
+            entries.filter_map(|it| it.file_name().into_string().ok()).collect();
+        names.sort();
+        names
+    }
+
+    pub(super) fn open_file(&self, name: &str) -> io::Result<File> {
+        // Use `NONBLOCK`, because the entry may be a named pipe, which would wait for a writer.
+        self.open_entry(&self.open(false)?, name, OFlags::NONBLOCK)
     }
 
     /// Opens or creates a private file for appending.
@@ -226,6 +278,8 @@ mod tests {
         ] {
             assert!(error.to_string().contains("symbolic link"), "{error}");
         }
+        assert!(below.remove("target").is_err());
+        directory.remove("directory").unwrap();
         directory.replace("file", "new").unwrap();
         assert_eq!(std::fs::read_to_string(target).unwrap(), "private");
         assert_eq!(outside.path().read_dir().unwrap().count(), 1);

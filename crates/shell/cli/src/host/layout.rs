@@ -40,7 +40,7 @@ impl Host {
     fn packaged() -> Result<Self, Failure> {
         if !geteuid().is_root() {
             return Err(Failure::new(
-                "Setting up the systemd service needs root; repeat the command with sudo, or add \
+                "Changing the systemd services needs root; repeat the command with sudo, or add \
                  -foreground to run as this user",
             ));
         }

@@ -115,6 +115,10 @@ impl SavedTokens {
         self.directory.replace(&service_file(service), &format!("{}\n", token.expose()))
     }
 
+    pub(crate) fn remove_service(&self, service: &str) -> Result<(), Failure> {
+        self.directory.remove(&service_file(service))
+    }
+
     fn read(&self, name: &str) -> Result<Option<Secret<String>>, Failure> {
         let remedy = ". To keep the tokens elsewhere, set XDG_CONFIG_HOME (after `sudo`, if any)";
         let text = self.directory.read(name).map_err(|failure| failure.append(remedy))?;
@@ -128,7 +132,7 @@ fn service_file(service: &str) -> String {
 }
 
 /// Returns `true` if `uid` and no other user listens on `port`, by the text of `/proc/net/tcp`.
-fn is_only_listener(sockets: &str, port: u16, uid: u32) -> bool {
+pub(super) fn is_only_listener(sockets: &str, port: u16, uid: u32) -> bool {
     const LISTEN: &str = "0A";
     let suffix = format!(":{port:04X}");
     let owners = sockets.lines().filter_map(|line| {

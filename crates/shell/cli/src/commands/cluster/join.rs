@@ -1,12 +1,6 @@
 //! `consul cluster join`.
 
-use std::io::Read;
-use std::net::{IpAddr, SocketAddr};
-
-use model::join::{
-    JoinAccepted, JoinGrant, JoinRequest, JoinRole, JoinToken, TokenPurpose, split_service,
-};
-use model::tenancy::DEFAULT;
+use model::join::{JoinAccepted, JoinGrant, JoinRequest, JoinRole, JoinToken, TokenPurpose};
 use model::{Secret, Timestamp};
 use syntax::shell::quoted;
 use troubleshoot::report::Finding;
@@ -14,22 +8,18 @@ use troubleshoot::report::Finding;
 use super::local_agent::{LocalAgent, missing_servers};
 use super::network;
 use super::pinned_client::PinnedClient;
-use super::record::{Identity, Record, SetupFile, UsedToken};
 use super::settings::{self, Generated};
 use super::setup::{Setup, SetupFlags, failpoint};
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
-use crate::host::Processes;
-use crate::input::describe_io_error;
+use crate::host::record::{Identity, Record, SetupFile, UsedToken};
+use crate::host::{JoinTokenSource, Processes};
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 const USAGE: &str = "Give one join token: as the argument, with -token-file, or on standard input \
-                     with -. `consul cluster token create` on the first server prints one";
-const ADD_SERVICE: &str = "create its token on the first server, and give the SecretID to \
-                           `consul connect run -token-file` here";
-const CREATE_SERVICE_TOKEN: &str = "consul acl token create -service-identity SERVICE";
+                     with -. `consul cluster token create` on a server prints one";
 
 #[derive(Default)]
 pub(crate) struct Join {
@@ -45,8 +35,9 @@ impl Subcommand for Join {
         about: &[
             "Add this host to a cluster, as a server or a client agent according to the token. The \
              command verifies the servers, checks the ports, obtains the host's credentials, writes \
-             the configuration and starts the agent. Other users of the host can see an argument, \
-             so on a shared host use -token-file, or - for standard input.",
+             the configuration and starts the agent. Other users of the host can see an argument \
+             for a moment, and throughout under sudo, so on a shared host use \
+             -token-file, or - for standard input.",
             "$ consul cluster join -token-file join.token",
             "With the packaged systemd service, run it with sudo. Elsewhere the agent runs in the \
              foreground. Repeating the command does not count as another use of the token. Once \
@@ -79,6 +70,7 @@ impl Subcommand for Join {
             }
             (None, None) => return Err(Failure::new(USAGE)),
         }
+        Box::pin(setup.change_address(call.environment)).await?;
         let config = Box::new(setup.config(call.environment)?);
         let agent = LocalAgent::new(&config, setup.timeout)?;
         setup.write_files(&config)?;
@@ -100,22 +92,13 @@ impl Join {
             return Err(Failure::new(USAGE));
         }
         let argument = call.args.pop();
-        // Keep the `-token-file` path out of errors: it may be a token that was given there by
-        // mistake.
-        let context = "Error reading the join token";
-        let source: Box<dyn Read + '_> = match (argument.as_deref(), self.token_file.as_deref()) {
+        let source = match (argument.as_deref(), self.token_file.as_deref()) {
             (None, None) => return Ok(None),
             (Some(_), Some(_)) => return Err(Failure::new(USAGE)),
-            (Some("-"), None) | (None, Some("-")) => Box::new(&mut call.environment.stdin),
-            (Some(text), None) => Box::new(text.as_bytes()),
-            (None, Some(path)) => {
-                let file = std::fs::File::open(call.environment.resolve_path(path));
-                Box::new(file.context("Error opening -token-file")?)
-            }
+            (Some(text), None) => JoinTokenSource::Argument(text),
+            (None, Some(path)) => JoinTokenSource::File(path),
         };
-        let mut bytes = Vec::new();
-        source.take(4 * JoinToken::MAX_LEN as u64).read_to_end(&mut bytes).context(context)?;
-        syntax::text::decode(bytes).context(context)?.parse().map(Some).context("Cannot join")
+        source.read(call.environment).map(Some)
     }
 
     fn check_repeat(
@@ -149,22 +132,15 @@ impl Join {
             }
             let summary = "this host had already joined, so the new token was not used and its \
                            partition and services do not apply";
-            setup.outcome.finding(Finding::warning("setup.token-unused", summary).detail(format!(
-                "To apply them, run `consul cluster remove {}` on the first server and {}.",
-                identity.node,
-                setup.start_over()
-            )));
-            setup
-                .outcome
-                .next(format!("To only add a service, {ADD_SERVICE}"), CREATE_SERVICE_TOKEN);
+            let detail = "To apply them, run `consul cluster leave` here, and join again.";
+            setup.outcome.finding(Finding::warning("setup.token-unused", summary).detail(detail));
+            let command = format!("{} SERVICE -port PORT -join-token TOKEN", install(setup));
+            setup.outcome.next("To only add one of its services, run", command);
         }
-        differences.require_none(&format!(
-            "start the agent with `consul cluster join` alone.\nTo change the set-up, run \
-             `consul cluster remove {}` on the first server of {}.\nThen {}",
-            identity.node,
-            identity.datacenter,
-            setup.start_over()
-        ))
+        differences.require_none(
+            "start the agent with `consul cluster join` alone. To change the set-up, run `consul \
+             cluster leave`, and join with a new token",
+        )
     }
 
     /// Checks the join token, the configuration and the ports before it enrolls the host, so that a
@@ -217,7 +193,7 @@ impl Join {
         let config = settings::load(environment, &host, &files(&accepted)?)?;
         network::http_address(&config)?;
         let _listeners = network::reserve_ports(&config, &host)?;
-        check_gossip(address, &accepted.retry_join).await?;
+        network::check_gossip(address, &accepted.retry_join).await?;
         let mut listeners = vec![config.cluster.serf_lan_advertise];
         listeners.extend(config.server.then_some(config.cluster.rpc_advertise));
         let check = JoinRequest { listeners, ..request.clone() };
@@ -263,20 +239,9 @@ impl Join {
     }
 }
 
-/// Fails unless at least one of `servers` accepts a connection on its gossip port. One suffices,
-/// because the other servers may be down.
-async fn check_gossip(source: IpAddr, servers: &[String]) -> Result<(), Failure> {
-    let mut result = Ok(());
-    for server in servers.iter().filter_map(|server| server.parse::<SocketAddr>().ok()) {
-        let Err(error) = network::connect(source, server).await else { return Ok(()) };
-        result = Err(Failure::new(format!(
-            "Cannot reach the gossip port at {server}: {}; allow TCP and UDP port {} between all \
-             hosts in the firewall, and repeat the command",
-            describe_io_error(&error),
-            server.port()
-        )));
-    }
-    result
+/// Returns the command that installs a service on this host.
+const fn install(setup: &Setup) -> &'static str {
+    if setup.host.uses_systemd() { "sudo consul connect install" } else { "consul connect install" }
 }
 
 fn save_service_tokens(setup: &mut Setup) -> Result<(), Failure> {
@@ -317,20 +282,18 @@ async fn verify(
     if let Some(finding) = missing_servers(&as_dns, setup.record.servers).await? {
         setup.outcome.finding(finding);
     }
-    let summary = "Only this host was checked. To check the cluster, run on the first server";
+    let summary = "Only this host was checked. To check the cluster, run on a server";
     setup.outcome.next(summary, "consul doctor");
     if let Some(service) = setup.record.services.first().filter(|_| !agent.is_server) {
-        let arguments = match split_service(service) {
-            (DEFAULT, name) => quoted(name),
-            (namespace, name) => format!("{} -namespace {}", quoted(name), quoted(namespace)),
-        };
-        let run = format!("consul connect run {arguments}");
+        let run = format!("{} {}", install(setup), quoted(service));
         setup.outcome.next("To let the service accept calls, run", format!("{run} -port PORT"));
         let command = format!("{run} -upstream [peer:PEER/]SERVICE:LOCAL_PORT");
         setup.outcome.next("To let it call another service, use -upstream", command);
     } else if !agent.is_server && setup.record.gateway.is_empty() {
-        let summary = format!("The join token allowed no service. To add one, {ADD_SERVICE}");
-        setup.outcome.next(summary, CREATE_SERVICE_TOKEN);
+        let summary = "The join token allowed no service. To add one, run on a server";
+        setup.outcome.next(summary, "consul cluster token create -service SERVICE");
+        let command = format!("{} SERVICE -port PORT -join-token TOKEN", install(setup));
+        setup.outcome.next("Then run here", command);
     }
     Ok(())
 }

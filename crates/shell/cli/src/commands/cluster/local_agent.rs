@@ -32,7 +32,7 @@ pub(super) struct LocalAgent {
     pub(super) is_server: bool,
     datacenter: String,
     pub(super) address: IpAddr,
-    rpc: SocketAddr,
+    pub(super) rpc: SocketAddr,
     gossip_port: u16,
     timeout: Duration,
 }
@@ -111,14 +111,26 @@ impl LocalAgent {
         // agent's log shows that cause, so the error says what to look for there.
         let symptom = if self.is_server { "UnknownCA" } else { "ACL not found" };
         let removed = format!(
-            ". If the agent logs \"{symptom}\" instead, this host was removed; stop the agent, \
-             move its files away and join with a new token"
+            ". If the agent logs \"{symptom}\" instead, this host was removed; run `consul \
+             cluster leave -force`, and join with a new token"
         );
         let wait = async {
             let result = self.wait(call, "a leader", async || check_leader(&client).await).await;
             result.map_err(|failure| failure.append(&removed))
         };
         processes.watch(wait).await.inspect_err(|_| processes.print_later(recovery_notice(client)))
+    }
+
+    /// Fails while the catalog has an earlier address of the node.
+    async fn check_address(&self, client: &Client) -> Result<bool, String> {
+        let node = client.get(&format!("/v1/catalog/node/{}", self.node)).fetch::<Value>().await;
+        let node = node.map_err(|error| error.to_string())?;
+        match node["Node"]["Address"].as_str() {
+            Some(other) if other.parse() != Ok(self.address) => {
+                Err(format!("the catalog still has it at {other}"))
+            }
+            _ => Ok(true),
+        }
     }
 
     /// Waits until the leader has marked the node alive, which takes gossip, TLS and, for a server,
@@ -132,7 +144,7 @@ impl LocalAgent {
         let path = format!("/v1/health/node/{node}");
         let is_alive = |it: &Value| it["CheckID"] == "serfHealth" && it["Status"] == "passing";
         let attempt = async || match client.get(&path).fetch::<Vec<Value>>().await {
-            Ok(checks) if checks.iter().any(is_alive) => Ok(true),
+            Ok(checks) if checks.iter().any(is_alive) => self.check_address(client).await,
             Ok(_) => Err("the leader does not see it alive".to_owned()),
             Err(ClientError::Status { code: 403, .. }) => Ok(false),
             Err(error) => Err(error.to_string()),
@@ -140,7 +152,7 @@ impl LocalAgent {
         if !self.wait(call, &format!("{node} to become a member"), attempt).await? {
             return Err(Failure::new(format!(
                 "The servers reject the ACL token that {node} got when it was set up; if the host \
-                 was removed, stop the agent, move its files away and join with a new token"
+                 was removed, run `consul cluster leave -force`, and join with a new token"
             )));
         }
         let voters: Vec<String> =

@@ -9,6 +9,7 @@ use model::join::UDP_TEST_PREFIX;
 use tokio::net::{TcpSocket, TcpStream};
 
 use crate::host::Host;
+use crate::input::describe_io_error;
 use crate::report::Failure;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -80,6 +81,22 @@ pub(super) async fn connect(source: IpAddr, target: SocketAddr) -> io::Result<Tc
     socket.bind((source, 0).into())?;
     socket.set_nodelay(true)?;
     tokio::time::timeout(CONNECT_TIMEOUT, socket.connect(target)).await?
+}
+
+/// Fails unless at least one of `servers` accepts a connection on its gossip port. One suffices,
+/// because the other servers may be down.
+pub(super) async fn check_gossip(source: IpAddr, servers: &[String]) -> Result<(), Failure> {
+    let mut result = Ok(());
+    for server in servers.iter().filter_map(|server| server.parse::<SocketAddr>().ok()) {
+        let Err(error) = connect(source, server).await else { return Ok(()) };
+        result = Err(Failure::new(format!(
+            "Cannot reach the gossip port at {server}: {}; allow TCP and UDP port {} between all \
+             hosts in the firewall, and repeat the command",
+            describe_io_error(&error),
+            server.port()
+        )));
+    }
+    result
 }
 
 /// Echoes the datagrams with which a server tests that UDP reaches this host's gossip port. Returns

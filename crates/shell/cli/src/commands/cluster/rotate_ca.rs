@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use model::agent_ca::AgentCaStatus;
+use serde_json::{Value, json};
 use syntax::duration::GoDuration;
 use tokio::time::{Instant, sleep};
 use troubleshoot::{cluster::agent_ca::waiting, report::Finding};
@@ -17,6 +18,7 @@ use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 pub(super) const STATUS_PATH: &str = "/v1/operator/agent-ca";
 pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
+const CONTEXT: &str = "Error rotating the agent CA";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
@@ -56,10 +58,13 @@ impl Subcommand for RotateCa {
         let client = call.client(&self.http)?;
         let status = client.get(STATUS_PATH).fetch::<AgentCaStatus>().await;
         let mut status = status.context("Error reading the agent CA")?;
+        if out.is_dry_run() && !status.rotating {
+            predict_rejection(&client, &status).await?;
+        }
         let generation = status.generation.saturating_add(u64::from(!status.rotating));
         if out.step(!status.rotating, format!("Create generation {generation} of the agent CA")) {
             let request = client.put("/v1/operator/agent-ca/rotate");
-            request.send_ok().await.context("Error rotating the agent CA")?;
+            request.send_ok().await.context(CONTEXT)?;
         }
         if !out.is_dry_run() {
             status = wait(&client, timeout).await?;
@@ -87,6 +92,17 @@ impl Subcommand for RotateCa {
         out.field("Complete", is_done);
         Ok(out.report())
     }
+}
+
+/// Fails if the leader would reject the request that a dry run omits.
+async fn predict_rejection(client: &Client, status: &AgentCaStatus) -> Result<(), Failure> {
+    let body = json!([{"Resource": "operator", "Access": "write"}]);
+    let request = client.post("/v1/internal/acl/authorize").json(&body);
+    let results: Value = request.fetch().await.context(CONTEXT)?;
+    if results[0]["Allow"] == false {
+        return Err("the token lacks operator:write; use another").context(CONTEXT);
+    }
+    status.rotation_error.as_ref().map_or(Ok(()), Err).context(CONTEXT)
 }
 
 pub(super) fn is_complete(status: &AgentCaStatus) -> bool {

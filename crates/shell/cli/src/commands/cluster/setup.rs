@@ -12,24 +12,22 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
 use config::AgentConfig;
+use model::agent_ca::REMOVED_FILE;
 use model::join::{TokenPurpose, validate_node_name};
-use serde_json::json;
 use syntax::duration::GoDuration;
-use syntax::shell::quoted;
 use troubleshoot::report::Finding;
 
 use super::local_agent::LocalAgent;
-use super::record::{Differences, Identity, RECORD_FILE, Record, SetupFile};
 use super::{network, settings};
 use crate::commands::connect::HostGateway;
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
-use crate::host::{Host, Processes, SavedTokens};
+use crate::host::record::{Differences, Identity, LOCK_FILE, RECORD_FILE, Record, SetupFile};
+use crate::host::{Host, Processes, SavedTokens, check_agent_unit};
 use crate::outcome::{Outcome, OutcomeFlags};
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::Invocation;
 
-const LOCK_FILE: &str = ".cluster-setup.lock";
 const DEFAULT_TIMEOUT: GoDuration = GoDuration::from_secs(60);
 const CONCURRENT: &str = "Another `consul cluster init` or `join` is setting up this host; wait \
                           for its report, and repeat the command if it fails";
@@ -56,7 +54,7 @@ impl SetupFlags {
             "bind",
             "IP address or interface at which the other agents reach this host. By default, \
              `cluster init` uses the host's only address, and `cluster join` uses the address that \
-             has a route to the servers.",
+             has a route to the servers. On a host that is set up, it changes the address.",
         );
         set.string(&mut self.gateway, "gateway", HostGateway::FLAG_HELP);
         set.switch(
@@ -71,6 +69,21 @@ impl SetupFlags {
             "Maximum time to wait for the cluster in each step. Default: 60s.",
         );
         self.output.bind(set);
+    }
+
+    /// Binds only the flags that select the host and the output.
+    pub(super) fn bind_host<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        let doc = "Use the files in the home directory, even if the systemd service is installed.";
+        set.switch(&mut self.foreground, "foreground", doc);
+        self.output.bind(set);
+    }
+
+    pub(super) fn host(&self, environment: &Environment) -> Result<Host, Failure> {
+        Host::detect(environment, self.foreground)
+    }
+
+    pub(super) fn outcome(&self) -> Result<Outcome, Failure> {
+        self.output.start()
     }
 
     /// Returns the address that `-gateway` gives, or `saved` from an earlier run if the flag is
@@ -117,6 +130,27 @@ pub(super) struct Setup {
 impl Setup {
     /// Validates the flags and reads the record. Writes nothing.
     pub(super) fn open(flags: &SetupFlags, environment: &mut Environment) -> Result<Self, Failure> {
+        let setup = Self::open_any(flags, environment)?;
+        if setup.record.has_left || setup.host.data.path().join(REMOVED_FILE).exists() {
+            return Err(Failure::new(
+                "This host has left its cluster or was removed, and still has its files; run \
+                 `consul cluster leave` to delete them, and then join with a new token",
+            ));
+        }
+        if setup.record.identity.is_none() {
+            setup.require_empty_host()?;
+            if setup.host.uses_systemd() {
+                check_agent_unit()?;
+            }
+        }
+        Ok(setup)
+    }
+
+    /// Like [`Self::open`], but accepts a host in any state.
+    pub(super) fn open_any(
+        flags: &SetupFlags,
+        environment: &mut Environment,
+    ) -> Result<Self, Failure> {
         // Ignore the `CONSUL_*` variables. They may point to another cluster, which must not
         // receive this cluster's tokens.
         environment.variables.retain(|name, _| !name.starts_with("CONSUL_"));
@@ -139,23 +173,15 @@ impl Setup {
         } else {
             setup.lock_without_file()?;
         }
-        if let Some(text) = setup.host.data.read(RECORD_FILE)? {
-            // Discard the parser's error, because it could quote a secret from the record.
-            setup.record = serde_json::from_str(&text).map_err(|_| {
-                Failure::new(format!(
-                    "{} is damaged; run `consul agent -config-dir {}` instead, or {}",
-                    setup.host.data.path().join(RECORD_FILE).display(),
-                    quoted(&setup.host.config.path().to_string_lossy()),
-                    setup.start_over()
-                ))
-            })?;
+        let record = Record::load(&setup.host);
+        if let Some(record) =
+            record.map_err(|it| it.append(&format!(", or {}", setup.start_over())))?
+        {
+            setup.record = record;
             if setup.lock.is_none() && !setup.outcome.is_dry_run() {
                 setup.host.data.create(LOCK_FILE, "", 0o600)?;
                 setup.acquire_lock()?;
             }
-        }
-        if setup.record.identity.is_none() {
-            setup.require_empty_host()?;
         }
         Ok(setup)
     }
@@ -201,7 +227,7 @@ impl Setup {
             return Err(Failure::new(format!(
                 "This host has the configuration of a cluster, but no data in {}; move {settings} \
                  and {secrets} away. If that cluster still runs, use `consul cluster remove NODE` \
-                 on the first server and join with a new token, because init would create a \
+                 on a server and join with a new token, because init would create a \
                  second cluster",
                 data.display()
             )));
@@ -223,8 +249,6 @@ impl Setup {
     pub(super) fn differences(&self, flags: &SetupFlags, identity: &Identity) -> Differences {
         let mut differences = Differences::default();
         differences.compare("-node", &identity.node, &flags.node);
-        let bind = self.bind.map(|address| address.to_string()).unwrap_or_default();
-        differences.compare("-bind", identity.address, &bind);
         differences
     }
 
@@ -241,7 +265,7 @@ impl Setup {
                 return Err(Failure::new(CONCURRENT));
             }
         }
-        self.host.data.replace(RECORD_FILE, &format!("{:#}\n", json!(self.record)))
+        self.record.save(&self.host)
     }
 
     /// Returns the configuration that the agent has once the pending files are written.

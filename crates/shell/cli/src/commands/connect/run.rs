@@ -1,38 +1,36 @@
 //! `consul connect run`: obtains a service's token, registers the service, and runs its sidecar.
+//! `connect install` and `uninstall` share its steps.
 
 mod diagnosis;
+mod flags;
+mod foreground;
+mod install;
 mod local_node;
+mod protocol;
 mod registration;
 mod token;
+mod uninstall;
 
-use std::io;
+use model::join::split_service;
 
-use model::join::{Workloads, split_service};
-use syntax::shell::quoted;
+pub(crate) use self::install::Install;
+pub(crate) use self::uninstall::Uninstall;
 
-use self::registration::Ports;
+use self::flags::{ServiceFlags, service_argument};
+use self::foreground::Foreground;
+use self::protocol::ProtocolChange;
 use self::token::ServiceToken;
-use super::proxy::Proxy;
 use super::readiness;
-use crate::client::flag_or_env;
-use crate::client::flags::{ClientFlags, FlagGroups};
-use crate::environment::Environment;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::host::has_packaged_units;
-use crate::outcome::{Outcome, OutcomeFlags};
-use crate::report::{Console, Failure, Report, ResultExt};
+use crate::report::{Failure, Report};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
+const USAGE: &str = ", and start its application separately: consul connect run api -port 9001";
+
 #[derive(Default)]
-pub(crate) struct Run {
-    http: ClientFlags,
-    port: Option<u64>,
-    upstreams: Vec<String>,
-    replace: bool,
-    log_level: Option<String>,
-    output: OutcomeFlags,
-}
+pub(crate) struct Run(ServiceFlags);
 
 impl Subcommand for Run {
     const PAGE: HelpPage = HelpPage {
@@ -49,142 +47,49 @@ impl Subcommand for Run {
              cluster join` saved. A token with acl:write is used only to create the service's \
              token.",
             "The registration outlives the command. Without -port and -upstream, the command runs \
-             the sidecar of an existing registration.",
+             the sidecar of an existing registration. `consul connect install` keeps a sidecar \
+             running instead.",
         ],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Interspersed;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        self.http.bind(set, FlagGroups::CLIENT_TENANCY);
-        set.optional_uint(
-            &mut self.port,
-            "port",
-            "Port on which the application listens at 127.0.0.1. Omit it for an application that \
-             only makes calls.",
-        );
-        set.list(
-            &mut self.upstreams,
-            "upstream",
-            "Service to call and the loopback port at which the application reaches it, as \
-             SERVICE:PORT or peer:PEER/SERVICE:PORT. Can be repeated.",
-        );
-        set.switch(
-            &mut self.replace,
-            "replace",
-            "Replace a different registration of the service.",
-        );
-        set.optional_string(
-            &mut self.log_level,
-            "log-level",
-            "string",
-            "Log level of the sidecar: trace, debug, info, warn or err. Default: warn.",
-        );
-        self.output.bind(set);
+        self.0.bind(set);
     }
 
-    async fn run(mut self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let service = self.service(call)?;
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let Self(mut flags) = self;
+        let service = service_argument(&mut flags.http, call, USAGE)?;
         let name = split_service(&service).1;
-        let mut outcome = self.output.start()?;
-        let log_level = self.log_level.as_deref().unwrap_or("warn");
-        log_level.parse::<config::LogLevel>().context("Invalid -log-level")?;
-        let ports = Ports::parse(self.port, &self.upstreams)?;
+        let mut outcome = flags.output.start()?;
+        let change = flags.change()?;
         outcome.field("Service", &*service);
 
-        let token =
-            Box::pin(ServiceToken::obtain(&service, &self.http, call, &mut outcome)).await?;
+        let obtain = ServiceToken::obtain(&service, &flags.http, false, call, &mut outcome);
+        let token = Box::pin(obtain).await?;
         let client = call.client(&token.flags)?;
-        let id = registration::sidecar_id(name);
-        let is_running = readiness::is_running(&client, &id).await;
-        let request = registration::Request { name, ports, replace: self.replace, is_running };
-        let ports = request.apply(&client, &mut outcome).await?;
-        outcome.step(!is_running, format!("Run the sidecar of {name}"));
-        if outcome.is_dry_run() {
-            return Ok(outcome.report());
+        let is_running = readiness::is_running(&client, &registration::sidecar_id(name)).await;
+        let replace = flags.replace;
+        let protocol = match &flags.protocol {
+            Some(protocol) => Some(ProtocolChange::plan(&client, name, protocol, replace).await?),
+            None => None,
+        };
+        let request = registration::Request { name, change, merges: false, replace, is_running };
+        let ports = Box::pin(request.apply(&client, &mut outcome)).await?;
+        if let Some(protocol) = protocol {
+            protocol.apply(&client, &mut outcome).await?;
         }
-        if is_running {
+        if outcome.step(!is_running, format!("Run the sidecar of {name}")) {
+            let install =
+                has_packaged_units().then(|| format!("sudo consul connect install {service}"));
+            let log_level = flags.log_level();
+            let foreground =
+                Foreground { name, ports: &ports, http: &token.flags, log_level, install };
+            return Box::pin(foreground.run(call, &client, outcome)).await;
+        }
+        if !outcome.is_dry_run() {
             Box::pin(diagnosis::diagnose(&client, name, &ports, &mut outcome)).await?;
-            return Ok(outcome.report());
         }
-
-        let mut environment = without_tokens(call.environment);
-        let mut invocation = Invocation { args: Vec::new(), environment: &mut environment };
-        let proxy = Proxy::registered(&id, token.flags.clone(), log_level);
-        let mut proxy = Box::pin(proxy.run(&mut invocation));
-        tokio::select! {
-            result = &mut proxy => return result,
-            result = Box::pin(diagnosis::diagnose(&client, name, &ports, &mut outcome)) => result?,
-        }
-        client.disconnect();
-        let token_file = token.flags.token_file.as_deref().map(quoted);
-        suggest_unit(name, token_file.as_deref(), &mut outcome);
-        // Keep running even if the report shows a broken upstream or application, because either
-        // may start later.
-        call.print(&outcome.report());
-        call.print_stderr(
-            "Running in the foreground; continue in another terminal. Ctrl-C stops it, and the \
-             same command starts it again.",
-        );
-        let flag = token_file.map(|file| format!(" -token-file {file}")).unwrap_or_default();
-        Ok(proxy.await?.notice(format!(
-            "{name} stays registered with this agent, and is in the catalog while the agent runs. \
-             To remove it: consul services deregister -id {name}{flag}"
-        )))
-    }
-}
-
-impl Run {
-    /// Returns the service argument in the form that join tokens use, and sets the namespace of
-    /// later requests to the service's.
-    fn service(&mut self, call: &Invocation<'_>) -> Result<String, Failure> {
-        let [service] = call.args.as_slice() else {
-            return Err(Failure::new(
-                "Name exactly one service, and start its application separately: consul connect \
-                 run api -port 9001",
-            ));
-        };
-        let service = match flag_or_env(&self.http.namespace, call.environment, "CONSUL_NAMESPACE")
-        {
-            Some(namespace) if !service.contains('/') => format!("{namespace}/{service}"),
-            _ => service.clone(),
-        };
-        if let Some((namespace, _)) = service.split_once('/') {
-            if self.http.namespace.as_ref().is_some_and(|flag| flag != namespace) {
-                return Err(Failure::new(format!("-namespace contradicts {service}; omit it")));
-            }
-            self.http.namespace = Some(namespace.to_owned());
-        }
-        let workloads = Workloads { services: vec![service.into()], gateway: false };
-        let workloads = workloads.normalized().context("Error")?;
-        Ok(workloads.services.iter().map(ToString::to_string).collect())
-    }
-}
-
-/// Returns the proxy's environment, without the variables that give a token.
-///
-/// The proxy rereads its token file, and would fall back to the operator's token in those variables
-/// if the file became empty.
-fn without_tokens(environment: &Environment) -> Environment {
-    let mut variables = environment.variables.clone();
-    variables
-        .retain(|name, _| !name.starts_with("CONSUL_HTTP_TOKEN") && !name.starts_with("CONNECT_"));
-    Environment {
-        variables,
-        stdin: Box::new(io::empty()),
-        console: Console::new(Box::new(io::sink()), Box::new(io::sink())),
-        directory: environment.directory.clone(),
-        list_interfaces: environment.list_interfaces,
-    }
-}
-
-fn suggest_unit(name: &str, token_file: Option<&str>, outcome: &mut Outcome) {
-    if let Some(file) = token_file.filter(|_| has_packaged_units()) {
-        outcome.next(
-            "To keep the sidecar running under systemd, press Ctrl-C and run",
-            format!(
-                "sudo install -D -m 600 {file} /etc/consul-sidecar/{name}.token && \
-                 sudo systemctl enable --now consul-sidecar@{name}"
-            ),
-        );
+        Ok(outcome.report())
     }
 }

@@ -39,14 +39,14 @@ pub(super) async fn diagnose(
             let mut finding = Finding::warning("application.down", summary);
             finding.details.extend(check.output.lines().take(1).map(str::to_owned));
             if check.name == format!("{name} listening") {
-                finding = finding.detail(format!("Start the application on 127.0.0.1:{port}."));
+                finding = finding.detail(format!("Start the application on {}.", ports.target()));
             }
             finding
         }
     });
     if let Some(node) = node_without_port(client, name).await {
         let summary = format!("{name} has no port on node {node}, so the calls sent there fail");
-        let advice = "Repeat `consul connect run` there with -port and -replace.";
+        let advice = "Repeat `consul connect install` or `run` there with -port and -replace.";
         outcome.finding(Finding::warning("application.port", summary).detail(advice));
     }
     let deadline = Instant::now() + CONVERGENCE_TIMEOUT;

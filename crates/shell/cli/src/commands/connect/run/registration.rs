@@ -6,9 +6,11 @@ use std::net::{IpAddr, TcpListener};
 
 use mesh::BindAddress;
 use model::Tenancy;
+use model::agent::SIDECAR_LISTENING_CHECK_NAME;
 use model::catalog::SIDECAR_SUFFIX;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use troubleshoot::report::Finding;
 
 use crate::client::{Client, ClientError};
 use crate::commands::connect::proxy::from_flags::parse_upstream;
@@ -20,6 +22,9 @@ const LOOPBACK: &str = "127.0.0.1";
 /// besides its [`Ports`].
 const ORIGIN_KEY: &str = "registered-by";
 const ORIGIN: &str = "connect-run";
+/// Keys of the service metadata that record `-address` and `-check-path` for a repeated command.
+const ADDRESS_KEY: &str = "application-address";
+const CHECK_PATH_KEY: &str = "check-path";
 
 pub(super) fn sidecar_id(name: &str) -> String {
     format!("{name}{SIDECAR_SUFFIX}")
@@ -74,32 +79,96 @@ impl Upstream {
     }
 }
 
+/// The flags that describe a registration. `None` stands for a flag that was omitted.
+#[derive(Default, PartialEq, Eq)]
+pub(super) struct Change {
+    port: Option<u16>,
+    address: Option<String>,
+    check_path: Option<String>,
+    upstreams: BTreeSet<Upstream>,
+    /// Destinations of the upstreams to remove.
+    removed: Vec<String>,
+}
+
+impl Change {
+    pub(super) fn parse(
+        port: Option<u64>,
+        address: Option<&str>,
+        check_path: Option<&str>,
+        upstreams: &[String],
+    ) -> Result<Self, Failure> {
+        let port = match port.map(u16::try_from) {
+            None => None,
+            Some(Ok(port @ 1..)) => Some(port),
+            Some(_) => return Err(Failure::new("-port must be between 1 and 65535")),
+        };
+        let address = match address.map(str::parse::<IpAddr>) {
+            None => None,
+            Some(Ok(ip)) if ip.to_string() == LOOPBACK => Some(String::new()),
+            Some(Ok(ip)) if !ip.is_unspecified() => Some(ip.to_string()),
+            Some(_) => {
+                return Err(Failure::new("-address must be an IP address, such as 172.17.0.2"));
+            }
+        };
+        let is_path = |it: &str| it.starts_with('/') && it.bytes().all(|it| it.is_ascii_graphic());
+        if check_path.is_some_and(|path| !path.is_empty() && !is_path(path)) {
+            return Err(Failure::new("-check-path must be the path of a URL, such as /health"));
+        }
+        let upstreams = upstreams.iter().map(|input| Upstream::parse(input));
+        let change = Self {
+            port,
+            address,
+            check_path: check_path.map(str::to_owned),
+            upstreams: upstreams.collect::<Result<_, _>>()?,
+            removed: Vec::new(),
+        };
+        change.apply_to(Ports::default())?;
+        Ok(change)
+    }
+
+    pub(super) fn removing(self, destinations: &[String]) -> Self {
+        Self { removed: destinations.to_vec(), ..self }
+    }
+
+    /// Overrides the given parts of `ports`. An upstream replaces those with its destination.
+    fn apply_to(&self, mut ports: Ports) -> Result<Ports, Failure> {
+        ports.application = self.port.unwrap_or(ports.application);
+        ports.address = self.address.clone().unwrap_or(ports.address);
+        ports.check_path = self.check_path.clone().unwrap_or(ports.check_path);
+        let replaced: Vec<String> = self.upstreams.iter().map(Upstream::destination).collect();
+        ports.upstreams.retain(|upstream| {
+            let destination = upstream.destination();
+            !replaced.contains(&destination) && !self.removed.contains(&destination)
+        });
+        ports.upstreams.extend(self.upstreams.iter().cloned());
+        let mut used = BTreeSet::from([ports.target()]);
+        let addresses = ports.upstreams.iter().filter(|it| it.local_bind_port != 0);
+        if let Some(address) = addresses.map(Upstream::address).find_map(|it| used.replace(it)) {
+            return Err(Failure::new(format!(
+                "{address} is given twice; -port and each -upstream need a port of their own"
+            )));
+        }
+        Ok(ports)
+    }
+}
+
 /// The part of a registration that the flags decide.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Ports {
     /// 0 for an application that only makes calls.
     pub(super) application: u16,
+    /// The application's IP address. Empty for 127.0.0.1.
+    address: String,
+    /// Empty if the health check only connects.
+    check_path: String,
     pub(super) upstreams: BTreeSet<Upstream>,
 }
 
 impl Ports {
-    pub(super) fn parse(port: Option<u64>, upstreams: &[String]) -> Result<Self, Failure> {
-        let application = match port.map(u16::try_from) {
-            None => 0,
-            Some(Ok(port @ 1..)) => port,
-            Some(_) => return Err(Failure::new("-port must be between 1 and 65535")),
-        };
-        let upstreams = upstreams.iter().map(|input| Upstream::parse(input));
-        let upstreams: BTreeSet<_> = upstreams.collect::<Result<_, _>>()?;
-        let mut used = BTreeSet::from([format!("{LOOPBACK}:{application}")]);
-        if let Some(address) =
-            upstreams.iter().map(Upstream::address).find_map(|it| used.replace(it))
-        {
-            return Err(Failure::new(format!(
-                "{address} is given twice; -port and each -upstream need a port of their own"
-            )));
-        }
-        Ok(Self { application, upstreams })
+    /// Returns the address and the port of the application.
+    pub(super) fn target(&self) -> String {
+        let address = if self.address.is_empty() { LOOPBACK } else { &self.address };
+        mesh::HostPort { address: address.into(), port: self.application }.to_string()
     }
 
     fn registered(service: &Value, sidecar: &Value) -> serde_json::Result<Self> {
@@ -109,23 +178,65 @@ impl Ports {
             upstream.local_bind_address = LOOPBACK.to_owned();
         }
         let application = Option::<u16>::deserialize(&service["Port"])?.unwrap_or(0);
-        Ok(Self { application, upstreams: upstreams.into_iter().collect() })
+        let meta = |key: &str| service["Meta"][key].as_str().unwrap_or_default().to_owned();
+        Ok(Self {
+            application,
+            address: meta(ADDRESS_KEY),
+            check_path: meta(CHECK_PATH_KEY),
+            upstreams: upstreams.into_iter().collect(),
+        })
     }
 
     /// Returns the body of the registration. It has no address, so that the sidecar listens on
     /// every interface and uses the node's address, while the application needs only loopback.
     fn definition(&self, name: &str, sidecar_port: u64) -> Value {
-        let sidecar = json!({"Port": sidecar_port, "Proxy": {"Upstreams": self.upstreams}});
-        let mut body = json!({
-            "Name": name, "Port": self.application, "Meta": {ORIGIN_KEY: ORIGIN},
-            "Connect": {"SidecarService": sidecar},
-        });
+        let mut sidecar = json!({"Port": sidecar_port, "Proxy": {"Upstreams": self.upstreams}});
+        let mut body =
+            json!({"Name": name, "Port": self.application, "Meta": {ORIGIN_KEY: ORIGIN}});
         if self.application != 0 {
-            let target = format!("{LOOPBACK}:{}", self.application);
-            body["Check"] =
-                json!({"Name": format!("{name} listening"), "TCP": target, "Interval": "2s"});
+            body["Check"] = json!({"Name": format!("{name} listening"), "Interval": "2s"});
+            if self.check_path.is_empty() {
+                body["Check"]["TCP"] = json!(self.target());
+            } else {
+                body["Check"]["HTTP"] =
+                    json!(format!("http://{}{}", self.target(), self.check_path));
+                body["Meta"][CHECK_PATH_KEY] = json!(self.check_path);
+            }
         }
+        if !self.address.is_empty() {
+            body["Meta"][ADDRESS_KEY] = json!(self.address);
+            sidecar["Proxy"]["LocalServiceAddress"] = json!(self.address);
+            // The default check would look for the sidecar at the application's address.
+            let listener = format!("{LOOPBACK}:{sidecar_port}");
+            sidecar["Checks"] = json!([
+                {"Name": SIDECAR_LISTENING_CHECK_NAME, "TCP": listener, "Interval": "2s"},
+                {"Name": format!("Connect Sidecar Aliasing {name}"), "AliasService": name},
+            ]);
+        }
+        body["Connect"] = json!({"SidecarService": sidecar});
         body
+    }
+
+    /// Registers the service. `sidecar_port` is 0 if the agent has yet to assign it.
+    async fn register(
+        &self,
+        client: &Client,
+        name: &str,
+        mut sidecar_port: u64,
+        replaces_checks: bool,
+    ) -> Result<(), ClientError> {
+        let send = async |body: Value| {
+            let request = client.put("/v1/agent/service/register").json(&body);
+            let flag = if replaces_checks { "true" } else { "" };
+            request.query_if_set("replace-existing-checks", flag).send_ok().await.map(drop)
+        };
+        // With an address, the definition must name the sidecar's port, so obtain one first.
+        if sidecar_port == 0 && !self.address.is_empty() {
+            send(Self { address: String::new(), ..self.clone() }.definition(name, 0)).await?;
+            let services: Value = client.get("/v1/agent/services").fetch().await?;
+            sidecar_port = services[sidecar_id(name)]["Port"].as_u64().unwrap_or(0);
+        }
+        send(self.definition(name, sidecar_port)).await
     }
 }
 
@@ -133,7 +244,11 @@ impl fmt::Display for Ports {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.application {
             0 => f.write_str("no port")?,
-            port => write!(f, "port {port}")?,
+            port if self.address.is_empty() => write!(f, "port {port}")?,
+            _ => f.write_str(&self.target())?,
+        }
+        if !self.check_path.is_empty() {
+            write!(f, ", check {}", self.check_path)?;
         }
         self.upstreams.iter().try_for_each(|upstream| {
             write!(f, ", upstream {} at {}", upstream.destination(), upstream.address())
@@ -143,7 +258,9 @@ impl fmt::Display for Ports {
 
 pub(super) struct Request<'a> {
     pub(super) name: &'a str,
-    pub(super) ports: Ports,
+    pub(super) change: Change,
+    /// `true` if the omitted flags keep their registered values.
+    pub(super) merges: bool,
     pub(super) replace: bool,
     /// `true` if another process runs the sidecar, and holds its registered ports.
     pub(super) is_running: bool,
@@ -164,19 +281,32 @@ impl Request<'_> {
         let current = Ports::registered(service, sidecar).context(context)?;
         let is_complete =
             service["Service"] == name && sidecar["Proxy"]["DestinationServiceName"] == name;
-        let ports = match (self.ports == Ports::default(), is_complete) {
-            (false, _) => self.ports,
-            (true, true) => current.clone(),
-            (true, false) => {
-                return Err(Failure::new(format!(
-                    "{name} has no sidecar on this agent; add -port PORT to accept calls, or \
-                     -upstream SERVICE:PORT to make them"
-                )));
-            }
-        };
+        let keeps = is_complete && (self.merges || self.change == Change::default());
+        let ports = self.change.apply_to(if keeps { current.clone() } else { Ports::default() })?;
         let is_same = is_complete && ports == current;
+        if ports.application == 0 && !(ports.address.is_empty() && ports.check_path.is_empty()) {
+            return Err(Failure::new(
+                "-address and -check-path describe an application; add -port",
+            ));
+        }
+        if !is_same && ports == Ports::default() {
+            let cause =
+                if is_complete { "would do nothing" } else { "has no sidecar on this agent" };
+            return Err(Failure::new(format!(
+                "{name} {cause}; add -port PORT to accept calls, or -upstream SERVICE:PORT to make \
+                 them"
+            )));
+        }
+        for destination in &self.change.removed {
+            if current.upstreams.iter().all(|upstream| upstream.destination() != *destination) {
+                let summary = format!("{name} has no upstream {destination} to remove");
+                outcome.finding(Finding::warning("upstream.unknown", summary));
+            }
+        }
         let exists = !service.is_null() || !sidecar.is_null();
-        if exists && !is_same && !self.replace {
+        let is_own = is_unedited(service) && is_unedited(sidecar);
+        let may_change = self.replace || (self.merges && is_complete && is_own);
+        if exists && !is_same && !may_change {
             let sidecar = if is_complete { "" } else { ", no sidecar" };
             return Err(Failure::new(format!(
                 "{name} is already registered with other settings ({current}{sidecar}); add \
@@ -210,13 +340,10 @@ impl Request<'_> {
         // Register again even if nothing changed, because the agent syncs a service with the token
         // that registered it, which may have been replaced since. Skip that if an operator has
         // edited the registration, whose added settings would be lost.
-        let renews = is_unedited(service) && is_unedited(sidecar) && !outcome.is_dry_run();
+        let renews = is_own && !outcome.is_dry_run();
         if outcome.step(!is_same, format!("Register {name} ({ports})")) || renews {
-            let body = ports.definition(name, sidecar["Port"].as_u64().unwrap_or(0));
-            let request = client.put("/v1/agent/service/register").json(&body);
-            let request =
-                request.query_if_set("replace-existing-checks", if is_same { "" } else { "true" });
-            request.send_ok().await.context(context)?;
+            let sidecar_port = sidecar["Port"].as_u64().unwrap_or(0);
+            ports.register(client, name, sidecar_port, !is_same).await.context(context)?;
         }
         Ok(ports)
     }
@@ -238,7 +365,9 @@ pub(super) async fn node_without_port(client: &Client, name: &str) -> Option<Str
 
 /// Returns `true` if this command registered `instance`, and no operator has added a setting.
 fn is_unedited(instance: &Value) -> bool {
-    instance["Meta"] == json!({ORIGIN_KEY: ORIGIN})
+    let is_own = |key: &String| [ORIGIN_KEY, ADDRESS_KEY, CHECK_PATH_KEY].contains(&key.as_str());
+    instance["Meta"][ORIGIN_KEY] == ORIGIN
+        && instance["Meta"].as_object().is_some_and(|meta| meta.keys().all(is_own))
         && instance["Weights"] == json!({"Passing": 1, "Warning": 1})
         && !has_other_settings(instance)
 }
@@ -263,6 +392,22 @@ fn has_other_settings(value: &Value) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn change_keeps_what_its_flags_do_not_name() {
+        let change = |port, path, upstreams: &[&str]| {
+            let upstreams: Vec<String> = upstreams.iter().map(ToString::to_string).collect();
+            Change::parse(port, None, path, &upstreams).unwrap()
+        };
+        let first = change(Some(80), Some("/up"), &["a:1", "b:2", "peer:p/b:3"]);
+        let ports = first.apply_to(Ports::default()).unwrap();
+        let second = change(None, None, &["b:4"]).removing(&["a".to_owned()]);
+        assert_eq!(
+            second.apply_to(ports.clone()).unwrap().to_string(),
+            "port 80, check /up, upstream b at 127.0.0.1:4, upstream peer:p/b at 127.0.0.1:3"
+        );
+        assert!(change(None, None, &["c:1"]).apply_to(ports).is_err(), "the port is in use");
+    }
 
     #[test]
     fn an_operators_setting_prevents_renewal() {

@@ -1,5 +1,6 @@
 //! Chooses or creates the token with which a sidecar runs.
 
+use model::Secret;
 use model::join::split_service;
 use serde_json::{Value, json};
 
@@ -13,7 +14,7 @@ use crate::subcommand::Invocation;
 
 /// The use that the command can make of a token.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Access {
+pub(super) enum Access {
     AclsDisabled,
     /// The token can create other tokens, so it is too powerful to give to a proxy.
     Operator,
@@ -24,7 +25,7 @@ enum Access {
 }
 
 impl Access {
-    async fn of(client: &Client, name: &str) -> Result<Self, Failure> {
+    pub(super) async fn of(client: &Client, name: &str) -> Result<Self, Failure> {
         const CONTEXT: &str = "Error checking the token";
         match client.get("/v1/acl/token/self").send().await {
             Ok(response) if response.status == 401 => return Ok(Self::AclsDisabled),
@@ -58,21 +59,32 @@ pub(super) struct ServiceToken {
     /// Flags that select the sidecar's token. If a dry run has not created that token, they select
     /// the operator's.
     pub(super) flags: ClientFlags,
+    /// `true` if a dry run has not created the token.
+    pub(super) is_planned: bool,
+}
+
+/// Returns `http` with `token` in place of the operator's.
+pub(super) fn with_token(http: &ClientFlags, token: Option<&Secret<String>>) -> ClientFlags {
+    let token = token.map(|token| token.expose().clone());
+    ClientFlags { token, token_file: None, ignores_saved_token: true, ..http.clone() }
 }
 
 impl ServiceToken {
     /// Chooses the sidecar's token: a given token of the service, or else the saved one, or else a
-    /// new one.
+    /// new one. With `takes_join_token`, the remedy for a missing token is `-join-token`.
     pub(super) async fn obtain(
         service: &str,
         http: &ClientFlags,
+        takes_join_token: bool,
         call: &Invocation<'_>,
         outcome: &mut Outcome,
     ) -> Result<Self, Failure> {
         let name = split_service(service).1;
         let select = |token, token_file| Self {
             flags: ClientFlags { token, token_file, ignores_saved_token: true, ..http.clone() },
+            is_planned: false,
         };
+        let missing = |cause: &str| missing(cause, service, takes_join_token);
         let operator = call.client(http)?;
         let access = Access::of(&operator, name).await?;
         let given = client::token(http, call.environment).context("Error reading the token")?;
@@ -89,10 +101,10 @@ impl ServiceToken {
             }
             (Access::Insufficient, Some(_)) => {
                 let cause = format!("The given token lacks service:write on {name} or its sidecar");
-                return Err(missing(&cause, service));
+                return Err(missing(&cause));
             }
             (Access::Rejected, Some(_)) => {
-                return Err(missing("The cluster does not know the given token", service));
+                return Err(missing("The cluster does not know the given token"));
             }
             _ => {}
         }
@@ -136,12 +148,13 @@ impl ServiceToken {
             // No token is needed, because the default policy or the agent's default token already
             // grants access to the service.
             Access::Service if !operator.has_token() => return Ok(select(None, None)),
-            _ => return Err(missing(&cause, service)),
+            _ => return Err(missing(&cause)),
         }
         let node = LocalNode::read(&operator).await?;
         if !outcome.step(true, step) {
             return Ok(Self {
                 flags: ClientFlags { partition: Some(node.partition), ..http.clone() },
+                is_planned: true,
             });
         }
         tokens.save_service(service, &node.create_token(&operator, service).await?)?;
@@ -149,7 +162,14 @@ impl ServiceToken {
     }
 }
 
-fn missing(cause: &str, service: &str) -> Failure {
+fn missing(cause: &str, service: &str, takes_join_token: bool) -> Failure {
+    if takes_join_token {
+        return Failure::new(format!(
+            "{cause}. On a server, run this, with -partition if this agent is in one:\n  consul \
+             cluster token create -service {service}\n\
+             Then repeat this command with -join-token and the token that it prints."
+        ));
+    }
     let identity = match service.split_once('/') {
         Some((namespace, name)) => format!("{name} -namespace {namespace}"),
         None => service.to_owned(),

@@ -1,0 +1,219 @@
+//! `consul cluster leave`: removes this host from its cluster, and deletes its secrets.
+//!
+//! The host's files are deleted only once the removal is certain, because they hold the token that
+//! a repeated command needs. The servers close the connections of a removed host, so their response
+//! can be lost. The agent's marker file then proves the removal.
+
+use std::time::Duration;
+
+use model::agent_ca::REMOVED_FILE;
+use model::join::TokenPurpose;
+use troubleshoot::report::Finding;
+
+use super::local_agent::LocalAgent;
+use super::setup::{Setup, SetupFlags, failpoint};
+use crate::client::flags::ClientFlags;
+use crate::client::{Client, ClientError};
+use crate::goflag::FlagSet;
+use crate::help::HelpPage;
+use crate::host::Host;
+use crate::host::record::Record;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
+
+const CONTEXT: &str = "Error leaving the cluster";
+/// Time for the agent to learn of its removal, or to leave gossip, and to exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
+
+#[derive(Default)]
+pub(crate) struct Leave {
+    force: bool,
+    token_file: Option<String>,
+    shared: SetupFlags,
+}
+
+impl Subcommand for Leave {
+    const PAGE: HelpPage = HelpPage {
+        path: "cluster leave",
+        synopsis: "Remove this host from its cluster, and delete its secrets",
+        usage: &["[options]"],
+        about: &[
+            "Undo `consul cluster join` or `init`: remove this host from the cluster, stop and \
+             disable its agent, gateway and sidecars, and delete its configuration, keys, tokens \
+             and data. Backups and a saved management token are kept. The host can then join any \
+             cluster.",
+            "$ sudo consul cluster leave",
+            "A client agent needs no token. A server needs an operator's, such as the one that \
+             `consul cluster login` saves, and stays if the others would have no quorum. To stop \
+             the agent and keep its files, use `consul leave`.",
+        ],
+    };
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Rejected;
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        set.switch(
+            &mut self.force,
+            "force",
+            "Delete the host's files even if the cluster cannot remove it. On the last server, \
+             this deletes the cluster.",
+        );
+        let doc = "On a server: file with an operator's ACL token. Default: the saved token.";
+        set.optional_string(&mut self.token_file, "token-file", "file", doc);
+        self.shared.bind_host(set);
+    }
+
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let host = self.shared.host(call.environment)?;
+        if Record::load(&host)?.is_none() {
+            return self.without_record(&host);
+        }
+        let mut setup = Setup::open_any(&self.shared, call.environment)?;
+        let node = match &setup.record.identity {
+            Some(identity) => identity.node.clone(),
+            None => self.shared.node_name()?,
+        };
+        let was_removed = setup.record.has_left || is_marked_removed(&host);
+        setup.outcome.step(!was_removed, format!("Remove {node} from the cluster"));
+        let agent =
+            setup.config(call.environment).and_then(|it| LocalAgent::new(&it, setup.timeout));
+        if !was_removed
+            && let Err(failure) = Box::pin(self.remove(&setup, call, agent.as_ref())).await
+        {
+            if !self.force {
+                return Err(failure.append(&format!(
+                    "\nNothing was deleted. Fix the cause and repeat the command, or run `consul \
+                     cluster remove {node}` on a server and add -force here."
+                )));
+            }
+            setup.outcome.retract_step();
+            let summary = format!("{node} may still be a member, with valid tokens: {failure}");
+            setup.outcome.finding(Finding::warning("setup.not-removed", summary));
+        }
+        setup.record.has_left = true;
+        setup.save()?;
+        let what =
+            if host.uses_systemd() { "and disable the agent and its proxies" } else { "the agent" };
+        if setup.outcome.step(true, format!("Stop {what}")) {
+            Box::pin(stop(&setup, call, agent.ok().as_ref())).await?;
+        }
+        let mut kept = host.kept_files();
+        let summary = format!(
+            "Delete the set-up's files in {} and {}, and the saved service tokens",
+            host.config.path().display(),
+            host.data.path().display()
+        );
+        if setup.outcome.step(true, summary) {
+            failpoint();
+            let tokens = &setup.saved_tokens;
+            tokens.services().iter().try_for_each(|service| tokens.remove_service(service))?;
+            host.delete_files()?;
+        }
+        kept.extend(Some(setup.saved_tokens.management_path()).filter(|path| path.exists()));
+        let kept: Vec<String> = kept.iter().map(|path| path.display().to_string()).collect();
+        if !kept.is_empty() {
+            let summary = format!("These files stay, and may hold secrets: {}", kept.join(", "));
+            setup.outcome.finding(Finding::warning("setup.files-kept", summary));
+        }
+        setup.outcome.field("Kept", kept);
+        setup.outcome.next(
+            "Open connections of the host's sidecars stay, and the gossip key is replaced within \
+             an hour. To end both now, and to list any access that remains, run on a server",
+            format!("consul cluster remove -force {node}"),
+        );
+        Ok(setup.outcome.report())
+    }
+}
+
+impl Leave {
+    fn without_record(&self, host: &Host) -> Result<Report, Failure> {
+        if host.data.path().join("node-id").exists() {
+            return Err(Failure::new(
+                "`consul cluster init` or `join` did not set up this agent, so nothing was changed; \
+                 run `consul leave`, and delete its files yourself",
+            ));
+        }
+        let mut outcome = self.shared.outcome()?;
+        let data = host.data.path();
+        outcome.step(false, format!("Leave the cluster: {} has no set-up", data.display()));
+        Ok(outcome.report())
+    }
+
+    async fn remove(
+        &self,
+        setup: &Setup,
+        call: &Invocation<'_>,
+        agent: Result<&LocalAgent, &Failure>,
+    ) -> Result<(), Failure> {
+        let agent = agent.map_err(Clone::clone)?;
+        if !setup.host.agent_listens_on(agent.http.port()) {
+            return Err(Failure::new(
+                "The agent is not running, so it cannot tell the cluster; repeat this host's \
+                 `consul cluster init` or `join` to start it",
+            ));
+        }
+        let mut flags =
+            agent.flags(&setup.record.acl_token(&TokenPurpose::Agent).unwrap_or_default());
+        if agent.is_server {
+            flags = ClientFlags { token: None, token_file: self.token_file.clone(), ..flags };
+        }
+        let client = call.client(&flags)?;
+        let path = "/v1/cluster/own-host/leave";
+        client.put(path).query("dry-run", "true").send_ok().await.context(CONTEXT)?;
+        if agent.is_server {
+            hand_over(&client, agent, setup.outcome.is_dry_run()).await?;
+        }
+        if setup.outcome.is_dry_run() {
+            return Ok(());
+        }
+        failpoint();
+        let Err(error) = client.put(path).send_ok().await else { return Ok(()) };
+        if !matches!(error, ClientError::Status { code: 400 | 409, .. }) {
+            setup.host.wait_for_agent_exit(EXIT_TIMEOUT).await;
+        }
+        if is_marked_removed(&setup.host) { Ok(()) } else { Err(error).context(CONTEXT) }
+    }
+}
+
+fn is_marked_removed(host: &Host) -> bool {
+    host.data.path().join(REMOVED_FILE).exists()
+}
+
+/// Transfers leadership if this server leads, because a leader does not remove itself.
+async fn hand_over(client: &Client, agent: &LocalAgent, is_dry_run: bool) -> Result<(), Failure> {
+    let leader: String = client.get("/v1/status/leader").fetch().await.context(CONTEXT)?;
+    if leader != agent.rpc.to_string() {
+        return Ok(());
+    }
+    let voters: Vec<String> = client.get("/v1/status/peers").fetch().await.context(CONTEXT)?;
+    if voters.len() < 2 {
+        return Err(Failure::new(
+            "This server is the cluster's only voter; add another server first, or use -force to \
+             delete the cluster",
+        ));
+    }
+    if !is_dry_run {
+        let request = client.post("/v1/operator/raft/transfer-leader");
+        request.send_ok().await.context("Error transferring leadership")?;
+    }
+    Ok(())
+}
+
+async fn stop(
+    setup: &Setup,
+    call: &Invocation<'_>,
+    agent: Option<&LocalAgent>,
+) -> Result<(), Failure> {
+    let host = &setup.host;
+    if let Some(agent) = agent.filter(|agent| host.agent_listens_on(agent.http.port())) {
+        let token = setup.record.acl_token(&TokenPurpose::Agent).unwrap_or_default();
+        let client = call.client(&agent.flags(&token))?;
+        // Ignore the result, because the agent may already be exiting.
+        let leave = client.put("/v1/agent/leave").query("force", "true").send();
+        drop(tokio::time::timeout(EXIT_TIMEOUT, leave).await);
+    }
+    if host.uses_systemd() {
+        Host::disable_units().await?;
+    }
+    host.wait_for_agent_exit(EXIT_TIMEOUT).await;
+    host.stop_agent().await
+}

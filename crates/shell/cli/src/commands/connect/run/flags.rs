@@ -1,0 +1,116 @@
+//! The flags and the argument that `connect run`, `install` and `uninstall` share.
+
+use model::join::Workloads;
+
+use super::registration::Change;
+use crate::client::flag_or_env;
+use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::goflag::FlagSet;
+use crate::outcome::OutcomeFlags;
+use crate::report::{Failure, ResultExt};
+use crate::subcommand::Invocation;
+
+const PROTOCOLS: [&str; 4] = ["tcp", "http", "http2", "grpc"];
+
+#[derive(Default)]
+pub(super) struct ServiceFlags {
+    pub(super) http: ClientFlags,
+    port: Option<u64>,
+    address: Option<String>,
+    check_path: Option<String>,
+    pub(super) protocol: Option<String>,
+    upstreams: Vec<String>,
+    pub(super) replace: bool,
+    pub(super) log_level: Option<String>,
+    pub(super) output: OutcomeFlags,
+}
+
+impl ServiceFlags {
+    pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, FlagGroups::CLIENT_TENANCY);
+        set.optional_uint(
+            &mut self.port,
+            "port",
+            "Port on which the application listens. Omit it for an application that only makes \
+             calls.",
+        );
+        set.optional_string(
+            &mut self.address,
+            "address",
+            "ip",
+            "IP address at which the sidecar reaches the application, such as a container's. \
+             Default: 127.0.0.1.",
+        );
+        set.optional_string(
+            &mut self.check_path,
+            "check-path",
+            "path",
+            "Check the application's health with HTTP requests for this path. If it is empty, \
+             which is the default, the check only connects.",
+        );
+        set.optional_string(
+            &mut self.protocol,
+            "protocol",
+            "string",
+            "Protocol of the service: tcp, http, http2 or grpc. It applies to all instances in \
+             the cluster. Default: unchanged.",
+        );
+        set.list(
+            &mut self.upstreams,
+            "upstream",
+            "Service to call and the loopback port at which the application reaches it, as \
+             SERVICE:PORT or peer:PEER/SERVICE:PORT. Can be repeated.",
+        );
+        set.switch(
+            &mut self.replace,
+            "replace",
+            "Replace a different registration or protocol of the service.",
+        );
+        set.optional_string(
+            &mut self.log_level,
+            "log-level",
+            "string",
+            "Log level of the sidecar: trace, debug, info, warn or err. Default: warn.",
+        );
+        self.output.bind(set);
+    }
+
+    /// Validates the flags, and returns their effect on the registration.
+    pub(super) fn change(&self) -> Result<Change, Failure> {
+        self.log_level().parse::<config::LogLevel>().context("Invalid -log-level")?;
+        if self.protocol.as_deref().is_some_and(|protocol| !PROTOCOLS.contains(&protocol)) {
+            return Err(Failure::new("Invalid -protocol; use tcp, http, http2 or grpc"));
+        }
+        let Self { port, address, check_path, upstreams, .. } = self;
+        Change::parse(*port, address.as_deref(), check_path.as_deref(), upstreams)
+    }
+
+    pub(super) fn log_level(&self) -> &str {
+        self.log_level.as_deref().unwrap_or("warn")
+    }
+}
+
+/// Returns the service argument in the form that join tokens use, and sets the namespace of later
+/// requests to the service's. `usage` ends the error for a wrong number of arguments.
+pub(super) fn service_argument(
+    http: &mut ClientFlags,
+    call: &Invocation<'_>,
+    usage: &str,
+) -> Result<String, Failure> {
+    let [service] = call.args.as_slice() else {
+        return Err(Failure::new(format!("Name exactly one service{usage}")));
+    };
+    let service = match flag_or_env(&http.namespace, call.environment, "CONSUL_NAMESPACE") {
+        Some(namespace) if !service.contains('/') => format!("{namespace}/{service}"),
+        _ => service.clone(),
+    };
+    if let Some((namespace, _)) = service.split_once('/') {
+        if http.namespace.as_ref().is_some_and(|flag| flag != namespace) {
+            return Err(Failure::new(format!("-namespace contradicts {service}; omit it")));
+        }
+        http.namespace = Some(namespace.to_owned());
+    }
+    let workloads = Workloads { services: vec![service.into()], gateway: false };
+    let workloads = workloads.normalized().context("Error")?;
+    Ok(workloads.services.iter().map(ToString::to_string).collect())
+}
