@@ -1,13 +1,14 @@
 //! `consul cluster`: sets up a secure cluster, and manages its join tokens and agent CA.
 
+mod address;
 mod first_tokens;
 pub(crate) mod hosts;
 mod init;
 mod join;
+mod leave;
 mod local_agent;
 mod network;
 mod pinned_client;
-mod record;
 pub(crate) mod remove;
 mod restore;
 mod rotate_ca;
@@ -18,10 +19,12 @@ pub(crate) mod token;
 
 pub(crate) use init::Init;
 pub(crate) use join::Join;
+pub(crate) use leave::Leave;
 pub(crate) use rotate_ca::RotateCa;
 pub(crate) use rotate_tokens::RotateTokens;
 
 use crate::help::HelpPage;
+use crate::host::record;
 
 pub(crate) const GROUP: HelpPage = HelpPage {
     path: "cluster",

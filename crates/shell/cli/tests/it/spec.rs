@@ -85,6 +85,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
         "datacenter servers service restore node bind gateway foreground timeout dry-run format",
     ),
     ("cluster join", "", "token-file node bind gateway foreground timeout dry-run format"),
+    ("cluster leave", "", "force token-file foreground dry-run format"),
     ("cluster rotate-ca", "CS", "dry-run format timeout"),
     ("cluster rotate-tokens", "CP", "dry-run format timeout"),
     ("config delete", "CSM", "filename kind name cas modify-index"),
@@ -98,7 +99,18 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
         "CM",
         "proxy-id node-name mesh-gateway gateway sidecar-for envoy-binary admin-access-log-path admin-bind bootstrap no-central-config grpc-addr grpc-ca-file grpc-ca-path envoy-version register address envoy-ready-bind-address envoy-ready-bind-port wan-address bind-address service expose-servers deregister-after-critical omit-deprecated-tags prometheus-backend-port prometheus-scrape-path prometheus-ca-file prometheus-ca-path prometheus-cert-file prometheus-key-file ignore-envoy-compatibility enable-config-gen-logging",
     ),
-    ("connect run", "CM", "port upstream replace log-level dry-run format"),
+    (
+        "connect run",
+        "CM",
+        "port address check-path protocol upstream replace log-level dry-run format",
+    ),
+    (
+        "connect install",
+        "CM",
+        "port address check-path protocol upstream remove-upstream join-token foreground replace \
+         log-level dry-run format",
+    ),
+    ("connect uninstall", "CM", "foreground dry-run format"),
     ("connect expose", "CS", "ingress-gateway service port protocol host"),
     (
         "connect redirect-traffic",

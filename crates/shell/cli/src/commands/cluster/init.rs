@@ -88,6 +88,7 @@ impl Subcommand for Init {
             setup.record = self.plan(&setup, call.environment, servers, backup.as_ref())?;
             setup.save()?;
         }
+        Box::pin(setup.change_address(call.environment)).await?;
         let config = Box::new(setup.config(call.environment)?);
         let agent = LocalAgent::new(&config, setup.timeout)?;
         let token = management_token(&mut setup, &agent)?;

@@ -11,6 +11,7 @@ use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::commands::peering::{FORMAT_HELP, Format, parse_format};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
+use crate::host::has_packaged_units;
 use crate::outcome::OutcomeFlags;
 use crate::output::columns;
 use crate::output::go_json::Layout;
@@ -119,9 +120,10 @@ impl Subcommand for Create {
             for (field, value) in json!(created).as_object().into_iter().flatten() {
                 outcome.field(field, value.clone());
             }
+            let sudo = if has_packaged_units() { "sudo " } else { "" };
             outcome.next(
                 format!("On each new {role}, run"),
-                format!("consul cluster join {}", created.token),
+                format!("{sudo}consul cluster join {}", created.token),
             );
         }
         Ok(outcome.report())
