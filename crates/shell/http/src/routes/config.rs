@@ -1,6 +1,7 @@
 //! `/v1/config…`: config entries.
 
 mod jwt_check;
+pub(super) mod path_check;
 mod route_check;
 
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use model::{
 };
 use state::{Command, query};
 
-use self::{jwt_check::JwtCheck, route_check::RouteCheck};
+use self::{jwt_check::JwtCheck, path_check::PathCheck, route_check::RouteCheck};
 use super::exports;
 use crate::{
     call::Call,
@@ -43,6 +44,8 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
             entry_tenancy.namespace(),
         )])?
     };
+    let partition = tenancy.partition.clone();
+    let path_check = PathCheck::of_entry(&entry);
     let altered_values = entry.altered_values(&value);
     let mut command = Command::ConfigPut { tenancy, entry, cas: call.number_param("cas")? };
     // Validate first, so that the warnings describe the normalized entry.
@@ -74,6 +77,9 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
     }
     if let Some(check) = jwt_check.filter(|_| applied) {
         warnings.extend(check.warning(&call).await);
+    }
+    if let Some(check) = path_check.filter(|_| applied) {
+        warnings.extend(check.warning(&call, &partition).await);
     }
     warnings
         .extend(value.as_object().filter(|_| applied).and_then(syntax::whitespace::first_warning));
@@ -179,13 +185,18 @@ async fn delete(call: &Call, kind: Str, name: Str) -> Result<Reply, HttpError> {
     let cas = call.number_param("cas")?;
     let tenancy = tenancy_for_kind(call, &kind)?;
     let route_check = RouteCheck::begin(call, &tenancy, &kind, &name).await;
+    let partition = tenancy.partition.clone();
+    let path_check = PathCheck::of_kind(&kind);
     let command = Command::ConfigDelete { tenancy, kind, name, cas };
     let applied = call.apply_command(command).await?.is_success();
     let reply =
         if cas.is_some() { call.json(&applied)? } else { call.json(&serde_json::Map::new())? };
-    let warnings = match route_check.filter(|_| applied) {
+    let mut warnings = match route_check.filter(|_| applied) {
         Some(check) => check.warnings(call).await,
         None => Vec::new(),
     };
+    if let Some(check) = path_check.filter(|_| applied) {
+        warnings.extend(check.warning(call, &partition).await);
+    }
     Ok(warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
 }

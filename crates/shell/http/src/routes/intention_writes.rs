@@ -7,6 +7,7 @@ use serde_json::json;
 use server::{ChangeIntention, RpcError};
 use state::query::{IntentionGet, IntentionLookup};
 
+use super::config::path_check::PathCheck;
 use super::{ca::require_connect, intention_names::IntentionPair};
 use crate::{
     call::Call,
@@ -132,8 +133,16 @@ async fn put(call: &Call, mut pair: IntentionPair) -> Result<Reply, HttpError> {
     let IntentionPair { caller, destination } = pair;
     let source = body.to_source(&caller)?;
     let meta = body.meta;
+    let partition = destination.tenancy.partition.clone();
+    let path_check = PathCheck::of_source(&source);
     apply_change(call, IntentionChange::Put { destination, source, meta }).await?;
-    Ok(with_jwt_warning(call.json(&true)?, body.has_jwt))
+    let mut reply = with_jwt_warning(call.json(&true)?, body.has_jwt);
+    if let Some(check) = path_check
+        && let Some(warning) = check.warning(call, &partition).await
+    {
+        reply = reply.with_warning(&warning);
+    }
+    Ok(reply)
 }
 
 /// Adds a warning that the body's JWT requirement is ignored, if it has one. The body is not

@@ -1,7 +1,10 @@
 //! `/api/multicluster/v2/exportedservices…`: manages exported services through the v2 resource API.
 
 use http::{Method, StatusCode};
-use model::{ServiceExport, Str, config_entry::Consumer};
+use model::{
+    ServiceExport, Str, Tenancy,
+    config_entry::{Consumer, EntryKind, ExportedServices},
+};
 use serde_json::{Map, Value, json};
 use state::{
     Command, query,
@@ -64,7 +67,7 @@ async fn put(call: &Call, name: Str) -> Result<Reply, HttpError> {
     let mut command = Command::ServiceExportPut { export, cas: call.number_param("version")? };
     command.validate(None).map_err(invalid)?;
     apply_versioned_command(call, command).await?;
-    get(call, name).await
+    Ok(warn_if_overridden(call, &tenancy.partition, get(call, name).await?).await)
 }
 
 async fn delete(call: &Call, name: Str) -> Result<Reply, HttpError> {
@@ -75,7 +78,27 @@ async fn delete(call: &Call, name: Str) -> Result<Reply, HttpError> {
         Command::ServiceExportDelete { tenancy: call.tenancy()?, name, cas },
     )
     .await?;
-    Ok(Reply::from_status(StatusCode::NO_CONTENT))
+    let reply = Reply::from_status(StatusCode::NO_CONTENT);
+    Ok(warn_if_overridden(call, &call.tenancy()?.partition, reply).await)
+}
+
+/// Adds a warning if a user's `exported-services` entry keeps the resources from taking effect.
+/// That is no error, because a move to the resources writes them before it marks the entry.
+async fn warn_if_overridden(call: &Call, partition: &Str, reply: Reply) -> Reply {
+    let query = query::ConfigEntryGet {
+        tenancy: Tenancy::of_partition(partition),
+        kind: ExportedServices::KIND.into(),
+        name: partition.clone(),
+    };
+    let Ok(result) = call.read_non_blocking(&query).await else { return reply };
+    let (entry, _) = result.into_parts();
+    if entry.as_deref().and_then(ExportedServices::of).is_none_or(ServiceExport::is_managed) {
+        return reply;
+    }
+    reply.with_warning(
+        "no export has changed, because the exported-services entry is not generated from these \
+         resources; change that entry",
+    )
 }
 
 async fn apply_versioned_command(call: &Call, command: Command) -> Result<(), HttpError> {

@@ -89,3 +89,38 @@ async fn legacy_intention_crud_by_id() {
     assert!(mixed.status == 500 && mixed.body.contains("legacy intention API"), "{mixed:?}");
     cluster.agent.shutdown().await;
 }
+
+#[tokio::test]
+async fn path_denial_warns_unless_normalization_is_strict() {
+    let cluster = Cluster::with_config("").await;
+    let warns = async |method: &str, path: &str, body: serde_json::Value| {
+        let response = cluster.call(method, path, &body.to_string()).await;
+        assert_eq!(response.status, 200, "{response:?}");
+        let mut warnings = response.headers.get_all("x-consul-warning").iter();
+        warnings.any(|it| it.to_str().unwrap().contains("MergeSlashes"))
+    };
+    let deny = |path: &str| json!([{"Action": "deny", "HTTP": {"PathPrefix": path}}]);
+    let entry = |path: &str| {
+        let sources = json!([{"Name": "web", "Permissions": deny(path)}]);
+        json!({"Kind": "service-intentions", "Name": "api", "Sources": sources})
+    };
+    let mesh = |action: &str| {
+        let rules = json!({"MergeSlashes": true, "PathWithEscapedSlashesAction": action});
+        json!({"Kind": "mesh", "HTTP": {"Incoming": {"RequestNormalization": rules}}})
+    };
+    let exact = "/v1/connect/intentions/exact?source=web&destination=api";
+    let defaults = json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"});
+    for (method, path, body, expected) in [
+        ("PUT", "/v1/config", defaults, false),
+        ("PUT", "/v1/config", entry("/"), false),
+        ("PUT", "/v1/config", mesh(""), false),
+        ("PUT", "/v1/config", entry("/admin"), true),
+        ("PUT", exact, json!({"Permissions": deny("/admin")}), true),
+        ("PUT", "/v1/config", mesh("REJECT_REQUEST"), false),
+        ("PUT", "/v1/config", entry("/admin"), false),
+        ("PUT", "/v1/config", mesh("KEEP_UNCHANGED"), true),
+        ("DELETE", "/v1/config/mesh/mesh", json!({}), true),
+    ] {
+        assert_eq!(warns(method, path, body.clone()).await, expected, "{method} {path} {body}");
+    }
+}

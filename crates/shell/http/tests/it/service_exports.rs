@@ -32,3 +32,23 @@ async fn exported_services_resource_crud() {
         assert_eq!(rejected.status, 400, "{rejected:?}");
     }
 }
+
+#[tokio::test]
+async fn write_without_effect_fails_or_warns() {
+    const ENTRY: &str = "/v1/config/exported-services/default";
+    let cluster = Cluster::with_config("").await;
+    let resource = json!({"data": {"services": ["db"], "consumers": [{"peer": "p1"}]}}).to_string();
+    assert!(!cluster.put(PATH, &resource).await.headers.contains_key("x-consul-warning"));
+    let mut entry = cluster.get(ENTRY).await.json();
+    entry["Services"][0]["Name"] = json!("api");
+    for undone in [
+        cluster.put("/v1/config", &entry.to_string()).await,
+        cluster.call("DELETE", ENTRY, "").await,
+    ] {
+        assert!(undone.status >= 400 && undone.body.contains("(default/e1)"), "{undone:?}");
+    }
+    entry["Meta"] = json!({});
+    assert_eq!(cluster.put("/v1/config", &entry.to_string()).await.status, 200);
+    assert!(cluster.put(PATH, &resource).await.headers.contains_key("x-consul-warning"));
+    assert_eq!(cluster.get(ENTRY).await.json()["Services"][0]["Name"], "api");
+}
