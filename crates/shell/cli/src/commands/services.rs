@@ -6,12 +6,14 @@ mod export;
 mod exported_services;
 mod imported_services;
 mod register;
+mod unexport;
 
 pub(crate) use deregister::Deregister;
 pub(crate) use export::Export;
 pub(crate) use exported_services::ExportedServices;
 pub(crate) use imported_services::ImportedServices;
 pub(crate) use register::Register;
+pub(crate) use unexport::Unexport;
 
 use crate::help::HelpPage;
 use crate::report::Failure;

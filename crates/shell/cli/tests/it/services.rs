@@ -165,6 +165,43 @@ fn export_preserves_entry_and_uses_cas() {
 }
 
 #[test]
+fn unexport_removes_consumers_unless_another_export_covers_them() {
+    let peers = |names: &[&str]| Value::from_iter(names.iter().map(|name| json!({"Peer": name})));
+    let mut services = vec![
+        json!({"Name": "web", "Consumers": peers(&["a", "b", "all", "member"])}),
+        json!({"Name": "WEB", "Consumers": peers(&["a"])}),
+        json!({"Name": "web", "Namespace": "shop", "Consumers": peers(&["a"])}),
+        json!({"Name": "*", "Consumers": [{"Peer": "all"}, {"SamenessGroup": "g"}]}),
+    ];
+    let entry = json!({
+        "Kind": "exported-services", "Name": "default", "Services": services, "ModifyIndex": 9,
+    });
+    let group = json!({"Kind": "sameness-group", "Name": "g", "Members": peers(&["member"])});
+    services[0]["Consumers"] = peers(&["b", "all", "member"]);
+    services.remove(1);
+    for (peer, exit, text) in [
+        ("a", 0, "Stopped exporting service \"web\" to peer \"a\""),
+        ("c", 0, "there is no export of service \"web\" to peer \"c\""),
+        ("all", 1, "the export of \"*\" to peer \"all\" would still apply"),
+        ("a,member", 1, "to sameness group \"g\" would still apply"),
+    ] {
+        let server = MockServer::start(vec![
+            MockResponse::get("/v1/config/exported-services/default", entry.clone()),
+            MockResponse::get("/v1/config/sameness-group/g", group.clone()),
+            MockResponse::put("/v1/config", true),
+        ]);
+        let line = ["services", "unexport", "-name=web", "-consumer-peers", peer];
+        let outcome = CliRunner::against(&server).consul(&line);
+        assert_eq!(outcome.exit, exit, "{peer}: {}", outcome.stderr);
+        assert!(outcome.stdout.contains(text) || outcome.stderr.contains(text), "{outcome:?}");
+        let written: Vec<Value> =
+            request_bodies(&server).iter().map(|body| body["Services"].clone()).collect();
+        assert_eq!(written, Vec::from_iter((peer == "a").then(|| json!(services))), "{peer}");
+        assert_eq!(server.request_lines().contains(&"PUT /v1/config?cas=9".into()), peer == "a");
+    }
+}
+
+#[test]
 fn first_export_creates_the_entry() {
     let path = "/v1/config/exported-services/default";
     let missing = "Config entry not found for \"exported-services\" / \"default\"";

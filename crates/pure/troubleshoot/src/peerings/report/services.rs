@@ -221,8 +221,8 @@ fn exported_names(context: &ReportContext<'_>) -> Vec<QualifiedName> {
     Reader::new(context.store).exports(context.partition).to_peer(context.peer)
 }
 
-/// Appends steps that export `services` and remove the misspelled export. The removal requires
-/// editing the config entry, because `consul services export` can only add exports.
+/// Appends steps that export `services` and remove the misspelled export. The removal edits the
+/// config entry, which also covers a name that is exported to a sameness group.
 fn with_export_steps(
     report: Report,
     services: impl Iterator<Item = QualifiedName>,

@@ -1,5 +1,6 @@
 //! `consul services export`.
 
+use model::config_entry::Consumer;
 use serde_json::{Map, Value, json};
 use syntax::strconv::quote;
 
@@ -95,25 +96,8 @@ impl Subcommand for Export {
 impl Export {
     /// Returns the consumers to add, in the config entry's format.
     fn consumers(&self) -> Result<Vec<Value>, Failure> {
-        if self.name.is_empty() {
-            return Err(Failure::new("Missing the required -name flag"));
-        }
-        if self.peers.is_empty() && self.partitions.is_empty() {
-            let text = "Missing the required -consumer-peers or -consumer-partitions flag";
-            return Err(Failure::new(text));
-        }
-        let mut consumers = Vec::new();
-        for (key, label, list) in
-            [("Peer", "peer", &self.peers), ("Partition", "partition", &self.partitions)]
-        {
-            for name in list.split(',').filter(|_| !list.is_empty()) {
-                if name.is_empty() {
-                    return Err(Failure::new(format!("Invalid {label} \"\"")));
-                }
-                consumers.push(json!({ key: name }));
-            }
-        }
-        Ok(consumers)
+        let consumers = parse_consumers(&self.name, &self.peers, &self.partitions)?;
+        Ok(consumers.iter().map(|consumer| json!(consumer)).collect())
     }
 
     /// Adds the service to the `exported-services` entry, along with any of `consumers` that are
@@ -161,6 +145,35 @@ impl Export {
         };
         format!("Successfully exported service {} to {recipients}", quoted(&self.name))
     }
+}
+
+/// Validates the flags that `export` and `unexport` share, and returns the consumers.
+pub(super) fn parse_consumers(
+    service: &str,
+    peers: &str,
+    partitions: &str,
+) -> Result<Vec<Consumer>, Failure> {
+    if service.is_empty() {
+        return Err(Failure::new("Missing the required -name flag"));
+    }
+    if peers.is_empty() && partitions.is_empty() {
+        let text = "Missing the required -consumer-peers or -consumer-partitions flag";
+        return Err(Failure::new(text));
+    }
+    let mut consumers = Vec::new();
+    for (label, list) in [("peer", peers), ("partition", partitions)] {
+        for name in list.split(',').filter(|_| !list.is_empty()) {
+            if name.is_empty() {
+                return Err(Failure::new(format!("Invalid {label} \"\"")));
+            }
+            consumers.push(if label == "peer" {
+                Consumer { peer: name.into(), ..Consumer::default() }
+            } else {
+                Consumer { partition: name.into(), ..Consumer::default() }
+            });
+        }
+    }
+    Ok(consumers)
 }
 
 /// Formats the error, suggesting `-partition` if the entry's name does not match its partition. The

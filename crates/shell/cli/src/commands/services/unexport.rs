@@ -1,0 +1,159 @@
+//! `consul services unexport`.
+
+use model::{
+    ConfigEntry, Str,
+    config_entry::{Consumer, EntryKind, ExportedService, ExportedServices, SamenessGroup},
+    tenancy::{ALL_NAMESPACES, DEFAULT},
+};
+use serde_json::json;
+use syntax::strconv::quote;
+
+use super::export::parse_consumers;
+use crate::{
+    client::{
+        Client, flag_or_env,
+        flags::{ClientFlags, FlagGroups},
+    },
+    goflag::FlagSet,
+    help::HelpPage,
+    report::{Failure, Report, ResultExt},
+    subcommand::{Invocation, Subcommand},
+};
+
+#[derive(Default)]
+pub(crate) struct Unexport {
+    http: ClientFlags,
+    name: String,
+    peers: String,
+    partitions: String,
+}
+
+impl Subcommand for Unexport {
+    const PAGE: HelpPage = HelpPage {
+        path: "services unexport",
+        synopsis: "Stop exporting a service to peers or partitions",
+        usage: &["[options] -name <service name> -consumer-peers <other cluster name>"],
+        about: &[
+            "Remove consumers of a service from the exported-services config entry. Other exports \
+             and intentions are not affected. The command changes nothing, and fails, if a \
+             wildcard, a sameness group or an ExportedServices resource would still export the \
+             service to one of them.",
+            "$ consul services unexport -name=web -consumer-peers=cluster-02",
+        ],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, FlagGroups::CLIENT_TENANCY);
+        set.string(&mut self.name, "name", "(Required) Name of the service, as it is exported.");
+        set.string(
+            &mut self.peers,
+            "consumer-peers",
+            "Comma-separated names of the peers that lose the service. Required unless \
+             -consumer-partitions is set.",
+        );
+        set.string(
+            &mut self.partitions,
+            "consumer-partitions",
+            "Comma-separated names of the admin partitions that lose the service.",
+        );
+    }
+
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let consumers = parse_consumers(&self.name, &self.peers, &self.partitions)?;
+        let client = call.client(&self.http)?;
+        let resolve = |flag, variable| {
+            let name = flag_or_env(flag, call.environment, variable);
+            name.map_or_else(|| DEFAULT.to_owned(), |name| name.to_lowercase())
+        };
+        let partition = resolve(&self.http.partition, "CONSUL_PARTITION");
+        let namespace = resolve(&self.http.namespace, "CONSUL_NAMESPACE");
+        let stored = read(&client, ExportedServices::KIND, &partition).await?;
+        let stored = stored.as_ref().and_then(ExportedServices::of).ok_or_else(|| {
+            Failure::new(format!(
+                "Config entry exported-services/{partition} does not exist; if the service is in \
+                 another partition, add -partition"
+            ))
+        })?;
+        let is_in_namespace =
+            |service: &ExportedService| service.namespace.eq_ignore_ascii_case(&namespace);
+        let is_target = |service: &ExportedService| {
+            is_in_namespace(service) && service.name.matches_ascii(&self.name)
+        };
+        let mut entry = stored.clone();
+        for service in entry.services.iter_mut().filter(|service| is_target(service)) {
+            service.consumers.retain(|it| !includes(&consumers, &it.peer, &it.partition));
+        }
+        entry.services.retain(|service| !service.consumers.is_empty());
+
+        let covers = |service: &&ExportedService| {
+            is_target(service)
+                || service.name.is_wildcard()
+                    && (is_in_namespace(service) || &*service.namespace == ALL_NAMESPACES)
+        };
+        for service in entry.services.iter().filter(covers) {
+            require_no_export(&client, service, &consumers).await?;
+        }
+        let names: Vec<String> = consumers.iter().map(describe).collect();
+        let subject = format!("service {} to {}", quote(&self.name), names.join(", "));
+        if entry == *stored {
+            return Ok(Report::line(format!(
+                "Nothing was changed: there is no export of {subject}"
+            )));
+        }
+        // Write an empty entry instead of deleting it, which would activate any v2 resources.
+        let context = "Error writing config entry";
+        let request = client.put("/v1/config").query("cas", stored.modify_index.to_string());
+        let request = request.json(&json!(ConfigEntry::ExportedServices(entry)));
+        if !request.fetch::<bool>().await.context(context)? {
+            return Err(Failure::new("Config entry was changed during update. Please try again"));
+        }
+        Ok(Report::line(format!("Stopped exporting {subject}")))
+    }
+}
+
+async fn read(client: &Client, kind: &str, name: &str) -> Result<Option<ConfigEntry>, Failure> {
+    let context = &*format!("Error reading config entry {kind}/{name}");
+    let request = client.get(&format!("/v1/config/{kind}/{name}"));
+    let response = request.send_optional().await.context(context)?;
+    response.map(|response| response.json().context(context)).transpose()
+}
+
+fn includes(consumers: &[Consumer], peer: &str, partition: &Str) -> bool {
+    consumers.iter().any(|it| &*it.peer == peer && it.partition.eq_ignore_ascii_case(partition))
+}
+
+fn describe(consumer: &Consumer) -> String {
+    if consumer.partition.is_empty() {
+        format!("peer {}", quote(&consumer.peer))
+    } else {
+        format!("partition {}", quote(&consumer.partition))
+    }
+}
+
+/// Fails if `service`, which remains in the entry, reaches one of the `withdrawn` consumers.
+async fn require_no_export(
+    client: &Client,
+    service: &ExportedService,
+    withdrawn: &[Consumer],
+) -> Result<(), Failure> {
+    for consumer in &service.consumers {
+        let route = if consumer.sameness_group.is_empty() {
+            includes(withdrawn, &consumer.peer, &consumer.partition).then(|| describe(consumer))
+        } else {
+            let group = read(client, SamenessGroup::KIND, &consumer.sameness_group).await?;
+            let members = group.as_ref().and_then(SamenessGroup::of).map(|it| it.all_members());
+            let mut members = members.iter().flatten();
+            members
+                .any(|it| includes(withdrawn, &it.peer, &it.partition))
+                .then(|| format!("sameness group {}", quote(&consumer.sameness_group)))
+        };
+        if let Some(route) = route {
+            return Err(Failure::new(format!(
+                "Nothing was changed, because the export of {} to {route} would still apply; \
+                 replace it in the exported-services entry with `consul config write`",
+                quote(&service.name)
+            )));
+        }
+    }
+    Ok(())
+}
