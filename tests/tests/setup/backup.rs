@@ -155,8 +155,10 @@ fn restore_into_running_cluster_keeps_its_hosts_and_operator() {
         server.ok("consul partition create -name finance");
         other.kill();
         other.join(&server.run("consul cluster token create -partition finance").join_tokens()[0]);
+        server.ok("consul cluster token create");
         let warnings = server.run("consul snapshot restore own.snap").stderr;
         assert!(warnings.contains("the host other loses ACL tokens"), "{warnings}");
+        assert!(warnings.contains("all join tokens were deleted"), "{warnings}");
     });
 }
 
@@ -212,5 +214,33 @@ fn backups_survive_faults_which_doctor_reports() {
         assert_eq!(list_backups(&leader), hourly, "a restart continues the schedule");
         leader.ok(&format!("rm -r {BACKUPS}"));
         wait_for_backup(&leader, "missed-write");
+    });
+}
+
+#[test]
+fn backups_are_copied_once_and_damaged_ones_are_reported() {
+    hosts::test(|network| {
+        let host = network.host("s1");
+        let copy = r#"echo \"$1\" >> ~/runs && cp \"$1\" ~/remote/"#;
+        host.extra_hcl(&format!(r#"backup {{ command = "{copy}" }}"#));
+        host.init("");
+        let doctor = "consul doctor; true";
+        host.eventually(doctor, "backup.command fails on s1");
+        host.ok("mkdir remote && consul reload");
+        host.eventually(
+            &format!("cmp {BACKUPS}/*.snap remote/*.snap && ls {BACKUPS}/.*copied"),
+            "",
+        );
+        let runs = host.ok("cat runs");
+
+        host.kill();
+        host.init("");
+        host.ok(&format!("truncate -s 100 {BACKUPS}/*.snap"));
+        host.eventually(doctor, "s1 cannot read back 1 of its");
+        host.eventually("consul snapshot inspect remote/*-000002-*.snap", "");
+        let later = host.ok("cat runs").replacen(&runs, "", 1);
+        assert!(later.lines().all(|run| run.contains("-000002-")), "repeated a copy: {later}");
+        host.ok(&format!("rm {BACKUPS}/*-000001-*"));
+        host.eventually(&format!("({doctor}) | grep -c backup | grep -x 0"), "0");
     });
 }

@@ -26,6 +26,8 @@ pub(super) struct Backup {
     datacenter: Option<String>,
     /// The number of objects of each kind, by which the operator recognizes the backup.
     counts: [(&'static str, usize); 4],
+    /// `true` if the backup has no more than `init` itself creates.
+    is_empty: bool,
     /// For each peer that dials this cluster, the command that generates its new token.
     peering_commands: Vec<String>,
 }
@@ -44,6 +46,8 @@ impl Backup {
         let store = archive.to_store().map_err(unusable)?.store;
         let usage = store.usage();
         Ok(Self {
+            is_empty: usage.kv_entries + usage.billable_service_instances + usage.peerings == 0
+                && usage.config_entries.keys().all(|kind| *kind == "mesh"),
             counts: [
                 ("keys", usage.kv_entries),
                 ("service instances", usage.billable_service_instances),
@@ -83,7 +87,7 @@ impl Backup {
     }
 
     fn step(&self, out: &mut Outcome, is_needed: bool) -> bool {
-        if self.counts.iter().all(|(_, count)| *count == 0) {
+        if self.is_empty {
             let summary = "the backup has no keys, services, config entries or peerings";
             out.finding(Finding::warning("setup.backup-empty", summary).detail(
                 "A cluster saves its first backup when it is created. Use a later one if you have \

@@ -16,7 +16,7 @@ const INVALID: &str = "The agent's configuration would be invalid";
 const HEADER: &str = "# Written by `consul cluster`, which never changes this file again.\n\
                       # It is ordinary agent configuration, and may be edited.\n\n";
 /// Prefixes of the generated settings for which the operator's files may choose another value.
-const ADJUSTABLE: [&str; 10] = [
+const ADJUSTABLE: [&str; 11] = [
     "acl.down_policy",
     "acl.token_ttl",
     "addresses.",
@@ -26,6 +26,7 @@ const ADJUSTABLE: [&str; 10] = [
     "peering.",
     "ports.",
     "rejoin_after_leave",
+    "telemetry.",
     "ui_config.",
 ];
 /// Prefixes of the settings that tie an agent to a cluster.
@@ -46,13 +47,15 @@ const MEMBERSHIP: [&str; 14] = [
     "tls.internal_rpc.key_file",
 ];
 
-/// Prefixes of the settings that a joining host accepts from the servers.
-const INHERITED: [&str; 6] = [
+/// Prefixes of the settings that a joining host accepts from the servers. They exclude
+/// `backup.command`, with which a server could run a program on this host.
+const INHERITED: [&str; 7] = [
     "acl.default_policy",
     "acl.down_policy",
     "acl.token_ttl",
     "agent_ca.",
-    "backup.",
+    "backup.interval",
+    "backup.retain",
     "default_intention_policy",
 ];
 
@@ -82,6 +85,9 @@ impl Generated {
             ("peering.enabled", json!(true)),
             ("ports.grpc", json!(8502)),
             ("ui_config.enabled", json!(true)),
+            // The packaged alert rules need gauge names without the host name.
+            ("telemetry.disable_hostname", json!(true)),
+            ("telemetry.prometheus_retention_time", json!("1h")),
         ];
         if is_server {
             settings.extend([
@@ -142,8 +148,8 @@ impl Generated {
         Ok(())
     }
 
-    /// Returns the generated files with the settings and the secrets. Adjustable settings that the
-    /// operator's files also set are left out.
+    /// Returns the generated files with the settings and the secrets. Adjustable settings to which
+    /// the operator's files give another value are left out.
     ///
     /// Fails if the operator's files contradict any other setting, regardless of the order in which
     /// the agent would read the files.
@@ -159,8 +165,8 @@ impl Generated {
         for setting in existing.iter().filter(|setting| existing.is_explicit(&setting.path)) {
             let is_in = |prefixes: &[&str]| prefixes.iter().any(|it| setting.path.starts_with(it));
             match self.0.get(&setting.path) {
-                Some(_) if is_in(&ADJUSTABLE) => drop(self.0.remove(&setting.path)),
                 Some(value) if *value == setting.value => {}
+                Some(_) if is_in(&ADJUSTABLE) => drop(self.0.remove(&setting.path)),
                 None if !is_in(&MEMBERSHIP) || setting.path == "acl.tokens.agent_recovery" => {}
                 _ => conflicts.push(format!("{} in {}", setting.path, setting.origin)),
             }
@@ -218,7 +224,7 @@ pub(super) fn load(
 }
 
 /// Formats dotted keys as aligned attributes, followed by nested blocks.
-fn render(settings: &[(&str, &Value)], depth: usize) -> String {
+pub(super) fn render(settings: &[(&str, &Value)], depth: usize) -> String {
     let indent = "  ".repeat(depth);
     let attributes = settings.iter().filter(|(key, _)| !key.contains('.'));
     let width = attributes.map(|(key, _)| key.len()).max().unwrap_or(0);
