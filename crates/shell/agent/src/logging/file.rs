@@ -26,6 +26,8 @@ pub struct LogFile {
     /// `true` after a short write. The rest of the data must go to the same file, so rotation is
     /// postponed.
     is_mid_write: bool,
+    /// The error of the last rotation, which is reported only once.
+    rotation_error: Option<io::ErrorKind>,
 }
 
 impl LogFile {
@@ -47,6 +49,7 @@ impl LogFile {
             size_bytes,
             is_regular_file: metadata.is_file(),
             is_mid_write: false,
+            rotation_error: None,
         })
     }
 
@@ -138,12 +141,23 @@ impl Write for LogFile {
         let now = SystemTime::now();
         // If rotation fails (full disk, directory permissions), keep writing to the old file
         // instead of losing lines.
-        let _ = match self.was_moved() {
+        let rotated = match self.was_moved() {
             _ if self.is_mid_write => Ok(()),
             true => self.reopen(),
             false if self.needs_rotation(now) => self.rotate(now),
             false => Ok(()),
         };
+        if let Err(error) = rotated
+            && self.rotation_error.replace(error.kind()) != Some(error.kind())
+        {
+            // Bypass the log, because this may be its own writer.
+            let path = self.config.path.display();
+            let _ = writeln!(
+                io::stderr(),
+                "failed to rotate {path}: {error}; its files grow beyond their limits until the \
+                 agent can create, rename and delete files in that directory"
+            );
+        }
         self.is_mid_write = false;
         let written = self.file.write(bytes)?;
         self.is_mid_write = written < bytes.len();
