@@ -9,6 +9,7 @@ mod host_tokens;
 mod init_and_join;
 mod install;
 mod join_tokens;
+mod operation;
 mod package;
 mod peer_access;
 mod processes;

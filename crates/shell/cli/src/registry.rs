@@ -196,6 +196,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<services::ExportedServices>(),
     CommandEntry::command::<services::ImportedServices>(),
     CommandEntry::command::<services::Register>(),
+    CommandEntry::command::<services::Unexport>(),
     CommandEntry::group(snapshot::GROUP),
     CommandEntry::command::<snapshot::Decode>(),
     CommandEntry::command::<snapshot::Inspect>(),

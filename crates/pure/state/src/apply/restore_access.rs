@@ -8,7 +8,7 @@
 use model::{
     Scope, Secret, Str, Tenancy, Timestamp,
     acl::{Grants, Policy, Role, Token},
-    join::{JoinedHost, Removal, RemovalKind},
+    join::{JoinTokenStatus, JoinedHost, Removal, RemovalKind},
 };
 
 use super::{
@@ -43,6 +43,11 @@ pub fn keep(archive: &mut Store, running: &Store, caller: Option<&Secret<String>
                  cluster remove -partition={partition} {node}, and join it again"
             ));
         }
+    }
+    let mut join_tokens = running.join_tokens.rows.values();
+    if join_tokens.any(|row| row.value.info.status(tx.now()) == JoinTokenStatus::Active) {
+        let text = "all join tokens were deleted; create new ones with consul cluster token create";
+        warnings.push(text.to_owned());
     }
     reserved_names::keep(tx, running);
     if let Some(token) = caller.and_then(|secret| running.acl_token(secret.expose(), tx.now())) {

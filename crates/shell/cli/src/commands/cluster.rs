@@ -1,8 +1,10 @@
 //! `consul cluster`: sets up a secure cluster, and manages its join tokens and agent CA.
 
 mod address;
+mod defaults;
 mod first_tokens;
 pub(crate) mod hosts;
+mod https;
 mod init;
 mod join;
 mod leave;

@@ -82,9 +82,9 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     (
         "cluster init",
         "",
-        "datacenter servers service restore node bind gateway foreground timeout dry-run format",
+        "datacenter servers service restore node bind gateway https foreground timeout dry-run format",
     ),
-    ("cluster join", "", "token-file node bind gateway foreground timeout dry-run format"),
+    ("cluster join", "", "token-file node bind gateway https foreground timeout dry-run format"),
     ("cluster leave", "", "force token-file foreground dry-run format"),
     ("cluster rotate-ca", "CS", "dry-run format timeout"),
     ("cluster rotate-tokens", "CP", "dry-run format timeout"),
@@ -225,6 +225,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("services exported-services", "CSP", "filter format"),
     // Consul added `services imported-services` after 1.22.
     ("services imported-services", "CSP", "format"),
+    ("services unexport", "CM", "name consumer-peers consumer-partitions"),
     ("services register", "CSM", "id name address port socket meta tag tagged-address kind"),
     ("snapshot decode", "", ""),
     ("snapshot inspect", "", "kvdetails kvdepth kvfilter format"),

@@ -10,7 +10,7 @@ use super::record::{Identity, Record, SetupFile};
 use super::restore::{self, Backup};
 use super::settings::{self, Generated};
 use super::setup::{Setup, SetupFlags, failpoint};
-use super::{first_tokens, network};
+use super::{defaults, first_tokens, network};
 use crate::client::{Client, ClientError};
 use crate::commands::{keygen, tls::unix_now};
 use crate::environment::Environment;
@@ -40,7 +40,7 @@ impl Subcommand for Init {
         usage: &["[options]"],
         about: &[
             "Create a cluster with mutual TLS, gossip encryption, ACLs that deny by default, \
-             peering, backups and the web UI. The command writes the configuration, starts the \
+             peering, backups, metrics and the web UI. The command writes the configuration, starts the \
              server, saves the management token for later commands, and prints the commands with \
              which other hosts join.",
             "$ consul cluster init -datacenter east -servers 3 -service api",
@@ -261,6 +261,7 @@ impl FirstServer {
                 backup.plan(&mut setup.outcome);
             }
             setup.outcome.step(is_new, TOKENS_STEP);
+            defaults::create(setup, client).await?;
             setup.start_gateway(call, processes, agent).await?;
             if setup.record.servers > 1 {
                 first_tokens::offer(setup, client, JoinRole::Server).await?;
@@ -274,6 +275,7 @@ impl FirstServer {
         }
         if is_manager {
             self.install_tokens(setup).await?;
+            defaults::create(setup, client).await?;
         }
         let agent_token = setup.record.acl_token(&TokenPurpose::Agent).unwrap_or_default();
         let as_agent = call.client(&agent.flags(&agent_token))?;
@@ -296,6 +298,13 @@ impl FirstServer {
             setup.outcome.finding(finding);
         }
         setup.outcome.next("Then check the cluster from this host", "consul doctor");
+        if is_new {
+            setup.outcome.next(
+                "Backups are hourly, and stay on each server until you set backup.command. After \
+                 the set-up, save one that has your changes",
+                "consul snapshot save backup.snap",
+            );
+        }
         Ok(())
     }
 

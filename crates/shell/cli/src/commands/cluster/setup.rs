@@ -18,7 +18,7 @@ use syntax::duration::GoDuration;
 use troubleshoot::report::Finding;
 
 use super::local_agent::LocalAgent;
-use super::{network, settings};
+use super::{https, network, settings};
 use crate::commands::connect::HostGateway;
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
@@ -37,6 +37,7 @@ pub(super) struct SetupFlags {
     node: String,
     bind: String,
     gateway: String,
+    https: bool,
     foreground: bool,
     timeout: Option<GoDuration>,
     output: OutcomeFlags,
@@ -57,6 +58,7 @@ impl SetupFlags {
              has a route to the servers. On a host that is set up, it changes the address.",
         );
         set.string(&mut self.gateway, "gateway", HostGateway::FLAG_HELP);
+        set.switch(&mut self.https, "https", https::FLAG_HELP);
         set.switch(
             &mut self.foreground,
             "foreground",
@@ -122,6 +124,7 @@ pub(super) struct Setup {
     pub(super) outcome: Outcome,
     pub(super) bind: Option<IpAddr>,
     pub(super) timeout: Duration,
+    https: bool,
     lock: Option<File>,
     /// The socket that excludes other runs; see [`Self::lock_without_file`].
     socket_lock: Option<UnixDatagram>,
@@ -165,6 +168,7 @@ impl Setup {
             host: Host::detect(environment, flags.foreground)?,
             saved_tokens: SavedTokens::locate(environment)?,
             record: Record::default(),
+            https: flags.https,
             lock: None,
             socket_lock: None,
         };
@@ -318,6 +322,8 @@ impl Setup {
         processes: &mut Processes,
         agent: &LocalAgent,
     ) -> Result<(), Failure> {
+        let config = Box::new(self.config(call.environment)?);
+        Box::pin(https::configure(&self.host, &config, self.https, &mut self.outcome)).await?;
         let is_stopped = network::connect(agent.http.ip(), agent.http).await.is_err();
         let how = if self.host.uses_systemd() { "with systemd" } else { "in the foreground" };
         self.outcome.step(is_stopped, format!("Start {agent} {how}"));
