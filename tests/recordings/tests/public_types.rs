@@ -53,7 +53,12 @@ impl From<ProxySample> for Message {
                 let leaves = identities.into_iter().flat_map(|identity| {
                     [(identity.clone(), None), (identity, Some(Arc::new(leaf.clone())))]
                 });
-                Self::Update(Update { plan, endpoints, leaves: leaves.collect() })
+                Self::Update(Update {
+                    plan,
+                    endpoints,
+                    leaves: leaves.collect(),
+                    removed_hosts: None,
+                })
             }
             ProxySample::Heartbeat => Self::Heartbeat,
             ProxySample::Error(error) => Self::Error(error),

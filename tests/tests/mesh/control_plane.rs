@@ -340,7 +340,7 @@ fn one_health_change_among_2000_exports_sends_one_set_of_endpoints() {
     updates.find(|update| update.endpoints.len() == EXPORTS).unwrap();
     for (name, status) in [("s7", "critical"), ("s1999", "critical"), ("s7", "passing")] {
         set_status(name, status);
-        let Update { plan, endpoints, leaves } = updates.next().unwrap();
+        let Update { plan, endpoints, leaves, .. } = updates.next().unwrap();
         assert_eq!((plan.is_some(), endpoints.len(), leaves.len()), (false, 1, 0));
         assert_eq!(endpoints[0].1.error.is_none(), status == "passing");
     }

@@ -2,6 +2,7 @@
 
 mod envoy;
 mod plans;
+mod removals;
 mod variants;
 
 use std::io::{BufRead, BufReader, Read, Write};

@@ -1,8 +1,8 @@
 //! The plan: the configuration of one proxy of any kind, as listeners and clusters.
 //!
 //! Envoy (through the `xds` crate) and the built-in proxy both run from a plan, and neither knows
-//! the kinds of proxy. Endpoints and leaf certificates are not part of it. The plan names them, and
-//! they arrive separately in an [`Update`], so that a change of health recomputes no plan.
+//! the kinds of proxy. Endpoints, leaf certificates and removed hosts are not part of it. They
+//! arrive separately in an [`Update`], so that a change of health recomputes no plan.
 
 mod cluster;
 mod destinations;
@@ -12,6 +12,7 @@ mod extension;
 mod http;
 mod listener;
 pub(crate) mod projection;
+mod removed_hosts;
 mod update;
 mod wire_chain;
 
@@ -38,6 +39,7 @@ pub use listener::{
     Authorization, Certificate, CertificateSource, ChainMatch, Direction, DownstreamTls,
     FilterChain, Forwarding, Listener,
 };
+pub use removed_hosts::{HOST_WAS_REMOVED, Issuer, RemovedHosts};
 pub use update::{Acknowledgement, DecodeError, DeltaCodec, Leaf, Message, StreamError, Update};
 
 use crate::trust::Trust;

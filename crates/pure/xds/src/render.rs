@@ -7,11 +7,11 @@
 //! | Part of the plan | Resource |
 //! | --- | --- |
 //! | Leaf certificates and CA roots | Secret (SDS) |
-//! | Intentions | Extension (ECDS) |
+//! | Intentions and removed hosts | Extension (ECDS) |
 //! | Routes | Route (RDS) |
 //! | Endpoints with IP addresses | Endpoints (EDS) |
 //!
-//! The exception is a change that takes access from a caller: see `revocations`.
+//! The exception is a change that takes access from a caller: see `revocations` and `removals`.
 //!
 //! Envoy keeps the previous version of a resource that it rejects. So user input that Envoy would
 //! reject is never passed on: it is replaced by a configuration that fails closed, with a warning.
@@ -35,6 +35,7 @@ mod older;
 mod output;
 mod patch;
 mod rbac;
+mod removals;
 mod revocations;
 mod route;
 mod route_jwt;
@@ -52,6 +53,7 @@ use model::Str;
 pub(crate) use access_log::DEFAULT_ACCESS_LOG_FORMAT;
 use inputs::Inputs;
 use output::Output;
+use removals::Removals;
 use revocations::Revocations;
 use secrets::Secrets;
 
@@ -75,6 +77,7 @@ pub struct Renderer {
     clusters_by_query: BTreeMap<EndpointsQuery, Vec<Str>>,
     resources: Resources,
     revocations: Revocations,
+    removals: Removals,
     reporting: Option<Reporting>,
     warnings: Vec<String>,
 }
@@ -95,6 +98,13 @@ impl Renderer {
     pub fn resume(&mut self, request: &DeltaDiscoveryRequest) -> Changes {
         let kind = ResourceType::Extension;
         let mut has_difference = false;
+        // Envoy may still be draining for a removal, or be about to, and does not say so.
+        if request.type_url == ResourceType::Listener.type_url()
+            && !request.initial_resource_versions.is_empty()
+            && self.removals.has_marks()
+        {
+            self.revocations.count_drain();
+        }
         if request.type_url != kind.type_url() || self.plan.is_none() {
             return Changes::new();
         }
@@ -119,8 +129,15 @@ impl Renderer {
     /// Applies an update. If it has no plan, only the resources that use its endpoints and
     /// certificates are rendered again, unless it affects others too.
     pub fn apply(&mut self, update: &Update) -> Changes {
-        let affects_others = self.inputs.merge(update);
+        let mut affects_others = self.inputs.merge(update);
+        if let Some(hosts) = &update.removed_hosts {
+            affects_others |= self.removals.set_hosts(hosts);
+        }
         if let Some(plan) = &update.plan {
+            // Open connections keep the previous extensions until Envoy has drained them.
+            if self.plan.as_ref().is_some_and(|old| extension::drains(old, plan)) {
+                self.revocations.count_drain();
+            }
             self.plan = Some(Arc::clone(plan));
             self.inputs.denies_all = false;
         }
@@ -172,9 +189,15 @@ impl Renderer {
         changes
     }
 
-    /// Returns a number that changes whenever a caller loses access, which drains a filter chain.
+    /// Returns a number that changes whenever a filter chain drains because a caller has lost
+    /// access, a host was removed, or an extension has changed.
     pub const fn last_revocation(&self) -> u64 {
         self.revocations.last_id()
+    }
+
+    /// Returns the Raft index up to which the resources reflect the removals of hosts.
+    pub fn removals_index(&self) -> u64 {
+        self.removals.hosts().index
     }
 
     pub const fn resources(&self) -> &Resources {
@@ -217,7 +240,19 @@ impl Renderer {
         if let Some(reporting) = reporting {
             traffic_clusters::render(reporting, &mut output);
         }
-        listener::render_all(&plan, &self.secrets, denies_all, revocations, reporting, &mut output);
+        let removals = &mut self.removals;
+        listener::render_all(
+            &plan,
+            &self.secrets,
+            denies_all,
+            revocations,
+            removals,
+            reporting,
+            &mut output,
+        );
+        if removals.finish() {
+            revocations.count_drain();
+        }
         revocations.apply_to_versions(&mut output.resources);
         older::adapt(&mut output);
         extension::apply_all(&plan, &mut output);

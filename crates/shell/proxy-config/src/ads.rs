@@ -72,6 +72,8 @@ pub struct AdsStream {
     /// The value of the renderer's `last_revocation` at the last reported drain. A different value
     /// means that another caller has lost access since then.
     drained_revocation: u64,
+    /// The renderer's `removals_index` when Envoy was last known to enforce it.
+    enforced_removals: u64,
     /// The last report, or `None` if an update has made it outdated.
     reported: Option<Report>,
     calls: Option<Box<Reports>>,
@@ -117,6 +119,7 @@ impl AdsStream {
             opened_at,
             drain_time: proxy.drain_time,
             drained_revocation: renderer.last_revocation(),
+            enforced_removals: 0,
             renderer,
             inbound: InboundResources::All,
             session: Session::new(ack_timeout),
@@ -205,6 +208,7 @@ impl AdsStream {
             let is_blocked = self.flush(now);
             self.report(now);
             self.report_drain();
+            self.report_removals();
             let deadline = self.deadline(now);
             tokio::select! {
                 update = self.watch.next() => match update {
@@ -347,7 +351,8 @@ impl AdsStream {
     /// Takes the request by value, because the first one of each type can be large.
     fn receive(&mut self, request: DeltaDiscoveryRequest) -> Result<(), Status> {
         let now = Instant::now() - self.opened_at;
-        if !self.session.is_subscribed(ResourceType::Extension) {
+        let kinds = [ResourceType::Extension, ResourceType::Listener];
+        if !kinds.into_iter().all(|kind| self.session.is_subscribed(kind)) {
             let changes = self.renderer.resume(&request);
             self.session.invalidate(&changes, self.renderer.resources());
         }
@@ -404,6 +409,24 @@ impl AdsStream {
         {
             self.drained_revocation = revocation;
             self.watch.record_drain(self.drain_time);
+        }
+    }
+
+    /// Records the removals once Envoy has accepted the filters and the listeners that enforce them.
+    /// It must follow [`Self::report_drain`], so that no status shows them without their drain.
+    fn report_removals(&mut self) {
+        let index = self.renderer.removals_index();
+        // An Envoy that reconnects runs its previous resources until it asks for them again.
+        let is_applied = |kind: ResourceType| {
+            self.session.is_accepted(kind)
+                && (self.session.is_subscribed(kind)
+                    || self.renderer.resources().of(kind).is_empty())
+        };
+        if index != self.enforced_removals
+            && [ResourceType::Extension, ResourceType::Listener].into_iter().all(is_applied)
+        {
+            self.enforced_removals = index;
+            self.watch.record_removals(index);
         }
     }
 

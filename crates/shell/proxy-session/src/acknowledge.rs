@@ -29,6 +29,8 @@ pub(crate) struct Position {
     pub(crate) in_stream: u64,
     /// The update's number among all that the proxy was passed.
     pub(crate) total: u64,
+    /// The index of the last list of removed hosts.
+    pub(crate) removals_index: Option<u64>,
 }
 
 /// Acknowledges the updates of the registered proxy `id`, until `position` closes.
@@ -47,13 +49,18 @@ pub(crate) async fn acknowledge_updates(
         if let Ok(Err(_)) = timeout(RECHECK_INTERVAL, position.changed()).await {
             return;
         }
-        let Position { stream, in_stream, total } = *position.borrow_and_update();
+        let Position { stream, in_stream, total, removals_index } = *position.borrow_and_update();
         if total == 0 || ignored_stream == Some(stream) {
             continue;
         }
         counters.wait_until_applied(total).await;
         sleep(BIND_DELAY).await;
-        let ack = Acknowledgement { stream, updates: in_stream, error: counters.bind_error() };
+        let ack = Acknowledgement {
+            stream,
+            updates: in_stream,
+            error: counters.bind_error(),
+            removals_index,
+        };
         if delivered.as_ref() == Some(&ack) && Instant::now() < repeat_at {
             continue;
         }

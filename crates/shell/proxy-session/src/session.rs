@@ -145,6 +145,7 @@ async fn follow(
     position: &Sender<Position>,
 ) {
     let mut total = 0;
+    let mut removals_index = None;
     let mut plan: Option<Arc<Plan>> = None;
     let mut deregistered_at: Option<Instant> = None;
     loop {
@@ -168,10 +169,12 @@ async fn follow(
                     }
                     plan = Some(Arc::clone(next));
                 }
+                removals_index =
+                    update.removed_hosts.as_ref().map(|it| it.index).or(removals_index);
                 let _ = updates.send(update).await;
                 total += 1;
                 let (stream, in_stream) = watch.position();
-                position.send_replace(Position { stream, in_stream, total });
+                position.send_replace(Position { stream, in_stream, total, removals_index });
                 // Resume only now, so that no connection is checked against stale intentions.
                 token.resume();
             }

@@ -3,7 +3,7 @@
 
 use std::{fmt, io, sync::Arc, time::Instant};
 
-use mesh::plan::Discovery;
+use mesh::plan::{Discovery, HOST_WAS_REMOVED, UpstreamTls};
 use model::mesh::traffic::{LastError, Reason};
 use parking_lot::RwLock;
 use tokio::time::timeout;
@@ -16,6 +16,7 @@ use crate::{
     flows::{failure, reason_of},
     log_throttle::ThrottledLog,
     read_ahead::ReadAhead,
+    removals::Removals,
     socket::Socket,
     stats::GaugeGuard,
     stream::Stream,
@@ -174,7 +175,7 @@ impl Dialer {
         let limit = config.connect_timeout;
         let (kind, reason) = tokio::select! {
             // The box keeps the handshake's state out of the task of an established connection.
-            result = timeout(limit, Box::pin(open(target))) => match result {
+            result = timeout(limit, Box::pin(open(target, &self.connections.removals))) => match result {
                 Ok(Ok(stream)) => {
                     stats.connections.increment();
                     target.set_ejection(None);
@@ -217,7 +218,7 @@ fn unavailable_reason<'c>(
     reasons.collect::<Vec<_>>().join("; ")
 }
 
-async fn open(target: &Target) -> io::Result<Stream> {
+async fn open(target: &Target, removals: &Arc<Removals>) -> io::Result<Stream> {
     let socket = Socket::connect(&target.address, target.config().connect_timeout).await?;
     let traffic = &target.stats().traffic;
     let Some(tls) = &target.cluster.tls else {
@@ -225,5 +226,15 @@ async fn open(target: &Target) -> io::Result<Stream> {
     };
     let connector = TlsConnector::from(tls.config().map_err(io::Error::other)?);
     let stream = connector.connect(tls.server_name(), ReadAhead::new(socket, &[])).await?;
-    Ok(Stream::tls(stream.into(), traffic))
+    let issuers = || match &target.config().tls {
+        Some(UpstreamTls::Mutual { peer, .. }) => vec![peer.clone()],
+        _ => Vec::new(),
+    };
+    let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
+    let registration = removals.register(certificates, issuers);
+    let stream = Stream::tls(stream.into(), traffic, registration);
+    if stream.is_remote_removed() {
+        return Err(io::Error::other(HOST_WAS_REMOVED));
+    }
+    Ok(stream)
 }

@@ -65,7 +65,7 @@ pub(super) fn update(plan: &Plan, ca: &TestCa) -> Update {
         (api(), leaf(&service_uri(HOME, "api"))),
         (gateway(), leaf(&format!("spiffe://{HOME}/gateway/mesh/dc/dc1"))),
     ];
-    Update { plan: Some(Arc::new(plan.clone())), endpoints: Vec::new(), leaves }
+    Update { plan: Some(Arc::new(plan.clone())), leaves, ..Update::default() }
 }
 
 pub(super) fn loopback(port: u16) -> HostPort {

@@ -63,7 +63,7 @@ impl FilterChain {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ChainMatch {
     Any,
     /// Server names of the ClientHello, in lowercase and sorted.

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use model::Secret;
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::{Endpoints, EndpointsDelta, EndpointsQuery, Identity, Plan};
+use super::{Endpoints, EndpointsDelta, EndpointsQuery, Identity, Plan, RemovedHosts};
 
 /// The parts of a proxy's configuration that changed since the previous update.
 ///
@@ -20,6 +20,9 @@ pub struct Update {
     /// `None` if the leaf cannot be obtained, for example for lack of a permission. The filter
     /// chains and clusters that need it then carry no traffic.
     pub leaves: Vec<(Identity, Option<Arc<Leaf>>)>,
+    /// Replaces the previous lists. Each stream's first update has them, unless the agent is from a
+    /// release that knows no removals.
+    pub removed_hosts: Option<Arc<RemovedHosts>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +57,9 @@ pub struct Acknowledgement {
     pub updates: u64,
     /// Reason that a listener is not open.
     pub error: Option<String>,
+    /// [`RemovedHosts::index`] of the applied lists. A proxy that ignores them omits it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub removals_index: Option<u64>,
 }
 
 /// Reason that a proxy is no longer entitled to a configuration. If its token was rejected, the
@@ -137,6 +143,8 @@ enum WireMessage {
         endpoint_deltas: Vec<(EndpointsQuery, EndpointsDelta)>,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         leaves: Vec<(Identity, Option<WireLeaf>)>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        removed_hosts: Option<Arc<RemovedHosts>>,
     },
     Heartbeat,
     Error(StreamError),
@@ -173,7 +181,7 @@ impl Message {
             WireLeaf { chain_pem, key_pem }
         };
         let mut line = serde_json::to_vec(&match self {
-            Self::Update(Update { plan, endpoints: changed, leaves }) => {
+            Self::Update(Update { plan, endpoints: changed, leaves, removed_hosts }) => {
                 let mut endpoints = Vec::new();
                 let mut endpoint_deltas = Vec::new();
                 for (query, new) in changed {
@@ -183,7 +191,7 @@ impl Message {
                     }
                 }
                 let leaves = leaves.into_iter().map(|(id, leaf)| (id, leaf.map(to_wire))).collect();
-                WireMessage::Update { plan, endpoints, endpoint_deltas, leaves }
+                WireMessage::Update { plan, endpoints, endpoint_deltas, leaves, removed_hosts }
             }
             Self::Heartbeat => WireMessage::Heartbeat,
             Self::Error(error) => WireMessage::Error(error),
@@ -204,13 +212,13 @@ impl Message {
         let from_wire = |WireLeaf { chain_pem, key_pem }| Arc::new(Leaf { chain_pem, key_pem });
         let decoded = serde_json::from_slice(line);
         Ok(match decoded.map_err(|error| DecodeError::Invalid { offset: error.column() })? {
-            WireMessage::Update { plan, mut endpoints, endpoint_deltas, leaves } => {
+            WireMessage::Update { plan, mut endpoints, endpoint_deltas, leaves, removed_hosts } => {
                 for (query, delta) in endpoint_deltas {
                     let new = bases.get(&query).and_then(|old| old.patched(&delta));
                     endpoints.push((query, Arc::new(new.ok_or(DecodeError::DeltaMismatch)?)));
                 }
                 let leaves = leaves.into_iter().map(|(id, leaf)| (id, leaf.map(from_wire)));
-                Self::Update(Update { plan, endpoints, leaves: leaves.collect() })
+                Self::Update(Update { plan, endpoints, leaves: leaves.collect(), removed_hosts })
             }
             WireMessage::Heartbeat => Self::Heartbeat,
             WireMessage::Error(error) => Self::Error(error),
@@ -233,6 +241,7 @@ mod tests {
             plan: None,
             endpoints: vec![(EndpointsQuery::Servers, endpoints)],
             leaves: vec![(gateway("a"), Some(Arc::new(leaf))), (gateway("b"), None)],
+            removed_hosts: Some(Arc::new(RemovedHosts { index: 7, ..RemovedHosts::default() })),
         })
     }
 

@@ -230,7 +230,8 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
     }
     if let Some(end) = status.draining_until {
         finding = finding.detail(format!(
-            "It is draining after a denial: a denied caller can use its open connections until {end}."
+            "It is draining after a denial, a host's removal or a changed extension: open \
+             connections can keep their access until {end}."
         ));
     }
     if status.withdrawn.is_some() {

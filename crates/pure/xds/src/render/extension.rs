@@ -32,6 +32,19 @@ const DISCOVERED_FILTERS: [(&str, &str); 3] = [
     ("jwt/", "envoy.filters.http.jwt_authn"),
 ];
 
+/// Returns `true` if the plans add different filters or loggers to the listeners that both have.
+pub(super) fn drains(old: &Plan, new: &Plan) -> bool {
+    fn changes<'p>(plan: &'p Plan, listener: &'p Str) -> impl Iterator<Item = &'p Change> {
+        let applied = plan.extensions.iter().filter(move |it| it.resources.contains(listener));
+        applied.map(|it| &it.change).filter(|change| !matches!(change, Change::Patch { .. }))
+    }
+    old.extensions != new.extensions
+        && new.listeners.iter().map(|listener| &listener.name).any(|name| {
+            old.listeners.iter().any(|it| it.name == *name)
+                && !changes(old, name).eq(changes(new, name))
+        })
+}
+
 pub(super) fn apply_all(plan: &Plan, output: &mut Output) {
     let mut by_resource: BTreeMap<(ResourceType, &Str), Vec<&Extension>> = BTreeMap::new();
     for extension in &plan.extensions {

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
-    time::Duration,
+    sync::Arc,
 };
 
 use mesh::{
@@ -13,14 +13,15 @@ use mesh::{
         Plan, Protocol,
     },
 };
-use model::PeerName;
+use model::{PeerName, join::HostId};
 
 use super::{
     access_log::AccessLogs,
     chain_match::Conditions,
     client_cert, cluster, gateway_certificate, http, jwt,
     output::Output,
-    rbac::{self, Layer},
+    rbac::{self, Grants, Layer, Removed},
+    removals::Removals,
     revocations::Revocations,
     route, route_jwt,
     secrets::{self, Secrets},
@@ -41,11 +42,23 @@ struct ListenerRenderer<'a> {
     secrets: &'a Secrets,
     denies_all: bool,
     revocations: &'a mut Revocations,
+    removals: &'a mut Removals,
     logs: AccessLogs,
     reporting: Option<&'a Reporting>,
     /// Validators by the peers that they accept. A gateway's exports have few different sets.
     validators: BTreeMap<&'a BTreeSet<PeerName>, Option<Any>>,
+    /// The guards of chains without intentions, by the peers that they accept.
+    gateway_guards: BTreeMap<(&'a BTreeSet<PeerName>, Layer), Guard>,
     output: &'a mut Output,
+}
+
+/// The filters that decide on a chain's callers.
+#[derive(Clone, Default)]
+struct Guard {
+    filters: Vec<Filter>,
+    metadata: Option<Metadata>,
+    /// The removed hosts that may have open connections to the chain, which must end.
+    draining: Arc<Vec<HostId>>,
 }
 
 /// Renders the listeners, with the routes, intentions and secrets that only they refer to.
@@ -54,6 +67,7 @@ pub(super) fn render_all(
     secrets: &Secrets,
     denies_all: bool,
     revocations: &mut Revocations,
+    removals: &mut Removals,
     reporting: Option<&Reporting>,
     output: &mut Output,
 ) {
@@ -64,9 +78,11 @@ pub(super) fn render_all(
         secrets,
         denies_all,
         revocations,
+        removals,
         logs,
         reporting,
         validators,
+        gateway_guards: BTreeMap::new(),
         output,
     };
     for listener in &plan.listeners {
@@ -87,7 +103,7 @@ impl<'a> ListenerRenderer<'a> {
         let mut routes = BTreeSet::new();
         let mut chains = Vec::new();
         for chain in &listener.filter_chains {
-            let rendered = self.filter_chain(chain, listener.handshake_timeout);
+            let rendered = self.filter_chain(listener, chain);
             if let (Ok(_), Forwarding::Http(http)) = (&rendered, &chain.forwarding) {
                 routes.insert(http.route_name.clone());
             }
@@ -147,8 +163,8 @@ impl<'a> ListenerRenderer<'a> {
     /// Returns the chain without its condition, or the reason that it carries no traffic.
     fn filter_chain(
         &mut self,
+        listener: &Listener,
         chain: &'a FilterChain,
-        handshake_timeout: Duration,
     ) -> Result<proto::FilterChain, String> {
         // Envoy makes the same replacement in the statistics of clusters.
         let stat_prefix = chain.stat_prefix.replace(':', "_");
@@ -160,11 +176,11 @@ impl<'a> ListenerRenderer<'a> {
             filters.push(client_cert::filter(is_forwarded, trust, self.output.envoy));
         }
         filters.extend(chain.max_connections.filter(|max| *max > 0).map(connection_limit));
-        let (transport_socket, metadata) = match &chain.forwarding {
+        let (transport_socket, mut metadata, callers) = match &chain.forwarding {
             Forwarding::Closed { reason } => return Err(reason.clone()),
             Forwarding::Tcp { cluster, idle_timeout } => {
                 let socket = self.transport_socket(chain, Protocol::Tcp)?;
-                let (rbac, metadata) = self.authorization(chain, Layer::Network);
+                let Guard { filters: rbac, metadata, draining } = self.guard(chain, Layer::Network);
                 filters.extend(rbac);
                 let config = proto::TcpProxy {
                     stat_prefix,
@@ -176,11 +192,12 @@ impl<'a> ListenerRenderer<'a> {
                 let config =
                     Any::pack("envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy", &config);
                 filters.push(Filter::inline("envoy.filters.network.tcp_proxy", config));
-                (socket, metadata)
+                (socket, metadata, draining)
             }
             Forwarding::Http(settings) => {
                 let socket = self.transport_socket(chain, settings.protocol)?;
-                let (mut rbac, metadata) = self.authorization(chain, Layer::Http);
+                let Guard { filters: mut rbac, metadata, draining } =
+                    self.guard(chain, Layer::Http);
                 rbac.extend(route_jwt::filters(settings, self.output));
                 route::render(settings, self.output);
                 let reply = chain
@@ -196,10 +213,11 @@ impl<'a> ListenerRenderer<'a> {
                     &self.logs,
                     self.output,
                 ));
-                (socket, metadata)
+                (socket, metadata, draining)
             }
         };
-        let timeout = transport_socket.as_ref().map(|_| handshake_timeout);
+        self.removals.mark(self.plan, &listener.name, chain, &callers, &mut metadata);
+        let timeout = transport_socket.as_ref().map(|_| listener.handshake_timeout);
         Ok(proto::FilterChain {
             name: String::new(),
             filter_chain_match: None,
@@ -258,27 +276,53 @@ impl<'a> ListenerRenderer<'a> {
         }))
     }
 
-    /// Returns the filters that enforce the chain's intentions, and the chain's metadata.
-    fn authorization(
-        &mut self,
-        chain: &FilterChain,
-        layer: Layer,
-    ) -> (Vec<Filter>, Option<Metadata>) {
-        let Some(authorization) = &chain.authorization else { return (Vec::new(), None) };
-        let (rules, grants) = match &chain.tls {
-            Some(DownstreamTls::Mutual { peers, .. }) if !self.denies_all => {
-                rbac::rules(authorization, &self.plan.trust_for(peers), layer, self.output)
+    /// Returns the filters that enforce the chain's intentions and refuse removed hosts.
+    fn guard(&mut self, chain: &'a FilterChain, layer: Layer) -> Guard {
+        let peers = match &chain.tls {
+            Some(DownstreamTls::Mutual { peers, .. }) => Some(peers),
+            _ => None,
+        };
+        let Some(authorization) = &chain.authorization else {
+            return peers.map_or_else(Guard::default, |peers| self.gateway_guard(peers, layer));
+        };
+        let hosts = Arc::clone(self.removals.hosts());
+        let trust = peers.filter(|_| !self.denies_all).map(|peers| self.plan.trust_for(peers));
+        let (rules, grants, removed) = match &trust {
+            Some(trust) => {
+                let (rules, grants) = rbac::rules(authorization, trust, layer, self.output);
+                let removed = Removed::new(&hosts, trust, Some(&grants));
+                (rules, grants, removed)
             }
 
             // Empty rules deny every caller.
-            _ => Default::default(),
+            None => Default::default(),
         };
         let destination = secrets::service_path(&authorization.destination);
-        let (name, mut filters) = rbac::filters(&destination, rules, layer, self.output);
+        let (name, mut filters) = rbac::filters(&destination, rules, &removed, layer, self.output);
         if layer == Layer::Http && !authorization.jwt_providers.is_empty() {
             filters.insert(0, jwt::filter(&destination, &authorization.jwt_providers, self.output));
         }
-        (filters, self.revocations.record(&name, grants))
+        let metadata = self.revocations.record(&name, grants);
+        Guard { filters, metadata, draining: Arc::new(removed.draining()) }
+    }
+
+    /// Returns the guard of a chain that terminates TLS and leaves intentions to the next proxy,
+    /// which never sees the caller's certificate. It refuses only removed hosts.
+    fn gateway_guard(&mut self, peers: &'a BTreeSet<PeerName>, layer: Layer) -> Guard {
+        if let Some(guard) = self.gateway_guards.get(&(peers, layer)) {
+            return guard.clone();
+        }
+        let hosts = Arc::clone(self.removals.hosts());
+        let trust = self.plan.trust_for(peers);
+        let removed = Removed::new(&hosts, &trust, None);
+        let rules = if self.denies_all { proto::Rbac::default() } else { rbac::any_caller() };
+        let names: Vec<&str> = peers.iter().map(|peer| peer.as_str()).collect();
+        let destination = format!("from-peers/{}", names.join(","));
+        let (name, filters) = rbac::filters(&destination, rules, &removed, layer, self.output);
+        let metadata = self.revocations.record(&name, Grants::default());
+        let guard = Guard { filters, metadata, draining: Arc::new(removed.draining()) };
+        self.gateway_guards.insert((peers, layer), guard.clone());
+        guard
     }
 }
 

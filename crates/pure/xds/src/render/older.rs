@@ -7,7 +7,7 @@
 use model::envoy_extension::EnvoyConfig;
 use serde_json::{Map, Value};
 
-use super::{closed::closed, output::Output};
+use super::{closed::closed, output::Output, revocations::Revocations};
 use crate::{
     proto::{
         Any, Empty, Filter, HeaderMatcher, HeaderValueOption, HttpConnectionManager, Listener,
@@ -58,7 +58,10 @@ fn inline_filters(resource: &Resource, rendered: &Resources) -> Option<Resource>
     let mut listener = Listener::decode(resource.encoded.clone()).ok()?;
     for chain in listener.filter_chains.iter_mut().chain(&mut listener.default_filter_chain) {
         // The next stream could not recover the ID of a revocation, and would drain the chain.
-        chain.metadata = None;
+        if let Some(metadata) = &mut chain.metadata {
+            metadata.filter_metadata.remove(Revocations::NAMESPACE);
+        }
+        chain.metadata.take_if(|metadata| metadata.filter_metadata.is_empty());
         for filter in &mut chain.filters {
             inline(filter)?;
             if filter.name == CONNECTION_MANAGER {

@@ -9,27 +9,32 @@ mod caller;
 mod enforcement;
 mod grants;
 mod permission;
+mod removed;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::take,
+};
 
 use mesh::{DefaultPolicy, Rule, Trust, jwt::Provider, plan::Authorization};
 use model::Str;
 
-pub(super) use self::grants::Grants;
 use self::{
     caller::{Callers, Pattern},
     grants::Grant,
 };
+pub(super) use self::{grants::Grants, removed::Removed};
 use super::{cel, jwt, older, output::Output};
 use crate::{
     proto::{
         Any, ConfigSource, ExtensionConfigSource, Filter, HttpRbac, Message, NetworkRbac,
-        Permission, Policy, Principal, Rbac, TypedExtensionConfig,
+        Permission, Policy, Principal, Rbac, TypedExtensionConfig, principal::Identifier,
     },
+    release::Release,
     resource::{ResourceType, Version},
 };
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Layer {
     /// Decides connections. An intention with permissions or a JWT denies them.
     Network,
@@ -55,16 +60,35 @@ impl Layer {
         }
     }
 
-    fn pack(self, rules: Rbac) -> Any {
-        let rules = Some(rules);
+    /// Returns the filter's configuration, which denies `removed` whatever `rules` allow.
+    fn pack(self, mut rules: Rbac, removed: Option<Principal>, envoy: Release) -> Any {
+        let adapted = |mut rules: Rbac| {
+            older::adapt_rules(&mut rules, envoy);
+            rules
+        };
         match self {
             Self::Network => {
+                // The filter has only one set of rules. It has at most one policy, so the list is
+                // not repeated.
+                if let Some(removed) = removed {
+                    for Policy { principals, .. } in rules.policies.values_mut() {
+                        let allowed = caller::combine(Identifier::OrIds, take(principals));
+                        let both = vec![allowed, caller::not(removed.clone())];
+                        principals.push(caller::combine(Identifier::AndIds, both));
+                    }
+                }
+                let rules = Some(adapted(rules));
                 let config =
                     NetworkRbac { rules, stat_prefix: "connect_authz".into(), matcher: None };
                 Any::pack("envoy.extensions.filters.network.rbac.v3.RBAC", &config)
             }
             Self::Http => {
-                let config = HttpRbac { rules: None, shadow_rules: rules };
+                let denial = removed.map(|removed| {
+                    let hosts = policy(permission::any(), vec![removed]);
+                    let policies = [("consul-removed-hosts".into(), hosts)].into();
+                    adapted(Rbac { policies, denies: true })
+                });
+                let config = HttpRbac { rules: denial, shadow_rules: Some(adapted(rules)) };
                 Any::pack(enforcement::HTTP_FILTER_TYPE, &config)
             }
         }
@@ -75,13 +99,13 @@ impl Layer {
 /// version.
 pub(super) fn filters(
     destination: &str,
-    mut rules: Rbac,
+    rules: Rbac,
+    removed: &Removed<'_>,
     layer: Layer,
     output: &mut Output,
 ) -> (Str, Vec<Filter>) {
     let base = format!("{}{destination}", layer.prefix());
-    older::adapt_rules(&mut rules, output.envoy);
-    let config = layer.pack(rules);
+    let config = layer.pack(rules, removed.principal(), output.envoy);
     let name = output.add_shared(ResourceType::Extension, &base, |name| TypedExtensionConfig {
         name: name.into(),
         typed_config: Some(config.clone()),
@@ -89,7 +113,7 @@ pub(super) fn filters(
     let source = ExtensionConfigSource {
         config_source: Some(ConfigSource::aggregated()),
         // Denies everything until the extension arrives, and after its removal.
-        default_config: Some(layer.pack(Rbac::default())),
+        default_config: Some(layer.pack(Rbac::default(), None, output.envoy)),
         type_urls: vec![config.type_url],
     };
     let discovered =
@@ -112,11 +136,18 @@ pub(super) fn ambiguous_certificates(trust: &Trust, forbidden: &str) -> Rbac {
     Rbac { policies, denies: true }
 }
 
+/// Returns the rules of a mesh gateway's chain, whose callers the next proxy authorizes.
+pub(super) fn any_caller() -> Rbac {
+    let any =
+        policy(permission::any(), vec![Principal { identifier: Some(Identifier::Any(true)) }]);
+    Rbac { policies: [("any-caller".into(), any)].into(), denies: false }
+}
+
 /// Adds an extension that denies everything, if [`filters`] could have given `name`.
 pub(super) fn add_denial(name: &str, output: &mut Output) {
     let layers = [Layer::Network, Layer::Http];
     if let Some(layer) = layers.into_iter().find(|layer| name.starts_with(layer.prefix())) {
-        let typed_config = Some(layer.pack(Rbac::default()));
+        let typed_config = Some(layer.pack(Rbac::default(), None, output.envoy));
         let extension = TypedExtensionConfig { name: name.into(), typed_config };
         output.add(ResourceType::Extension, &name.into(), &extension);
     }

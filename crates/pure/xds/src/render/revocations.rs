@@ -36,12 +36,20 @@ fn next_id(last_id: &mut u64) -> Option<NonZeroU64> {
 }
 
 impl Revocations {
+    /// The key of the ID in a filter chain's metadata.
+    pub(super) const NAMESPACE: &str = "consul";
+
     pub(super) fn new(seed: u64) -> Self {
         Self { last_id: seed, ..Self::default() }
     }
 
     pub(super) const fn last_id(&self) -> u64 {
         self.last_id
+    }
+
+    /// Changes [`Self::last_id`], for a drain that no intention has caused.
+    pub(super) fn count_drain(&mut self) {
+        next_id(&mut self.last_id);
     }
 
     /// Records the current grants of an extension, and returns the metadata of its filter chains.
@@ -53,7 +61,7 @@ impl Revocations {
         extension.grants = grants;
         let id = format!("{:x}", extension.last_revocation?);
         let fields = json_struct(&Map::from_iter([("revocation".to_owned(), id.into())]));
-        Some(Metadata { filter_metadata: [("consul".to_owned(), fields)].into() })
+        Some(Metadata { filter_metadata: [(Self::NAMESPACE.to_owned(), fields)].into() })
     }
 
     /// Records a revocation without comparing grants.

@@ -6,6 +6,7 @@ mod invalid_input;
 mod names;
 mod older;
 mod rbac;
+mod removals;
 mod revocations;
 mod traffic;
 mod updates;

@@ -4,8 +4,13 @@
 use std::time::Instant;
 
 use agent::AgentAction;
-use mesh::request::RequestSpec;
-use model::{Str, Tenancy, connect::SpiffeId, intention::Service};
+use mesh::{
+    Decision,
+    plan::{HOST_WAS_REMOVED, RemovedHosts},
+    request::RequestSpec,
+};
+use model::{Str, Tenancy, connect::SpiffeId, intention::Service, join::HostId};
+use state::query::DeniedHosts;
 use syntax::decoder::Fields;
 
 use super::intentions::{default_policy, read_inbound_policy};
@@ -20,20 +25,22 @@ use crate::{
 struct AuthorizeBody {
     target: Str,
     uri: Str,
+    subject: Str,
     partition: Str,
     namespace: Str,
     request: Option<RequestSpec>,
 }
 
 /// `POST /v1/agent/connect/authorize` with `Target` and `ClientCertURI`. The certificate's serial
-/// number is ignored, because no certificate is ever revoked. With `Request`, one HTTP request is
-/// decided instead of a connection.
+/// number is ignored: only `ClientCertSubject` reveals a removed host. With `Request`, one HTTP
+/// request is decided instead of a connection.
 pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
     let body = call.decode_body(DECODE_FAILED, |fields| {
         fields.ignore(&["ClientCertSerial"]);
         AuthorizeBody {
             target: fields.text("Target"),
             uri: fields.text("ClientCertURI"),
+            subject: fields.text("ClientCertSubject"),
             partition: fields.text("Partition"),
             namespace: fields.text("Namespace"),
             request: fields.nested("Request", read_request),
@@ -60,14 +67,27 @@ pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
     let recent = call.api.cached_queries();
     let is_cached = recent.record(recent.key(("authorize", &service)), Instant::now());
     let request = if is_cached { request.stale() } else { request };
+    let partition = service.tenancy.partition.clone();
     let (callers, meta) = read_inbound_policy(&call, service, request).await?;
+    let mut is_removed = false;
+    if let Some((host, trust)) = subject_host(&body.subject).zip(callers.trust.as_ref()) {
+        let (clusters, _) = call.query(&DeniedHosts { partition }, request).await?.into_parts();
+        let removed = RemovedHosts::new(0, clusters);
+        is_removed = removed.find(&trust.issuers_of(&body.uri), host).is_some();
+    }
     let decision = match head {
+        _ if is_removed => Decision { allowed: false, reason: HOST_WAS_REMOVED.into(), rule: None },
         Some(head) => callers.authorize_request(&body.uri, head, default_policy(&call)),
         None => callers.authorize(&body.uri, default_policy(&call)),
     };
     let age = u64::try_from(meta.last_contact / 1_000).unwrap_or(u64::MAX);
     let cached = if is_cached { CacheStatus::Hit(age) } else { CacheStatus::Miss };
     Ok(call.json(&Authorization::from(decision))?.with_cache_status(cached))
+}
+
+/// Returns the host in a subject such as `CN=h-HEX`, or in its common name alone.
+fn subject_host(subject: &str) -> Option<HostId> {
+    HostId::from_common_name(subject.strip_prefix("CN=").unwrap_or(subject))
 }
 
 fn read_request(fields: &mut Fields<'_, '_>) -> RequestSpec {

@@ -1,7 +1,7 @@
 //! Turns the values of one proxy's feeds into complete updates.
 //!
-//! A new plan is held back until all of its endpoints and leaf certificates have a value. Until
-//! then, the proxy keeps receiving the changes for its current plan.
+//! A new plan is held back until its endpoints, its leaf certificates and the removed hosts have a
+//! value. Until then, the proxy keeps receiving the changes for its current plan.
 //!
 //! A proxy that reconnects already has certificates. It keeps them until the CA signs new ones, so
 //! that an outage of the CA does not hold back its intentions.
@@ -26,6 +26,9 @@ const LEAF_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time for which a mesh gateway keeps calling an export that has lost its last healthy instance.
 /// Peers learn of the loss after the gateway, and their calls would fail until they fail over.
 const OUTAGE_DELAY: Duration = Duration::from_secs(3);
+/// Time for which a change of the removed hosts waits for the endpoints that the same removal has
+/// deleted. Envoy's drain would otherwise miss the connections that it opens to them in between.
+const REMOVAL_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub(super) struct Assembly {
@@ -34,10 +37,12 @@ pub(super) struct Assembly {
     /// The last plan that was delivered, and the feeds that it names.
     current: Option<(Arc<Plan>, BTreeSet<FeedId>)>,
     pending: Option<Pending>,
-    /// The feeds whose change waits for [`OUTAGE_DELAY`], with the end of the wait.
+    /// The feeds whose change waits for [`OUTAGE_DELAY`] or [`REMOVAL_DELAY`], with its end.
     delayed: BTreeMap<FeedId, Instant>,
     /// `true` if the proxy runs the configuration of an earlier stream.
     pub(super) is_resumed: bool,
+    /// `true` if the removed hosts are a part of each plan.
+    pub(super) follows_removals: bool,
     /// The leaf certificates of the current plan that the proxy has only from an earlier stream.
     kept_leaves: BTreeSet<FeedId>,
 }
@@ -61,6 +66,7 @@ impl Assembly {
             pending: None,
             delayed: BTreeMap::new(),
             is_resumed: false,
+            follows_removals: false,
             kept_leaves: BTreeSet::new(),
         }
     }
@@ -138,15 +144,14 @@ impl Assembly {
                     self.kept_leaves.remove(&id);
                     update.leaves.push((subject.clone(), leaf));
                 }
+                (_, Some(Value::RemovedHosts(hosts))) => update.removed_hosts = Some(hosts),
                 (Topic::Leaf(subject), None) if !self.kept_leaves.contains(&id) => {
                     update.leaves.push((subject.clone(), None));
                 }
                 _ => {}
             }
         }
-        let is_empty =
-            update.plan.is_none() && update.endpoints.is_empty() && update.leaves.is_empty();
-        Ok((!is_empty).then_some(update))
+        Ok((update != Update::default()).then_some(update))
     }
 
     /// Returns the time at which [`Self::collect`] may deliver an update without a further change.
@@ -159,15 +164,27 @@ impl Assembly {
     /// Takes the changes that must wait out of `changed`, and adds those whose wait has ended.
     fn delay_outages(&mut self, changed: &mut BTreeSet<FeedId>, now: Instant) {
         changed.retain(|id| {
-            let is_delayed = self.is_export_outage(*id);
-            if is_delayed {
-                _ = self.delayed.entry(*id).or_insert(now + OUTAGE_DELAY);
+            let delay = if self.is_removal(*id) {
+                Some(REMOVAL_DELAY)
             } else {
-                _ = self.delayed.remove(id);
+                self.is_export_outage(*id).then_some(OUTAGE_DELAY)
+            };
+            match delay {
+                Some(delay) => _ = self.delayed.entry(*id).or_insert(now + delay),
+                None => _ = self.delayed.remove(id),
             }
-            !is_delayed
+            delay.is_none()
         });
+        // The outage may be that of a removed host, which must get no further call.
+        if self.delayed.iter().any(|(id, end)| *end <= now && self.is_removal(*id)) {
+            changed.extend(std::mem::take(&mut self.delayed).into_keys());
+        }
         changed.extend(self.delayed.extract_if(.., |_, end| *end <= now).map(|(id, _)| id));
+    }
+
+    fn is_removal(&self, id: FeedId) -> bool {
+        let topic = self.subscriber.feed(id).map(Feed::topic);
+        matches!(topic, Some(Topic::RemovedHosts(_))) && self.is_current(id)
     }
 
     fn is_export_outage(&self, id: FeedId) -> bool {
@@ -202,6 +219,7 @@ impl Assembly {
         match missing.and_then(|id| self.subscriber.feed(*id)).map(Feed::topic) {
             Some(Topic::Leaf(subject)) => format!("the certificate of {subject}"),
             Some(Topic::Endpoints(_)) => "the endpoints of a cluster".into(),
+            Some(Topic::RemovedHosts(_)) => "the list of removed hosts".into(),
             _ => "its plan, which needs a server and a certificate authority".into(),
         }
     }
@@ -212,8 +230,13 @@ impl Assembly {
         if self.current.as_ref().is_none_or(|(current, _)| *current != plan) {
             let queries = plan.endpoints_queries().into_iter().cloned().map(Topic::Endpoints);
             let leaves = plan.identities().into_iter().cloned().map(Topic::Leaf);
-            let parts: BTreeSet<FeedId> =
-                queries.chain(leaves).map(|topic| self.subscriber.subscribe(topic)).collect();
+            let partition = plan.tenancy.partition.clone();
+            let removals = self.follows_removals.then_some(Topic::RemovedHosts(partition));
+            let parts: BTreeSet<FeedId> = queries
+                .chain(leaves)
+                .chain(removals)
+                .map(|topic| self.subscriber.subscribe(topic))
+                .collect();
             let is_missing = |id: &FeedId| !self.is_current(*id) && self.value(*id).is_none();
             let missing = parts.iter().copied().filter(is_missing).collect();
             self.pending = Some(Pending { plan, parts, missing, since });

@@ -10,7 +10,7 @@ use std::{
 };
 
 use mesh::{
-    plan::{Endpoints, EndpointsQuery, Identity, Leaf, Plan, StreamError},
+    plan::{Endpoints, EndpointsQuery, Identity, Leaf, Plan, RemovedHosts, StreamError},
     planner::{PlanQuery, ProxyRef},
 };
 use model::{
@@ -29,6 +29,8 @@ pub(super) enum Topic {
     Plan(Box<PlanQuery>),
     Endpoints(EndpointsQuery),
     Leaf(Identity),
+    /// The hosts that the proxies of a partition refuse.
+    RemovedHosts(Str),
 }
 
 /// The value of the [`Topic`] variant with the same name.
@@ -37,6 +39,7 @@ pub(super) enum Value {
     Plan(Result<Arc<Plan>, StreamError>),
     Endpoints(Arc<Endpoints>),
     Leaf(Option<Arc<Leaf>>),
+    RemovedHosts(Arc<RemovedHosts>),
 }
 
 /// The subscribers that may share a feed, whose value is filtered by ACLs.

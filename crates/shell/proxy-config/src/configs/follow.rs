@@ -6,10 +6,12 @@ use std::{
 };
 
 use mesh::{
-    plan::{Endpoints, EndpointsQuery, Identity, Leaf, StreamError},
+    plan::{Endpoints, EndpointsQuery, Identity, Leaf, RemovedHosts, StreamError},
     planner::{PlanError, PlanQuery},
 };
+use model::Str;
 use server::{ClusterClient, Consistency, ReadOptions, RpcError, RpcQuery};
+use state::query::DeniedHosts;
 use throttle::{Backoff, jitter};
 use tokio::{
     sync::Semaphore,
@@ -34,6 +36,8 @@ const DENIED_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// streams of the connection to its server. Further queries are polled.
 const MAX_CLIENT_WATCHES: usize = 32_768;
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval at which servers that know no removals are asked again.
+const UPGRADE_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Sources {
@@ -68,6 +72,9 @@ impl Sources {
             }
             Topic::Leaf(subject) => {
                 stop.run_until_cancelled(Box::pin(self.leaf(feed, subject))).await
+            }
+            Topic::RemovedHosts(partition) => {
+                stop.run_until_cancelled(Box::pin(self.removed_hosts(feed, partition))).await
             }
         };
     }
@@ -122,6 +129,31 @@ impl Sources {
             });
             cursor = Cursor::new();
             sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Follows the removed hosts. An error leaves the last value in place.
+    async fn removed_hosts(&self, feed: &Feed, partition: &Str) {
+        let query = DeniedHosts { partition: partition.clone() };
+        let mut cursor = Cursor::new();
+        loop {
+            match cursor.read(&self.cluster, feed, &query).await {
+                Ok(clusters) => {
+                    let hosts = RemovedHosts::new(cursor.options.min_index, clusters);
+                    feed.publish(Value::RemovedHosts(Arc::new(hosts)));
+                }
+                // No host is removed while the cluster has a server that lacks the query.
+                Err(error) if is_from_older_server(feed, &error) => {
+                    if feed.value().is_none() {
+                        feed.publish(Value::RemovedHosts(Arc::default()));
+                    }
+                    feed.set_failing(false);
+                    cursor = Cursor::new();
+                    sleep(UPGRADE_INTERVAL).await;
+                }
+                Err(_) => {}
+            }
+            sleep(cursor.delay(PLAN_PAUSE)).await;
         }
     }
 
@@ -191,6 +223,7 @@ impl Cursor {
                 feed.set_failing(false);
                 Ok(read.result.into_value())
             }
+            Err(error) if is_from_older_server(feed, &error) => Err(error),
             Err(error) => {
                 log_failure(&error, self.failures);
                 self.failures = self.failures.saturating_add(1);
@@ -210,6 +243,11 @@ impl Cursor {
     fn delay(&self, pause: Duration) -> Duration {
         if self.failures == 0 { pause } else { backoff(self.failures) }
     }
+}
+
+/// Returns `true` if a server cannot decode the query for removed hosts, which is always valid.
+fn is_from_older_server(feed: &Feed, error: &RpcError) -> bool {
+    matches!((feed.topic(), error), (Topic::RemovedHosts(_), RpcError::InvalidRequest(_)))
 }
 
 /// Logs the first failure of a series. Outages and rejected tokens affect all of a proxy's feeds

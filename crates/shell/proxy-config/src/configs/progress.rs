@@ -38,6 +38,8 @@ pub(super) struct Progress {
     pub(super) can_report: bool,
     /// End of the last drain after a denial, on both clocks.
     drain_end: Option<(Instant, Timestamp)>,
+    /// See [`ProxyStatus::removals_index`].
+    pub(super) removals_index: Option<u64>,
     sent: u64,
     applied: u64,
     plan: Option<Arc<Plan>>,
@@ -47,7 +49,8 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn new(software: String, ack_key: Option<u64>) -> Self {
-        let is_mute = ack_key.is_none() && software.starts_with(ProxyStatus::BUILT_IN);
+        let is_built_in = software.starts_with(ProxyStatus::BUILT_IN);
+        let is_mute = ack_key.is_none() && is_built_in;
         Self {
             software,
             state: if is_mute { ConfigState::Unconfirmed } else { ConfigState::Pending },
@@ -57,6 +60,8 @@ impl Progress {
             ack_key,
             can_report: false,
             drain_end: None,
+            // Every Envoy can enforce removals. A built-in proxy says so when it acknowledges.
+            removals_index: (!is_built_in).then_some(0),
             sent: 0,
             applied: 0,
             plan: None,
@@ -132,6 +137,7 @@ impl Progress {
         }
         self.state = if ack.error.is_some() { ConfigState::Rejected } else { ConfigState::Current };
         self.acknowledged_at = Some(now);
+        self.removals_index = ack.removals_index;
         true
     }
 
@@ -158,6 +164,7 @@ impl Progress {
             state => state,
         };
         status.draining_until = self.drain_end.filter(|(at, _)| now < *at).map(|(_, wall)| wall);
+        status.removals_index = self.removals_index;
         status.leaf = self.leaves.values().min_by_key(|leaf| leaf.valid_before).copied();
         status.hidden_upstreams = self.hidden_upstreams();
     }
@@ -194,7 +201,7 @@ mod tests {
     }
 
     fn ack(stream: u64, updates: u64, error: Option<&str>) -> Acknowledgement {
-        Acknowledgement { stream, updates, error: error.map(Into::into) }
+        Acknowledgement { stream, updates, error: error.map(Into::into), removals_index: None }
     }
 
     #[test]
@@ -236,6 +243,29 @@ mod tests {
         let start = Instant::now();
         progress.observe(&Update::default(), start);
         assert_eq!(state(&progress, start + 99 * SECOND), ConfigState::Unconfirmed);
+    }
+
+    #[test]
+    fn built_in_proxy_enforces_only_the_removals_that_it_names() {
+        use model::mesh::proxy_status::Enforcement::{Enforced, Pending, Unsupported};
+
+        let mut progress = Progress::new("built-in 1".into(), Some(7));
+        let now = Instant::now();
+        progress.observe(&Update::default(), now);
+        let enforcement = |progress: &Progress| {
+            let mut status = ProxyStatus::default();
+            progress.describe(&mut status, now);
+            status.enforcement(5)
+        };
+        assert_eq!(enforcement(&progress), Pending);
+        for (removals_index, expected) in
+            [(None, Unsupported), (Some(4), Pending), (Some(5), Enforced)]
+        {
+            assert!(
+                progress.acknowledge(&Acknowledgement { removals_index, ..ack(7, 1, None) }, now)
+            );
+            assert_eq!(enforcement(&progress), expected);
+        }
     }
 
     #[test]

@@ -452,6 +452,10 @@ impl Reporter {
         self.edit_progress(|progress| progress.start_drain(drain_time, Instant::now(), now()));
     }
 
+    pub(super) fn record_removals(&self, index: u64) {
+        self.edit_progress(|progress| progress.removals_index = Some(index));
+    }
+
     pub(super) fn set_state(&mut self, state: ConfigState) {
         if self.state.replace(state) != Some(state) {
             self.edit_progress(|progress| progress.set_state(state, Instant::now()));

@@ -82,12 +82,14 @@ impl ProxyConfigs {
         let reporter = status.map(|(board, proxy)| {
             board.reporter(proxy, subscriber.id(), subscriber.token().clone(), software)
         });
+        let mut assembly = Assembly::new(subscriber);
+        assembly.follows_removals = true;
         ConfigWatch {
             configs: self.clone(),
             source,
             implementation,
             envoy_version,
-            assembly: Assembly::new(subscriber),
+            assembly,
             is_query_outdated: true,
             registration: None,
             config: self.shared.config.clone(),
@@ -194,6 +196,13 @@ impl ConfigWatch {
     pub(crate) fn record_drain(&self, drain_time: Duration) {
         if let Some(reporter) = &self.reporter {
             reporter.record_drain(drain_time);
+        }
+    }
+
+    /// Records that Envoy enforces the removals of hosts up to a Raft index.
+    pub(crate) fn record_removals(&self, index: u64) {
+        if let Some(reporter) = &self.reporter {
+            reporter.record_removals(index);
         }
     }
 

@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use http::{HeaderMap, HeaderValue, header::USER_AGENT, request::Parts};
 use mesh::{
-    plan::ClientCertHeader,
+    plan::{ClientCertHeader, HOST_WAS_REMOVED},
     request::{Access, Authorizer, FORWARDED_CLIENT_CERT, ForwardedCert, forwarded_uri},
     traffic::PROBE_USER_AGENT,
 };
@@ -12,7 +12,10 @@ use model::mesh::traffic::Reason;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use rustls::pki_types::CertificateDer;
 
-use crate::{chain::Chain, connection::ConnectionContext, flows::FlowStats, stats::Counters};
+use crate::{
+    chain::Chain, connection::ConnectionContext, flows::FlowStats, removals::Remote,
+    stats::Counters,
+};
 
 #[derive(Debug)]
 pub(super) struct Client {
@@ -21,6 +24,7 @@ pub(super) struct Client {
     pub(super) ip: Option<IpAddr>,
     /// The client's certificate as an element of `x-forwarded-client-cert`.
     element: Option<HeaderValue>,
+    remote: Option<Arc<Remote>>,
     counters: Arc<Counters>,
     /// Only the requests of this connection take the lock.
     cached: Mutex<Option<CachedAccess>>,
@@ -43,6 +47,7 @@ impl Client {
         uri: Option<String>,
         ip: Option<IpAddr>,
         local_uri: Option<String>,
+        remote: Option<Arc<Remote>>,
         counters: Arc<Counters>,
     ) -> Self {
         let uri = uri.unwrap_or_default();
@@ -58,7 +63,7 @@ impl Client {
             };
             HeaderValue::from_str(&certificate.to_element()).ok()
         });
-        Self { uri, ip, element, counters, cached: Mutex::default() }
+        Self { uri, ip, element, remote, counters, cached: Mutex::default() }
     }
 
     fn caller(
@@ -100,6 +105,18 @@ impl Client {
         let reason = access.decide(head).reason;
         let kind = if access.lacks_jwt(head) { Reason::JwtRejected } else { Reason::Denied };
         Err((kind, format!("denied {} request from {caller:?}: {reason}", head.method)))
+    }
+
+    /// Fails if the client's host was removed while it kept this connection.
+    pub(super) fn check_host(&self) -> Result<(), (Reason, String)> {
+        if self.remote.as_ref().is_some_and(|remote| remote.is_removed()) {
+            let uri = &self.uri;
+            return Err((
+                Reason::Denied,
+                format!("denied request from {uri:?}: {HOST_WAS_REMOVED}"),
+            ));
+        }
+        Ok(())
     }
 
     /// Returns `true` if the client is a service that may send no request.

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use model::{Secret, connect::CaSettings, peering::TrustBundle};
+use model::{Secret, connect::CaSettings, join::HostId, peering::TrustBundle};
 use pki::{LeafCsr, NewRoot, ServiceIdentity, generate_service_csr, new_root};
 
 const CERT_LIFETIME: Duration = Duration::from_secs(3_600);
@@ -66,8 +66,12 @@ impl Cluster {
 
     /// Issues a one-hour certificate at the given time, in Unix seconds.
     pub(crate) fn issue_leaf(&self, uri: &str, issued_at: u64) -> Leaf {
+        self.issue_for_host(uri, issued_at, None)
+    }
+
+    pub(crate) fn issue_for_host(&self, uri: &str, issued_at: u64, host: Option<HostId>) -> Leaf {
         let new = generate_service_csr(uri).unwrap();
-        let request = LeafCsr::from_pem(&new.csr_pem).unwrap();
+        let request = LeafCsr::from_pem(&new.csr_pem).unwrap().for_host(host);
         let NewRoot { root, private_key } = self.roots.last().unwrap();
         let datacenter = uri.split("/dc/").nth(1).and_then(|rest| rest.split('/').next()).unwrap();
         let leaf = request.issue(root, private_key, datacenter, issued_at, CERT_LIFETIME).unwrap();

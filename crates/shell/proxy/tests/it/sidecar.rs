@@ -100,7 +100,7 @@ impl Sidecar {
 fn full_update((plan, leaf): &(Plan, Arc<plan::Leaf>)) -> Update {
     let identities = plan.identities().into_iter();
     let leaves = identities.map(|identity| (identity.clone(), Some(Arc::clone(leaf)))).collect();
-    Update { plan: Some(Arc::new(plan.clone())), endpoints: Vec::new(), leaves }
+    Update { plan: Some(Arc::new(plan.clone())), leaves, ..Update::default() }
 }
 
 /// Returns a port that refuses connections until a proxy listens on it. A socket that is bound but

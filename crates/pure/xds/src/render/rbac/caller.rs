@@ -10,7 +10,7 @@ use mesh::{
     identity::{ServiceId, service_uri},
     request::{FORWARDED_CLIENT_CERT, forwarded_uri_pattern},
 };
-use model::{PeerName, Str, intention::Caller, tenancy::DEFAULT};
+use model::{PeerName, Str, intention::Caller, join::ServiceHash, tenancy::DEFAULT};
 
 use crate::{
     proto::{Authenticated, Principal, PrincipalSet, principal::Identifier},
@@ -66,6 +66,15 @@ impl Pattern {
 
     pub(super) const fn is_exact(&self) -> bool {
         self.partition.is_some() && self.namespace.is_some() && self.name.is_some()
+    }
+
+    pub(super) fn is_in_domain(&self, trust_domain: &str, local_domain: &str) -> bool {
+        self.peer_domain.as_deref().unwrap_or(local_domain).eq_ignore_ascii_case(trust_domain)
+    }
+
+    /// Returns the pattern's only service, or `None` for a wildcard.
+    pub(super) fn service(&self) -> Option<ServiceHash> {
+        Some(ServiceHash::of(self.namespace.as_deref()?, self.name.as_deref()?))
     }
 
     /// Returns the patterns of intentions that include all services of this one.
@@ -242,6 +251,12 @@ pub(super) fn in_domain(domain: &str) -> Principal {
     authenticated(format!("(?i:spiffe://{domain})/(?s:.*)"))
 }
 
+/// Matches the ID of any service or mesh gateway in a datacenter.
+pub(super) fn in_datacenter(datacenter: &Str) -> Principal {
+    let datacenter = datacenter_regex(Some(datacenter), IdSource::Certificate);
+    authenticated(format!("(?s:.*)/dc/{datacenter}(?:/svc/[^/]*)?"))
+}
+
 pub(super) fn not(excluded: Principal) -> Principal {
     wrap(Identifier::NotId(Box::new(excluded)))
 }
@@ -302,12 +317,12 @@ fn escaped(character: char) -> String {
     format!("(?i:{escapes})")
 }
 
-fn authenticated(regex: String) -> Principal {
+pub(super) fn authenticated(regex: String) -> Principal {
     let principal_name = Some(matcher::string(matcher::regex(regex), false));
     wrap(Identifier::Authenticated(Authenticated { principal_name }))
 }
 
-fn combine(operator: fn(PrincipalSet) -> Identifier, ids: Vec<Principal>) -> Principal {
+pub(super) fn combine(operator: fn(PrincipalSet) -> Identifier, ids: Vec<Principal>) -> Principal {
     match <[Principal; 1]>::try_from(ids) {
         Ok([only]) => only,
         Err(ids) => wrap(operator(PrincipalSet { ids })),

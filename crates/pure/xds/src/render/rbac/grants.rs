@@ -1,6 +1,8 @@
 //! The access that one filter chain's intentions give, for comparison with an earlier version.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::join::{DeniedHost, ServiceHash};
 
 use super::caller::Pattern;
 use crate::resource::Version;
@@ -31,6 +33,25 @@ impl Grants {
             let now = self.get(pattern);
             before == Grant::Nothing || now == Grant::Everything || before == now
         })
+    }
+
+    /// Returns a test of whether a host in `trust_domain` may have a certificate that has access.
+    pub(super) fn admits_host_of(
+        &self,
+        trust_domain: &str,
+        local_domain: &str,
+    ) -> impl Fn(&DeniedHost) -> bool + use<> {
+        let granted = self.0.iter().filter(|(pattern, grant)| {
+            **grant != Grant::Nothing && pattern.is_in_domain(trust_domain, local_domain)
+        });
+        // `None` stands for every service.
+        let services: Option<BTreeSet<ServiceHash>> = granted.map(|(it, _)| it.service()).collect();
+        // A host without a list may be a mesh gateway, which needs no intention of its own.
+        move |host| {
+            let is_listed =
+                |all: &BTreeSet<ServiceHash>| host.services.iter().any(|it| all.contains(it));
+            host.services.is_empty() || services.as_ref().is_none_or(is_listed)
+        }
     }
 
     /// Returns the grant of the callers in `pattern` that no narrower pattern names.

@@ -308,3 +308,23 @@ fn only_a_resumed_proxy_gets_plans_before_its_certificate() {
     assert_eq!([fixture.collect(&mut new), fixture.collect(&mut resumed)], ["plan 1 web", "web"]);
     assert!(!resumed.is_incomplete() && !resumed.is_stalled());
 }
+
+#[test]
+fn removed_hosts_complete_the_first_update_and_later_follow_the_endpoints() {
+    let mut fixture = Fixture::new();
+    let mut proxy = fixture.proxy("p", "t");
+    proxy.follows_removals = true;
+    let set_index = |fixture: &Fixture, index| {
+        let hosts = Arc::new(mesh::plan::RemovedHosts { index, ..Default::default() });
+        fixture.publish(&Topic::RemovedHosts("default".into()), &Value::RemovedHosts(hosts));
+    };
+    let index = |proxy: &mut Assembly, now| Some(proxy.collect(now).unwrap()?.removed_hosts?.index);
+    fixture.set_plan("p", &[]);
+    assert_eq!(fixture.collect(&mut proxy), "");
+    set_index(&fixture, 1);
+    assert_eq!(index(&mut proxy, fixture.now), Some(1));
+    set_index(&fixture, 2);
+    assert_eq!(index(&mut proxy, fixture.now), None);
+    fixture.now = proxy.deadline(fixture.now).unwrap();
+    assert_eq!(index(&mut proxy, fixture.now), Some(2));
+}
