@@ -46,6 +46,8 @@ pub enum Case {
     Reporting,
     /// Cost of the reports of 5,000 proxies to their server.
     Reports,
+    /// Cost of 3,000 removed hosts to a new connection and to a peering.
+    Removals,
     /// Cost of single queries and writes with many instances.
     Growth,
     /// Cost of single queries and a restart with many keys.
@@ -87,7 +89,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 40] = [
+    pub const ALL: [Self; 41] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -109,6 +111,7 @@ impl Case {
         Self::Dataplanes,
         Self::Reporting,
         Self::Reports,
+        Self::Removals,
         Self::Growth,
         Self::Keys,
         Self::ConfigEntries,
@@ -136,6 +139,7 @@ impl Case {
             self,
             Self::Cluster
                 | Self::Reporting
+                | Self::Removals
                 | Self::Failover
                 | Self::Doctor
                 | Self::Setup
@@ -175,6 +179,7 @@ impl Case {
             Self::Dataplanes => "dataplanes",
             Self::Reporting => "reporting",
             Self::Reports => "reports",
+            Self::Removals => "removals",
             Self::Growth => "growth",
             Self::Keys => "keys",
             Self::ConfigEntries => "entries",

@@ -30,6 +30,7 @@ mod peering;
 mod peers;
 mod readers;
 mod register;
+mod removals;
 mod reporting;
 mod session;
 mod setup;
@@ -81,6 +82,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::Xds => xds::run(harness, target).await,
             Case::Dataplanes => Box::pin(dataplanes::run(harness, target)).await,
             Case::Reporting => Box::pin(reporting::run(harness, target)).await,
+            Case::Removals => Box::pin(removals::run(harness, target)).await,
             Case::Reports => Box::pin(dataplanes::run_reports(harness, target)).await,
             Case::Exports => exports::run(harness, target).await,
             Case::Growth => growth::run(harness, target).await,
