@@ -10,7 +10,7 @@ usage: cargo xtask bench NAME=PATH [NAME=PATH …] [--cases=kv,dns] [--rounds=5]
        cargo xtask profile CASE NAME=PATH [--seconds=3]";
 
 /// Reserved name that identifies a binary on the command line as Envoy rather than `consul`. Envoy
-/// runs only the `calls`, `gateways` and `reporting` cases.
+/// runs only the `calls`, `gateways`, `reporting` and `removals` cases.
 pub const ENVOY_BINARY_NAME: &str = "envoy";
 
 /// Maximum `--seconds`, so that a typo cannot start a run that takes days.

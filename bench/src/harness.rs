@@ -91,7 +91,7 @@ pub struct Harness {
     profile_dir: RefCell<Option<PathBuf>>,
     /// The `consul` binary whose agents configure Envoy in the `gateways` case.
     pub(crate) control_plane: RefCell<Option<Target>>,
-    /// The Envoy that the `reporting` case measures with each `consul` binary.
+    /// The Envoy that the `reporting` and `removals` cases measure with each `consul` binary.
     pub(crate) envoy: RefCell<Option<PathBuf>>,
 }
 
