@@ -62,7 +62,10 @@ impl Configuration {
     }
 
     pub(crate) async fn apply(&mut self, update: Update) {
-        let Update { plan, endpoints, leaves } = update;
+        let Update { plan, endpoints, leaves, removed_hosts } = update;
+        if let Some(hosts) = removed_hosts {
+            self.server.connections.removals.set(hosts);
+        }
         // The first update after a reconnection repeats the plan.
         let plan = plan.filter(|plan| self.plan.as_ref() != Some(plan));
         let mut needs_rebuild = plan.is_some();

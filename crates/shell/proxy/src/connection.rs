@@ -15,6 +15,7 @@ use crate::{
     limits::Limits,
     log_throttle::ThrottledLog,
     relay::{RelayError, relay},
+    removals::Removals,
     socket::ResetOnDrop,
     stats::{Counter, Counters},
     stream::Stream,
@@ -48,6 +49,7 @@ pub(crate) struct ConnectionContext {
     /// Cancellation token that terminates all remaining connections.
     pub(crate) force_close: CancellationToken,
     pub(crate) suspension: Suspension,
+    pub(crate) removals: Arc<Removals>,
     pub(crate) denials: Arc<ThrottledLog>,
     pub(crate) failures: Arc<ThrottledLog>,
     pub(crate) access_log: Arc<AccessLog>,

@@ -59,6 +59,7 @@ use crate::{
     dialer::Dialer,
     flows::failure,
     logged_connection::Origin,
+    removals::Remote,
     socket::ResetOnDrop,
     stream::Stream,
 };
@@ -82,6 +83,8 @@ pub(crate) struct HttpContext {
     pub(crate) client_certificates: Vec<CertificateDer<'static>>,
     pub(crate) client_uri: Option<String>,
     pub(crate) client_ip: Option<IpAddr>,
+    /// Set if the client's certificate names its host.
+    pub(crate) remote: Option<Arc<Remote>>,
     /// The URI in the certificate that the proxy presented.
     pub(crate) local_uri: Option<String>,
     pub(crate) chain: ChainHandle,
@@ -98,6 +101,7 @@ impl HttpContext {
             client_uri,
             client_ip,
             local_uri,
+            self.remote,
             Arc::clone(&self.connections.counters),
         );
         Arc::new(Session::new(client, self.chain, self.dialer, self.pool, self.connections))

@@ -37,6 +37,7 @@
 mod authorizer;
 mod endpoints;
 mod limits;
+mod removals;
 mod suspension;
 
 // Metrics and logging.

@@ -83,6 +83,7 @@ impl Proxy {
             draining: draining.clone(),
             force_close: force_close.clone(),
             suspension: Suspension(suspended.subscribe()),
+            removals: Arc::default(),
             denials: Arc::default(),
             failures: Arc::default(),
             access_log,

@@ -10,7 +10,7 @@ use std::{
 
 use mesh::{
     Decision,
-    plan::{ChainMatch, Forwarding},
+    plan::{ChainMatch, Forwarding, HOST_WAS_REMOVED},
 };
 use model::{intention::Service, mesh::traffic::Reason};
 use rustls::pki_types::CertificateDer;
@@ -247,19 +247,22 @@ impl Server {
                 return Err(closed.map_or_else(unmatched, SetupFailure::Closed));
             }
         };
-        let (stream, certificates) = match &chain.tls {
-            None => (Stream::plain(socket, hello.bytes, &stats.traffic), Vec::new()),
+        let (stream, certificates, uri) = match &chain.tls {
+            None => (Stream::plain(socket, hello.bytes, &stats.traffic), Vec::new(), None),
             Some(tls) => {
                 let acceptor = TlsAcceptor::from(tls.config().map_err(SetupFailure::Handshake)?);
                 let stream = acceptor.accept(ReadAhead::new(socket, &hello.bytes)).await?;
                 let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
                 let certificates = certificates.to_vec();
-                (Stream::tls(stream.into(), &stats.traffic), certificates)
+                let uri = pki::leaf_uri(&certificates);
+                let issuers = || chain.trust.issuers_of(uri.as_deref().unwrap_or_default());
+                let registration = self.connections.removals.register(&certificates, issuers);
+                (Stream::tls(stream.into(), &stats.traffic, registration), certificates, uri)
             }
         };
         Ok(Downstream {
             stream,
-            uri: pki::leaf_uri(&certificates),
+            uri,
             certificates,
             local_uri: chain.tls.as_ref().and_then(|tls| tls.local_uri()).map(str::to_owned),
             chain: ChainHandle::new(table, key, chain, self.connections.suspension.clone()),
@@ -311,6 +314,9 @@ impl Server {
     /// A TCP connection is authorized through the [`Authority`]. If the authority times out or
     /// makes no decision, the intentions in the plan decide. HTTP is authorized per request.
     async fn admit(&self, downstream: &Downstream) -> Result<Arc<Chain>, String> {
+        if downstream.stream.is_remote_removed() {
+            return Err(HOST_WAS_REMOVED.to_owned());
+        }
         let uri = downstream.uri.as_deref().unwrap_or_default();
         let destination = downstream.chain.configured().and_then(|chain| tcp_destination(&chain));
         let mut decision = None;
@@ -429,6 +435,7 @@ impl Server {
         let context = HttpContext {
             client_certificates: certificates,
             client_uri: uri,
+            remote: stream.remote().cloned(),
             client_ip: chain.client_ip(),
             local_uri,
             chain,

@@ -15,6 +15,7 @@ use tokio_rustls::TlsStream;
 use crate::{
     buffer::Buffer,
     read_ahead::ReadAhead,
+    removals::{Registration, Remote},
     socket::{PollTransmitted, ResetOnDrop, Socket},
     stats::Traffic,
 };
@@ -29,6 +30,8 @@ pub(crate) struct Stream {
     /// This connection's part of `traffic`, in bytes.
     pub(crate) received: u64,
     pub(crate) sent: u64,
+    /// Set if the other end's certificate names its host.
+    registration: Option<Box<Registration>>,
 }
 
 #[derive(Debug)]
@@ -45,12 +48,37 @@ impl Stream {
             traffic: Arc::clone(traffic),
             received: 0,
             sent: 0,
+            registration: None,
         }
     }
 
-    pub(crate) fn tls(stream: TlsStream<ReadAhead>, traffic: &Arc<Traffic>) -> Self {
+    pub(crate) fn tls(
+        stream: TlsStream<ReadAhead>,
+        traffic: &Arc<Traffic>,
+        registration: Option<Box<Registration>>,
+    ) -> Self {
         let transport = Transport::Tls(Box::new(stream));
-        Self { transport, unread: Vec::new(), traffic: Arc::clone(traffic), received: 0, sent: 0 }
+        Self {
+            transport,
+            unread: Vec::new(),
+            traffic: Arc::clone(traffic),
+            received: 0,
+            sent: 0,
+            registration,
+        }
+    }
+
+    /// Returns the other end, if its certificate names its host.
+    pub(crate) fn remote(&self) -> Option<&Arc<Remote>> {
+        self.registration.as_ref().map(|it| &it.remote)
+    }
+
+    pub(crate) fn is_remote_removed(&self) -> bool {
+        self.remote().is_some_and(|remote| remote.is_removed())
+    }
+
+    fn check_open(&self, cx: &Context<'_>) -> io::Result<()> {
+        self.remote().map_or(Ok(()), |remote| remote.check_open(cx))
     }
 
     /// Returns `true` if the kernel has seen the connection fail. Consumes that error.
@@ -95,6 +123,7 @@ impl Stream {
     /// Adds to the bytes that [`Self::peeked`] returns. Returns `false` at the end of the stream.
     pub(crate) async fn peek_more(&mut self) -> io::Result<bool> {
         poll_fn(|cx| {
+            self.check_open(cx)?;
             let mut bytes = Buffer::acquire();
             let mut read = ReadBuf::new(&mut bytes);
             ready!(either!(self, stream => stream.poll_read(cx, &mut read)))?;
@@ -122,6 +151,7 @@ impl AsyncRead for Stream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.check_open(cx)?;
         let before = buffer.filled().len();
         if self.unread.is_empty() {
             ready!(either!(self, stream => stream.poll_read(cx, buffer)))?;
@@ -143,6 +173,7 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.check_open(cx)?;
         let written = ready!(either!(self, stream => stream.poll_write(cx, bytes)))?;
         self.traffic.sent.add(written);
         self.sent += written as u64;
@@ -154,6 +185,7 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.check_open(cx)?;
         let written = ready!(either!(self, stream => stream.poll_write_vectored(cx, slices)))?;
         self.traffic.sent.add(written);
         self.sent += written as u64;
@@ -165,6 +197,7 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.check_open(cx)?;
         either!(self, stream => stream.poll_flush(cx))
     }
 

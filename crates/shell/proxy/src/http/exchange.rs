@@ -179,7 +179,8 @@ impl Session {
             // Box this future, so that it does not enlarge the future of requests that need no JWT.
             Box::pin(verifier.verify(head)).await;
         }
-        self.client.authorize(chain, head).map_err(|(reason, denial)| {
+        let decision = self.client.check_host().and_then(|()| self.client.authorize(chain, head));
+        decision.map_err(|(reason, denial)| {
             chain.stats.count_denial();
             self.connections.denials.warn(format_args!("{denial}"));
             LocalReply::Denied(reason)
