@@ -325,3 +325,30 @@ fn a_sidecar_with_a_revoked_token_denies_callers_and_is_not_healthy() {
     let log = cluster.agent().process.log();
     assert!((0..callees.len()).all(|index| !log.contains(&token(index).secret)));
 }
+
+#[test]
+fn built_in_sidecar_keeps_serving_when_its_agent_restarts_without_a_server() {
+    let scratch = Scratch::new("restart-alone").unwrap();
+    let mut cluster = ClusterSpec::new("dc").with_acls().with_client_agent().start(&scratch);
+    let backend = TcpBackend::start("db");
+    let db = cluster.register(ServiceSpec::new("db", backend.port));
+    let sidecar = cluster.start_sidecar(&db, Proxy::BuiltIn);
+    cluster.allow("db", &["web"]);
+    let web = cluster.register(ServiceSpec::client("web").upstream("db"));
+    let _web_sidecar = cluster.start_sidecar(&web, Proxy::BuiltIn);
+    call::wait_for_tcp(web.upstream("db"), "db");
+
+    let node = cluster.node.clone();
+    cluster.datacenter.kill("dc-s1");
+    cluster.datacenter.kill(&node);
+    cluster.datacenter.launch(&node);
+    let token = sidecar.token.clone().unwrap().secret;
+    let body = r#"{"Target": "db", "ClientCertURI": "spiffe://a.consul/ns/default/dc/dc/svc/web"}"#;
+    let path = "/v1/agent/connect/authorize";
+    let port = cluster.agent().spec.http_port;
+    let reply = http::request_with_token(Some(&token), port, "POST", path, body).unwrap();
+    assert_eq!(reply.status, 503, "{}", reply.body);
+    for _ in 0..2 {
+        assert_eq!(call::tcp(web.upstream("db")).as_deref(), Ok("db"));
+    }
+}

@@ -7,19 +7,24 @@
 use std::{
     any::Any,
     cell::{OnceCell, RefCell},
-    sync::Arc,
-    time::Duration,
+    sync::{Arc, LazyLock},
+    time::{Duration, Instant},
 };
 
 use dns::{CandidateCache, Lookup, ReadFailure, SharedRows, unshared};
 use futures_util::future::{BoxFuture, join_all};
 use metrics::Metrics;
-use model::Caller;
+use model::{
+    Caller, Tenancy,
+    acl::{Access, Names, Permission, Resource},
+    tenancy::DEFAULT,
+};
 use server::{AnyQuery, AnyResult, CachedResult, ClusterClient, ReadOptions, RpcError, RpcQuery};
 use state::{
     ExecuteRequest, Executed,
     query::{self, QueryLookupError, Rows, StoreQuery},
 };
+use throttle::LogThrottle;
 
 use crate::{AgentTokens, RateLimiter, Rpc};
 
@@ -101,6 +106,45 @@ impl DnsContext {
             Caller::ANONYMOUS
         }
     }
+
+    /// Logs a lookup in a namespace that the DNS token does not cover. Its response cannot say so,
+    /// and equals that for a missing service.
+    fn warn_of_hidden_namespace(&self, caller: &Caller, query: &dyn Any) {
+        static LOG: LazyLock<LogThrottle<60>> = LazyLock::new(LogThrottle::default);
+        let (partition, namespace) = if let Some(query::ServiceInstances(it)) = query.downcast_ref()
+        {
+            (&it.scope.partition, &it.namespace)
+        } else if let Some(query::NamespaceGet { tenancy }) = query.downcast_ref() {
+            (&tenancy.partition, &tenancy.namespace)
+        } else {
+            return;
+        };
+        if &**namespace == DEFAULT || self.caller.is_some() || !self.cluster.acls_enabled() {
+            return;
+        }
+        let tenancy = Tenancy { partition: partition.clone(), namespace: namespace.clone() };
+        let read = Permission {
+            resource: Resource::Service,
+            access: Access::Read,
+            names: Names::Any,
+            tenancy,
+        };
+        let is_hidden =
+            self.cluster.identify(caller).is_ok_and(|it| !it.is_unresolved() && !it.allows(&read));
+        if is_hidden
+            && self.cluster.has_namespace(&read.tenancy)
+            && LOG.admit(Instant::now()).is_some()
+        {
+            // The code `none` keeps this out of `consul doctor`, because it may be intended.
+            tracing::warn!(
+                doctor.code = "none",
+                %partition,
+                %namespace,
+                "dns: a lookup found nothing, because the DNS token lacks service:read in its \
+                 namespace; add service:read and node:read there to acl.tokens.dns"
+            );
+        }
+    }
 }
 
 impl<Q: StoreQuery + RpcQuery<Output = <Q as StoreQuery>::Rows>> TryLookup<Q> for DnsContext {
@@ -110,6 +154,7 @@ impl<Q: StoreQuery + RpcQuery<Output = <Q as StoreQuery>::Rows>> TryLookup<Q> fo
         max_stale: Option<Duration>,
     ) -> Read<Arc<dyn SharedRows<Q::Rows>>> {
         let caller = self.caller();
+        self.warn_of_hidden_namespace(&caller, query);
         if max_stale.is_none() {
             match self.cluster.query_stale_any(&caller, query.erased()) {
                 Err(error) if error.is_retry_safe() => {}
