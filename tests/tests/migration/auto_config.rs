@@ -206,6 +206,10 @@ fn consuls_request_obtains_only_the_nodes_own_certificate() {
     let (error, response) = request(&csr("default", "web"));
     assert!(response.contains("/agent/client/dc/dc1/id/web"), "{error}");
     assert_eq!(fixture.token_accessors().len(), 1);
+    for _ in 0..5 {
+        assert_eq!(request(&csr("default", "web")).0, "");
+    }
+    assert_eq!(fixture.token_accessors().len(), 4, "further requests get the newest token");
     let (error, _) = fixture.call("AutoEncrypt.Sign", &rmpv::Value::Map(Vec::new()));
     assert!(error.contains("set auto_encrypt.allow_tls"), "{error}");
 }

@@ -20,7 +20,10 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use model::Caller;
 use server::RpcError;
-use tokio::time::{Instant, timeout};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::{Instant, timeout},
+};
 use troubleshoot::{
     call::{CallReport, CallRequest, Stopped, Target, source},
     report::Finding,
@@ -31,11 +34,18 @@ use crate::Agent;
 
 /// Maximum duration of a trace. The hops that it has not reached by then are unknown.
 const TIMEOUT: Duration = Duration::from_secs(45);
+/// Maximum number of traces that send a request at the same time.
+const MAX_SENDING_TRACES: usize = 8;
+
+static SENDING_TRACES: Semaphore = Semaphore::const_new(MAX_SENDING_TRACES);
+/// Limits all traces, each of which dials endpoints. Further traces wait.
+static RUNNING_TRACES: Semaphore = Semaphore::const_new(32);
 
 /// Follows the call up to its first broken hop.
 ///
 /// # Errors
-/// [`RpcError::TokenNotFound`] if the caller's token is unknown. Any later failure is a finding.
+/// [`RpcError::TokenNotFound`] if the caller's token is unknown, or [`RpcError::RateLimited`] if
+/// too many traces send requests. Any later failure is a finding.
 pub fn troubleshoot_call<'a>(
     agent: &'a Agent,
     caller: &'a Caller,
@@ -44,6 +54,9 @@ pub fn troubleshoot_call<'a>(
     Box::pin(async move {
         agent.cluster().prepare(caller).await;
         let mut tracer = Tracer::new(agent, caller, request)?;
+        // Only a caller that may send the request can use up the permits.
+        let sends = request.path.is_some() && tracer.may_act_as_source();
+        let _sending = sends.then(reserve_request).transpose()?;
         if timeout(TIMEOUT, Box::pin(trace(&mut tracer))).await.is_err() {
             let summary = format!("the remaining hops were not checked within {TIMEOUT:?}");
             let advice = "Select one of the source's nodes with -node, or run `consul doctor`.";
@@ -53,7 +66,16 @@ pub fn troubleshoot_call<'a>(
     })
 }
 
+fn reserve_request() -> Result<SemaphorePermit<'static>, RpcError> {
+    SENDING_TRACES.try_acquire().map_err(|_| {
+        RpcError::RateLimited(format!(
+            "this agent already runs {MAX_SENDING_TRACES} traces with -path; retry later"
+        ))
+    })
+}
+
 async fn trace(tracer: &mut Tracer<'_>) {
+    let _permit = RUNNING_TRACES.acquire().await;
     let started = Instant::now();
     // Continue even if the trace stops at a broken hop, because the observed calls are still
     // relevant.
@@ -89,4 +111,12 @@ async fn follow_path(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     } else {
         Box::pin(sidecar::trace(tracer)).await
     }
+}
+
+#[test]
+fn traces_that_send_requests_are_limited() {
+    let mut running: Vec<_> = (0..MAX_SENDING_TRACES).map(|_| reserve_request().unwrap()).collect();
+    assert!(matches!(reserve_request(), Err(RpcError::RateLimited(_))));
+    running.clear();
+    assert!(reserve_request().is_ok());
 }

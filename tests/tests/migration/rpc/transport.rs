@@ -65,6 +65,21 @@ fn bad_request_fails_only_its_own_call() {
 }
 
 #[test]
+fn oversized_write_is_refused_unread_and_the_stream_stays_usable() {
+    let server = start_server("");
+    let mut socket = connect(&server, 0);
+    let mut call = |value: String| {
+        let body = json!({"Op": "set", "DirEnt": {"Key": "k", "Value": value}, "Token": "root"});
+        socket.write_all(&request("KVS.Apply", &body)).unwrap();
+        let [header, _] = [(); 2].map(|()| rmpv::decode::read_value(&mut socket).unwrap());
+        to_json(&header)["Error"].as_str().unwrap().to_owned()
+    };
+    let error = call("x".repeat(12 << 20));
+    assert!(error.starts_with("the request is too large"), "{error}");
+    assert_eq!(call("small".to_owned()), "");
+}
+
+#[test]
 fn open_streams_are_limited_until_the_connection_shows_a_token() {
     let server = start_server("");
     for token in ["unknown", "root"] {

@@ -1,4 +1,4 @@
-//! Limits the bytes per second that one stream adds to the Raft log.
+//! Limits the bytes per second that one peer adds to the Raft log.
 
 use std::time::Duration;
 
@@ -27,6 +27,19 @@ impl RateLimit {
     }
 }
 
+impl super::ImportWriter {
+    /// Returns the time on the link's clock by which the rate limit has paid for all writes.
+    pub const fn rate_debt(&self) -> Duration {
+        self.rate_limit.drained_at
+    }
+
+    /// Takes over the [`Self::rate_debt`] of the peering's previous stream, so that a peer gains no
+    /// burst by reconnecting.
+    pub const fn inherit_rate_debt(&mut self, drained_at: Duration) {
+        self.rate_limit.drained_at = drained_at;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -36,6 +49,25 @@ mod tests {
         let mut limit = RateLimit::default();
         let delays = [0, 0, 0, 2_000, 60_000].map(|now| limit.charge(200, 100, now, now).as_secs());
         assert_eq!(delays, [0, 0, 2, 2, 0]);
+    }
+
+    #[test]
+    fn next_stream_gets_no_second_burst() {
+        let writer = || {
+            crate::ImportWriter::new(crate::ImportWriterOptions {
+                id: "id".into(),
+                epoch: 1,
+                partition: "default".into(),
+                peer_name: "east".into(),
+                max_entry_bytes: 1,
+                check_roots: |_| Ok(()),
+            })
+        };
+        let mut first = writer();
+        assert_eq!(first.rate_limit.charge(400, 100, 0, 0), Duration::ZERO);
+        let mut second = writer();
+        second.inherit_rate_debt(first.rate_debt());
+        assert_eq!(second.rate_limit.charge(400, 100, 0, 0), BURST);
     }
 
     #[test]

@@ -23,6 +23,9 @@ const READ_BYTES: usize = 4 << 10;
 /// Maximum size of a shared encoding that is copied, to send the response as one frame.
 const MAX_COPIED_BYTES: usize = 8 << 10;
 const MAX_HEADER_ITEMS: usize = 16;
+/// Size that a request may have beyond the largest value. Consul encodes every field, even if it is
+/// empty, so a request can be several times as large as its command.
+const MAX_OVERHEAD_BYTES: usize = 4 << 20;
 
 pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
@@ -46,9 +49,14 @@ pub(super) async fn serve(
             first.await?;
         }
         let mut scanner = Scanner::new(2);
+        let limit = max_request_bytes(dispatcher);
         let length = match scanner.scan(&input)? {
-            Some(length) => length,
-            None => Box::pin(read_rest(client, stream, &mut input, &mut scanner)).await?,
+            Some(length) => Some(length),
+            None => Box::pin(read_up_to(client, stream, &mut input, &mut scanner, limit)).await?,
+        };
+        let Some(length) = length else {
+            Box::pin(refuse(client, stream, input, scanner, limit)).await?;
+            continue;
         };
         if length != input.len() {
             return Err(overlapping_call());
@@ -64,6 +72,40 @@ pub(super) async fn serve(
         // Boxed to keep the future of a blocked query small.
         Box::pin(respond(client, stream, method, sequence, result)).await?;
     }
+}
+
+/// Returns a size above which no request can become a Raft entry of an acceptable size.
+fn max_request_bytes(dispatcher: &Dispatcher) -> usize {
+    let value_bytes = dispatcher.agent.server().map_or(0, |it| it.options().max_value_bytes);
+    value_bytes.saturating_add(MAX_OVERHEAD_BYTES)
+}
+
+/// Reads a request that is too large without storing it, and responds with an error. Closing the
+/// stream instead would not tell the agent's client the reason.
+async fn refuse(
+    client: &Client,
+    stream: &mut dyn Stream,
+    input: Vec<u8>,
+    mut scanner: Scanner,
+    limit: usize,
+) -> io::Result<()> {
+    let start = Bytes::from(input);
+    let (method, sequence, _) = split_request(&start)?;
+    let _reserved = client.reserve(2 * start.len() + READ_BYTES)?;
+    let mut input = start.to_vec();
+    let skip = async {
+        while scanner.scan(&input)?.is_none() {
+            scanner.discard(&mut input);
+            poll_fn(|context| poll_append(stream, &mut input, context)).await?;
+        }
+        io::Result::Ok(())
+    };
+    timeout(UNAUTHORIZED_TIMEOUT, skip).await??;
+    let text = format!(
+        "the request is too large: the limit is {limit} bytes; raise limits.kv_max_value_size or \
+         limits.txn_max_req_len on the servers"
+    );
+    respond(client, stream, method, sequence, Err(text.into())).await
 }
 
 /// Runs a request's handler. The outer error ends the stream without a response.
@@ -102,15 +144,28 @@ pub(super) async fn read_rest(
     input: &mut Vec<u8>,
     scanner: &mut Scanner,
 ) -> io::Result<usize> {
+    let length = read_up_to(client, stream, input, scanner, MAX_OVERHEAD_BYTES).await?;
+    length.ok_or_else(|| io::Error::other("the request is too large"))
+}
+
+/// Like [`read_rest`], but returns `None` as soon as the request is known to exceed `limit`.
+async fn read_up_to(
+    client: &Client,
+    stream: &mut dyn Stream,
+    input: &mut Vec<u8>,
+    scanner: &mut Scanner,
+    limit: usize,
+) -> io::Result<Option<usize>> {
     let reservation = client.reserve(READ_BYTES + input.len())?;
     let read = async {
-        loop {
+        while scanner.min_length() <= limit {
             let count = poll_fn(|context| poll_append(stream, input, context)).await?;
             reservation.grow(count).map_err(io::Error::other)?;
             if let Some(length) = scanner.scan(input)? {
-                return Ok(length);
+                return Ok(Some(length));
             }
         }
+        Ok(None)
     };
     timeout(UNAUTHORIZED_TIMEOUT, read).await?
 }

@@ -30,6 +30,18 @@ impl Scanner {
         self.offset + self.announced * ITEM_BYTES
     }
 
+    /// Returns the length that the values are known to have at least.
+    pub(super) const fn min_length(&self) -> usize {
+        self.offset
+    }
+
+    /// Drops the input that has been scanned. The next scan continues with the rest.
+    pub(super) fn discard(&mut self, input: &mut Vec<u8>) {
+        let count = self.offset.min(input.len());
+        input.drain(..count);
+        self.offset -= count;
+    }
+
     /// Returns the length of the values once `input` holds them all. Each call's input must start
     /// with that of the previous call.
     pub(crate) fn scan(&mut self, input: &[u8]) -> io::Result<Option<usize>> {
@@ -93,6 +105,21 @@ mod tests {
             let decoded = Value::read(&mut rest).ok().map(|_| input.len() - rest.len());
             prop_assert_eq!(scanned, decoded);
         }
+    }
+
+    #[test]
+    fn finds_the_end_of_a_request_whose_bytes_are_discarded() {
+        let request = [&[0x92, 0xc5, 0x10, 0][..], &[7; 0x1000], &[0xa1, b'x']].concat();
+        let mut scanner = Scanner::new(1);
+        let mut input = Vec::new();
+        let mut ends = Vec::new();
+        for chunk in request.chunks(3) {
+            scanner.discard(&mut input);
+            input.extend_from_slice(chunk);
+            assert!(input.len() < 6);
+            ends.push(scanner.scan(&input).unwrap() == Some(input.len()));
+        }
+        assert_eq!(ends.iter().position(|is_end| *is_end), Some(ends.len() - 1));
     }
 
     #[test]

@@ -23,6 +23,9 @@ use crate::{RpcError, error::invalid_request, replica::Replica};
 
 pub use self::oidc::BeginOidc;
 
+/// Maximum size of a login's metadata, which is stored in the token's description.
+const MAX_META_BYTES: usize = 16 << 10;
+
 /// A login request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LogIn {
@@ -84,6 +87,7 @@ impl LoginManager {
         }
         let (caller, meta) = match credential {
             LoginCredential::Bearer { text, meta } => {
+                check_meta(&meta)?;
                 let caller =
                     providers::identify(&provider, &self.provider_keys, text.expose()).await;
                 (caller.map_err(RpcError::InvalidRequest)?, meta)
@@ -210,9 +214,19 @@ impl LoginManager {
     /// Fails if the method's type is not `oidc` or the redirect URI is not allowed.
     pub(crate) async fn begin_oidc(&self, params: BeginOidc) -> Result<String, RpcError> {
         self.replica.wait_ready().await?;
+        check_meta(&params.meta)?;
         let (method, provider) = self.load_provider(&params.tenancy, &params.method)?;
         oidc::login_url(&method, &provider, params).await
     }
+}
+
+fn check_meta(meta: &BTreeMap<Str, Str>) -> Result<(), RpcError> {
+    if login_token_description(meta).len() <= MAX_META_BYTES {
+        return Ok(());
+    }
+    Err(RpcError::TooLarge(format!(
+        "the login's metadata exceeds {MAX_META_BYTES} bytes; shorten it"
+    )))
 }
 
 fn login_token_description(meta: &BTreeMap<Str, Str>) -> String {
@@ -220,5 +234,14 @@ fn login_token_description(meta: &BTreeMap<Str, Str>) -> String {
     match serde_json::to_string(meta) {
         Ok(json) if !meta.is_empty() => format!("{LOGIN_DESCRIPTION}: {json}"),
         _ => LOGIN_DESCRIPTION.to_owned(),
+    }
+}
+
+#[test]
+fn metadata_is_limited_in_its_stored_form() {
+    let meta = |value: String| BTreeMap::from([("pod".into(), value.into())]);
+    assert_eq!(check_meta(&meta("x".repeat(16_000))), Ok(()));
+    for value in ["x".repeat(100_000), "\0".repeat(4_000)] {
+        assert!(matches!(check_meta(&meta(value)), Err(RpcError::TooLarge(_))));
     }
 }

@@ -1,9 +1,10 @@
 //! Drives a stream's [`ImportWriter`]. Its commits and its large plans run beside the stream, which
 //! keeps exporting and sending heartbeats meanwhile.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
+use parking_lot::Mutex;
 use peering::{
     Event, ImportRequest, ImportStep, ImportWriter, ImportWriterOptions, Ticket, WriteAttempt,
     WriteError,
@@ -27,6 +28,8 @@ enum Outcome {
 pub(super) struct ImportDriver {
     replica: Replica,
     offload: Arc<Offload>,
+    /// The writer's rate debt, which outlasts the stream.
+    rate_debt: Arc<Mutex<Duration>>,
     /// `None` while the writer is on the blocking pool.
     writer: Option<Box<ImportWriter>>,
     /// The step that the writer returned on the blocking pool, until it is taken.
@@ -38,10 +41,12 @@ impl ImportDriver {
     pub(super) fn new(
         replica: Replica,
         offload: Arc<Offload>,
+        rate_debt: Arc<Mutex<Duration>>,
         options: ImportWriterOptions,
     ) -> Self {
-        let writer = Some(Box::new(ImportWriter::new(options)));
-        Self { replica, offload, writer, planned: None, running: None }
+        let mut writer = Box::new(ImportWriter::new(options));
+        writer.inherit_rate_debt(*rate_debt.lock());
+        Self { replica, offload, rate_debt, writer: Some(writer), planned: None, running: None }
     }
 
     /// Returns the next event for the link, or `None` if the writer is idle or busy.
@@ -52,6 +57,9 @@ impl ImportDriver {
         while let Some(step) = self.next_step(requests) {
             match step {
                 ImportStep::Write(attempt) => {
+                    if let Some(writer) = &self.writer {
+                        *self.rate_debt.lock() = writer.rate_debt();
+                    }
                     let commit = commit_after_delay(self.replica.clone(), *attempt);
                     self.running = Some(commit.map(Box::new).map(Outcome::Committed).boxed());
                 }

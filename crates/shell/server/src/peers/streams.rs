@@ -59,6 +59,8 @@ struct StreamEntry {
     failed_dials: u64,
     /// Wakes the dial loop from its backoff.
     redial_signal: Arc<Notify>,
+    /// The state of the import rate limit; see [`peering::ImportWriter::rate_debt`].
+    rate_debt: Arc<Mutex<Duration>>,
     /// The epoch of the running stream, and its control queue.
     running: Option<(u64, mpsc::Sender<Control>)>,
     /// Epoch of a stream that is still connected to the peering's previous remote cluster. Status
@@ -329,6 +331,10 @@ impl StreamRegistry {
     /// Returns the signal that wakes this peering's dial loop from its backoff.
     pub(crate) fn redial_signal(&self, id: &Str) -> Arc<Notify> {
         Arc::clone(&self.entries().entry(id.clone()).or_default().redial_signal)
+    }
+
+    pub(crate) fn rate_debt(&self, id: &Str) -> Arc<Mutex<Duration>> {
+        Arc::clone(&self.entries().entry(id.clone()).or_default().rate_debt)
     }
 
     /// Sends a control message to a peering's stream. Returns `false` if none is running or its
