@@ -4,16 +4,25 @@ use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use config::AgentConfig;
 use model::{
-    Caller,
+    Caller, Str,
+    acl::fingerprint,
     join::{JoinError, JoinRequest, JoinResponse, JoinRole},
 };
+use parking_lot::Mutex;
 use serf::Serf;
 use server::ClusterClient;
-use tokio::{net::TcpStream, time::timeout};
+use throttle::LogThrottle;
+use tokio::{
+    net::TcpStream,
+    time::{Instant, timeout},
+};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of listeners that are tested: the gossip port and a server's RPC port.
 const MAX_LISTENERS: usize = 2;
+/// Time for which a server repeats a final rejection without asking the leader.
+const REJECTION_TTL: Duration = Duration::from_secs(60);
+const MAX_CACHED_REJECTIONS: usize = 1_024;
 /// Settings on which all agents of a cluster should agree.
 const AGENT_SETTINGS: &[&str] = &["acl.default_policy", "acl.down_policy", "acl.token_ttl"];
 /// Settings on which the servers should agree. Paths are omitted, because hosts differ in them.
@@ -30,6 +39,27 @@ pub(super) struct JoinService {
     cluster: ClusterClient,
     serf: Serf,
     settings: BTreeMap<String, String>,
+    rejections: FinalRejections,
+    rejection_log: LogThrottle<60, 20>,
+}
+
+/// The rejections of revoked and expired join tokens, by the fingerprint of their ID and secret.
+#[derive(Default)]
+struct FinalRejections(Mutex<BTreeMap<Str, (JoinError, Instant)>>);
+
+impl FinalRejections {
+    fn get(&self, token: &str, now: Instant) -> Option<JoinError> {
+        self.0.lock().get(token).filter(|(_, end)| now < *end).map(|(error, _)| error.clone())
+    }
+
+    fn record(&self, token: Str, error: &JoinError, now: Instant) {
+        let mut rejections = self.0.lock();
+        rejections.retain(|_, (_, end)| now < *end);
+        let is_final = matches!(error, JoinError::Revoked | JoinError::Expired { .. });
+        if is_final && rejections.len() < MAX_CACHED_REJECTIONS {
+            rejections.insert(token, (error.clone(), now + REJECTION_TTL));
+        }
+    }
 }
 
 impl JoinService {
@@ -37,21 +67,28 @@ impl JoinService {
         let keys = AGENT_SETTINGS.iter().chain(SERVER_SETTINGS).copied();
         let explicit = keys.filter(|key| config.settings.is_explicit(key));
         let entry = |key: &str| (key.to_owned(), config.settings.display_value(key).to_string());
-        Self { cluster, serf, settings: explicit.map(entry).collect() }
+        let settings = explicit.map(entry).collect();
+        let (rejections, rejection_log) = Default::default();
+        Self { cluster, serf, settings, rejections, rejection_log }
     }
 
     pub(super) async fn join(&self, from: SocketAddr, request: JoinRequest) -> JoinResponse {
         let id = request.token_id.clone();
+        let token = fingerprint(&format!("{id} {}", request.secret.expose()));
+        if let Some(error) = self.rejections.get(&token, Instant::now()) {
+            return Err(error);
+        }
         let listeners = if request.check_only { request.listeners.clone() } else { Vec::new() };
         let response = self.cluster.operate(&Caller::ANONYMOUS, request).await;
         let response = *response.map_err(|error| JoinError::Unavailable(error.to_string()))?;
         let targets = probe_targets(&response, from, &listeners);
         let mut accepted = response.inspect_err(|error| {
+            self.rejections.record(token, error, Instant::now());
             // Log an unknown join token only at debug level, so that a caller without a token
             // cannot fill the log.
             if *error == JoinError::UnknownToken {
                 tracing::debug!(%from, "rejected an unknown join token");
-            } else {
+            } else if self.rejection_log.admit(Instant::now()).is_some() {
                 tracing::info!(%from, join_token = %id, "rejected a new host: {error}");
             }
         })?;
@@ -127,6 +164,17 @@ mod tests {
         ] {
             assert_eq!(targets(&Ok(()), from, listeners), expected, "{from}");
         }
+    }
+
+    #[test]
+    fn only_final_rejections_are_repeated_and_only_for_a_time() {
+        let rejections = FinalRejections::default();
+        let now = Instant::now();
+        rejections.record("revoked".into(), &JoinError::Revoked, now);
+        rejections.record("used".into(), &JoinError::Used { uses: 1 }, now);
+        assert_eq!(rejections.get("revoked", now), Some(JoinError::Revoked));
+        assert_eq!(rejections.get("revoked", now + REJECTION_TTL), None);
+        assert_eq!(rejections.get("used", now), None, "a host may repeat its own use");
     }
 
     #[test]

@@ -4,12 +4,14 @@
 use std::time::Instant;
 
 use agent::AgentAction;
+use http::StatusCode;
 use mesh::{
     Decision,
     plan::{HOST_WAS_REMOVED, RemovedHosts},
     request::RequestSpec,
 };
 use model::{Str, Tenancy, connect::SpiffeId, intention::Service, join::HostId};
+use server::RpcError;
 use state::query::DeniedHosts;
 use syntax::decoder::Fields;
 
@@ -57,11 +59,7 @@ pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
     let head =
         body.request.map(|spec| spec.to_head()).transpose().map_err(HttpError::bad_request)?;
     let service = Service { name: body.target.into(), tenancy: Tenancy { partition, namespace } };
-    call.identity().map_err(|failure| HttpError {
-        text: format!("Could not resolve token to authorizer: {}", failure.text),
-        ..failure
-    })?;
-    call.authorize(AgentAction::WriteService(&service.tenancy.namespace, &service.name))?;
+    authorize_token(&call, &service).await?;
     let request = call.read_options()?.non_blocking();
     // A repeated request is served from the local store.
     let recent = call.api.cached_queries();
@@ -88,6 +86,28 @@ pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
 /// Returns the host in a subject such as `CN=h-HEX`, or in its common name alone.
 fn subject_host(subject: &str) -> Option<HostId> {
     HostId::from_common_name(subject.strip_prefix("CN=").unwrap_or(subject))
+}
+
+/// Requires `service:write` on the target.
+async fn authorize_token(call: &Call, service: &Service) -> Result<(), HttpError> {
+    // Wait for a server only if the token is new, because a connection is waiting for the result.
+    if matches!(call.cluster().identify(&call.caller), Err(RpcError::NotCached)) {
+        call.cluster().prepare(&call.caller).await;
+    }
+    let identity = call.identity().map_err(|failure| HttpError {
+        text: format!("Could not resolve token to authorizer: {}", failure.text),
+        ..failure
+    })?;
+    let result =
+        call.authorize(AgentAction::WriteService(&service.tenancy.namespace, &service.name));
+    // A restarted agent has lost the token that `acl.down_policy` would have extended. A denial
+    // would make the built-in proxy refuse every call, although no server has rejected its token.
+    let extends_tokens = call.api.agent().startup_config().acl.down_policy != "deny";
+    if result.is_err() && identity.is_unresolved() && extends_tokens {
+        let text = "Could not resolve token to authorizer: no server responds; retry later";
+        return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text));
+    }
+    result
 }
 
 fn read_request(fields: &mut Fields<'_, '_>) -> RequestSpec {

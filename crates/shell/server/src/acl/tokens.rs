@@ -16,6 +16,9 @@ use crate::{
     replica::{Replica, uuid_from_request},
 };
 
+/// Number of tokens from `auto_config` for one node, from which a request gets the newest again.
+const MAX_AUTO_CONFIG_TOKENS: usize = 4;
+
 /// File in the data directory to which an operator writes the reset index to allow another
 /// bootstrap.
 const RESET_FILE: &str = "acl-bootstrap-reset";
@@ -127,6 +130,14 @@ impl TokenWriter {
         let tenancy = Tenancy::of_partition(partition);
         let mut token = Token::new(&tenancy, "".into(), Secret::default());
         token.description = format!("Auto Config Token for Node {node_name:?}").into();
+        // Deleting an older token instead could take it from a running agent.
+        let store = self.replica.store();
+        let mut earlier = state::join::removed_tokens(&store, partition, &(&node_name).into());
+        earlier.retain(|it| it.description == token.description && it.host.is_none());
+        let newest = earlier.iter().max_by_key(|it| it.create_index);
+        if let Some(newest) = newest.filter(|_| earlier.len() >= MAX_AUTO_CONFIG_TOKENS) {
+            return self.stored_token(&tenancy, &newest.accessor_id);
+        }
         token.local = true;
         let datacenter = self.replica.options().datacenter.clone();
         token.grants.node_identities = vec![model::acl::NodeIdentity { node_name, datacenter }];

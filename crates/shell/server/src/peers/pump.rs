@@ -191,6 +191,7 @@ impl Pump {
         ImportDriver::new(
             self.peerings.replica.clone(),
             Arc::clone(&self.peerings.offload),
+            self.peerings.streams.rate_debt(&self.id),
             options,
         )
     }
