@@ -198,7 +198,7 @@ impl ExportSource for StoreExports<'_> {
     }
 
     fn denied_hosts(&self) -> Vec<DeniedHost> {
-        Reader::new(&self.store).denials_for_peers(self.partition)
+        state::query::denials_for_peers(&self.store, self.partition)
     }
 
     fn server_addresses(&self) -> Vec<String> {

@@ -4,8 +4,8 @@ use model::join::{DeniedHost, PeerDelivery};
 use peering::{Event, Resource};
 use serde_json::json;
 use state::{
-    Reader, Store,
-    query::{DeniedHosts, DomainDenials},
+    Store,
+    query::{DeniedHosts, DomainDenials, denials_for_peers},
 };
 use wire::Message;
 use wire::peering::PeeringTrustBundle;
@@ -27,7 +27,7 @@ fn pair() -> StorePair {
 
 /// Adds and removes a host of `web`, and returns its denial.
 fn remove(cluster: &mut Cluster, node: &str) -> DeniedHost {
-    let denials = |cluster: &Cluster| Reader::new(&cluster.store).denials_for_peers("default");
+    let denials = |cluster: &Cluster| denials_for_peers(&cluster.store, "default");
     let before = denials(cluster);
     let token = json!({"accessor_id": node, "secret_id": format!("secret-{node}")});
     cluster.apply_json(json!({"HostJoin": {

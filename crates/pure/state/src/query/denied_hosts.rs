@@ -6,7 +6,7 @@ use model::{PeerName, Str, acl::Required, join::DeniedHost, tenancy::DEFAULT};
 use serde::{Deserialize, Serialize};
 
 use super::{Filter, KeyListPolicy, StoreQuery};
-use crate::{Key, Reader};
+use crate::{Key, Reader, Store};
 
 /// The denied hosts of one cluster. They apply only to that cluster's certificates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,15 +71,12 @@ impl StoreQuery for DeniedHosts {
     }
 }
 
-impl Reader<'_> {
-    /// Returns the denied hosts that the peers of `partition` need, sorted by host ID.
-    pub fn denials_for_peers(&self, partition: &str) -> Vec<DeniedHost> {
-        let mut denials = self.denials();
-        // Only a token of the default partition can have permissions in another one.
-        denials.retain(|it| {
-            &*it.partition == partition || (it.services.any && &*it.partition == DEFAULT)
-        });
-        let hosts = denials.iter().filter_map(DeniedHost::of);
-        hosts.map(|host| DeniedHost { index: 0, ..host }).collect()
-    }
+/// Returns the denied hosts that the peers of `partition` need, sorted by host ID.
+pub fn denials_for_peers(store: &Store, partition: &str) -> Vec<DeniedHost> {
+    let mut denials = Reader::new(store).denials();
+    // Only a token of the default partition can have permissions in another one.
+    denials
+        .retain(|it| &*it.partition == partition || (it.services.any && &*it.partition == DEFAULT));
+    let hosts = denials.iter().filter_map(DeniedHost::of);
+    hosts.map(|host| DeniedHost { index: 0, ..host }).collect()
 }

@@ -36,11 +36,11 @@ impl StoreQuery for OwnHostTokens {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        let host = reader.joined_host(&self.partition, &self.node)?;
+        let host = joined_host(reader, &self.partition, &self.node)?;
         let is_presented = |token: &&HostToken| token.secret_id.constant_time_eq(&self.agent_token);
         let presented = host.tokens_for(&TokenPurpose::Agent).find(is_presented)?;
-        reader.creation_time(host, presented)?;
-        reader.host_tokens(&self.partition, &self.node)
+        creation_time(reader, host, presented)?;
+        host_tokens(reader, &self.partition, &self.node)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -52,29 +52,27 @@ impl StoreQuery for OwnHostTokens {
     }
 }
 
-impl<'s> Reader<'s> {
-    /// Returns the tokens of a host that are still valid, regardless of ACLs.
-    pub fn host_tokens(&self, partition: &str, node: &str) -> Option<CurrentTokens> {
-        let host = self.joined_host(partition, node)?;
-        let describe = |token: &HostToken| {
-            Some(CurrentToken {
-                token: token.clone(),
-                created: self.creation_time(host, token)?,
-                predecessor: host.tokens_for(&token.purpose).nth(1).cloned(),
-            })
-        };
-        Some(CurrentTokens(host.current_tokens().filter_map(describe).collect()))
-    }
+/// Returns the tokens of a host that are still valid, regardless of ACLs.
+pub fn host_tokens(reader: &Reader<'_>, partition: &str, node: &str) -> Option<CurrentTokens> {
+    let host = joined_host(reader, partition, node)?;
+    let describe = |token: &HostToken| {
+        Some(CurrentToken {
+            token: token.clone(),
+            created: creation_time(reader, host, token)?,
+            predecessor: host.tokens_for(&token.purpose).nth(1).cloned(),
+        })
+    };
+    Some(CurrentTokens(host.current_tokens().filter_map(describe).collect()))
+}
 
-    fn joined_host(&self, partition: &str, node: &str) -> Option<&'s JoinedHost> {
-        let key = node_key(&Scope::local(partition), node);
-        self.get(&self.store.joined_hosts, &key).map(|host| &**host)
-    }
+fn joined_host<'s>(reader: &Reader<'s>, partition: &str, node: &str) -> Option<&'s JoinedHost> {
+    let key = node_key(&Scope::local(partition), node);
+    reader.get(&reader.store.joined_hosts, &key).map(|host| &**host)
+}
 
-    /// Returns `None` if the token was deleted or replaced.
-    fn creation_time(&self, host: &JoinedHost, token: &HostToken) -> Option<Timestamp> {
-        let key = acl_key(&token.purpose.tenancy(&host.partition), &token.accessor_id);
-        let stored = self.get(&self.store.acl_tokens, &key)?;
-        (stored.secret_id == token.secret_id).then_some(stored.create_time)
-    }
+/// Returns `None` if the token was deleted or replaced.
+fn creation_time(reader: &Reader<'_>, host: &JoinedHost, token: &HostToken) -> Option<Timestamp> {
+    let key = acl_key(&token.purpose.tenancy(&host.partition), &token.accessor_id);
+    let stored = reader.get(&reader.store.acl_tokens, &key)?;
+    (stored.secret_id == token.secret_id).then_some(stored.create_time)
 }

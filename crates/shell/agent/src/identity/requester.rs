@@ -194,8 +194,8 @@ impl Requester {
         self.cluster.identify(&caller).is_ok_and(|token| token.host().is_some())
     }
 
-    /// Returns when `leaf` is old or lacks the host ID, its root is no longer active, or the servers
-    /// stop responding.
+    /// Returns when `leaf` is old or lacks the host ID, its root is no longer active, or the
+    /// servers stop responding.
     async fn wait_until_due(&self, leaf: &Leaf) {
         let mut index = 0;
         let mut last_response = Instant::now();

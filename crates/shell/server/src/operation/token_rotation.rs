@@ -6,7 +6,7 @@ use model::{
     join::{CurrentTokens, HostToken, RotationStatus, RotationStep, TokenPurpose},
 };
 use serde::{Deserialize, Serialize};
-use state::{Command, Reader, RequestId};
+use state::{Command, Reader, RequestId, query::host_tokens};
 use uuid::Uuid;
 
 use crate::{RpcError, error::invalid_request, replica::Replica};
@@ -51,7 +51,7 @@ impl RotateHostTokens {
         let Self { partition, node, action } = self;
         replica.wait_ready().await?;
         let read =
-            || Reader::new(&replica.store()).host_tokens(&partition, &node).unwrap_or_default();
+            || host_tokens(&Reader::new(&replica.store()), &partition, &node).unwrap_or_default();
         let tokens = read();
         let now = replica.now();
         let (due, retired) = match action {

@@ -4,7 +4,10 @@ use model::{
     PeerName,
     join::{HostId, PeerDelivery},
 };
-use state::{Reader, peering::has_ever_connected, query::PeeringList};
+use state::{
+    peering::has_ever_connected,
+    query::{PeeringList, denials_for_peers},
+};
 
 use super::PeeringManager;
 
@@ -17,7 +20,7 @@ impl PeeringManager {
         host: HostId,
     ) -> Vec<(PeerName, PeerDelivery)> {
         let store = self.replica.store();
-        let denials = Reader::new(&store).denials_for_peers(partition);
+        let denials = denials_for_peers(&store, partition);
         let Some(denied) = denials.iter().find(|it| it.host == host) else { return Vec::new() };
         let mut deliveries = Vec::new();
         for row in store.query(&PeeringList { partition: partition.into() }) {
