@@ -18,7 +18,7 @@ pub const CHART_VARIABLES: [&str; 3] =
 pub const PACKAGE_ENV: &str = "CONSUL_PACKAGE";
 
 /// Packages of the hosts on which the package test installs the `.deb`.
-const HOST_PACKAGES: &str = "systemd,systemd-sysv,dbus,sudo,procps";
+const HOST_PACKAGES: &str = "systemd,systemd-sysv,dbus,sudo,procps,python3";
 
 /// Each program with its conda-forge package.
 const PROGRAMS: [(&str, &str); 7] = [

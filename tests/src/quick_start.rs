@@ -13,6 +13,12 @@ pub const PAGE: &str = "docs/start/quick-start.md";
 /// Port of the example application.
 const APPLICATION_PORT: u16 = 9001;
 
+/// The command that starts the example application, and its replacement on a host without systemd.
+const APPLICATION: [&str; 2] = [
+    "systemctl enable --now consul-example",
+    r#"python3 -m http.server 9001 -b 127.0.0.1 -d "$(mktemp -d)""#,
+];
+
 /// A command and the host that runs it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
@@ -77,12 +83,15 @@ impl QuickStart {
                 host.eventually(&line, "Directory listing");
                 continue;
             }
-            let job = host.start(&line);
-            if line.starts_with("python3") {
+            if line == APPLICATION[0] {
+                let page = std::fs::read_to_string(project::path(PAGE)).unwrap();
+                assert!(page.contains(APPLICATION[1]), "{PAGE} has another replacement");
+                host.start(APPLICATION[1]);
                 poll::until(TIMEOUT, || host.get(APPLICATION_PORT, "/")).unwrap();
                 continue;
             }
-            let foreground = ["cluster init", "cluster join", "connect run"];
+            let job = host.start(&line);
+            let foreground = ["cluster init", "cluster join", "connect install"];
             if !foreground.iter().any(|command| line.contains(command)) {
                 job.wait();
             }

@@ -166,7 +166,8 @@ fn refused_join_takes_no_use_and_a_second_run_succeeds() {
         assert_contains(&server.fails("consul cluster init -datacenter x"), &["dc1 (not x)"]);
         assert_eq!(uses(&server), ["client 1"]);
         let later = server.run("consul cluster token create -service db").join_tokens();
-        let advice = ["was not used", "consul/tokens away", "acl token create -service-identity"];
+        let advice =
+            ["was not used", "consul cluster leave", "install SERVICE -port PORT -join-token"];
         assert_contains(&client.ok(&with(&later[0])), &advice);
         for host in [&server, &client] {
             let readable = "find .config .local/share/consul/{agent-tls,cluster-*} -type f \

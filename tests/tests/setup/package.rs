@@ -1,5 +1,6 @@
 //! Installs the `.deb` on hosts that run systemd, and follows the quick start there.
 
+mod changes;
 mod systemd;
 
 use product_tests::binary;
@@ -38,11 +39,26 @@ fn quick_start_works_with_the_package_under_systemd() {
         }
         verify_result(&setup);
 
+        verify_repetition(&mut setup);
+
         let acceptor = setup.host("east-1");
+        let server = setup.host("west-1");
+        let caller = setup.host("west-2");
+        reboot_all(&setup, &cgroup);
+        changes::install_second_service(acceptor, server, caller);
+        changes::rotate_tokens(server, caller);
+        changes::replace_a_manual_unit(caller);
+        changes::change_address(server, caller);
+        reboot_all(&setup, &cgroup);
+        caller.eventually(&CALL.replace("9100", "9101"), "Directory listing");
+        changes::uninstall(server, caller);
+        changes::verify_units(caller);
+        changes::leave_and_join_again(server, caller);
+        changes::purge_and_reinstall(server);
+
         let restarts = format!("{ON_HOST} systemctl show -P NRestarts consul");
         acceptor.ok(&format!("{ON_HOST} sudo systemctl kill --signal=KILL consul"));
         acceptor.eventually(&restarts, "1");
-        systemd::reboot(setup.host("west-1"), &cgroup);
         verify_result(&setup);
 
         acceptor.ok(&format!("{ON_HOST} sudo apt-get remove --yes proconsul"));
@@ -51,13 +67,32 @@ fn quick_start_works_with_the_package_under_systemd() {
     });
 }
 
-/// Runs the `consul` commands as a user of the host, with `sudo` where the quick start asks for it.
+/// Runs the commands as a user of the host, with `sudo` where the quick start asks for it.
 fn on_hosts(mut steps: Vec<Step>) -> Vec<Step> {
-    for step in steps.iter_mut().filter(|step| step.line.starts_with("consul ")) {
+    for step in steps.iter_mut().filter(|step| !step.line.starts_with("curl ")) {
         let sudo = if step.uses_sudo { "sudo " } else { "" };
         step.line = format!("{ON_HOST} {sudo}{}", step.line);
     }
     steps
+}
+
+/// Repeats the quick start, which must not restart a sidecar.
+fn verify_repetition(setup: &mut QuickStart) {
+    let processes = |setup: &QuickStart| {
+        let show = "systemctl show -P MainPID consul 'consul-proxy@*'";
+        ["east-4", "west-2"].map(|name| changes::sudo(setup.host(name), show))
+    };
+    let before = processes(setup);
+    setup.run(&on_hosts(main_steps()));
+    assert_eq!(processes(setup), before);
+}
+
+/// Stops all hosts, and boots them with the callers first and the servers of `east` last.
+fn reboot_all(setup: &QuickStart, cgroup: &Cgroup) {
+    setup.hosts.iter().for_each(systemd::power_off);
+    setup.host("west-2").fails(CALL);
+    setup.hosts.iter().rev().for_each(|host| systemd::boot(host, cgroup));
+    verify_result(setup);
 }
 
 fn verify_result(setup: &QuickStart) {

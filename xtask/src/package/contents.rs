@@ -21,6 +21,21 @@ const FILES: &[(&str, &str, &str)] = &[
         "usr/lib/systemd/system/consul-sidecar@.service",
         "systemd/consul-sidecar@.service",
     ),
+    (
+        "packaging/linux/consul-proxy@.service",
+        "usr/lib/systemd/system/consul-proxy@.service",
+        "systemd/consul-proxy@.service",
+    ),
+    (
+        "packaging/linux/consul-example.service",
+        "usr/lib/systemd/system/consul-example.service",
+        "systemd/consul-example.service",
+    ),
+    (
+        "packaging/linux/hardening.conf",
+        "usr/lib/systemd/system/consul.service.d/hardening.conf",
+        "systemd/consul.service.d/hardening.conf",
+    ),
     // The initial configuration. `postinst` copies these files to /etc/consul.d if they are absent.
     // They are not dpkg conffiles, because dpkg prompts about each modified conffile and that would
     // block unattended installs.

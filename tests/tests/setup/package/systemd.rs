@@ -91,11 +91,10 @@ pub(super) fn boot(host: &Host, cgroup: &Cgroup) {
     host.eventually(&format!("{ON_HOST} systemctl is-system-running"), "running");
 }
 
-pub(super) fn reboot(host: &Host, cgroup: &Cgroup) {
+pub(super) fn power_off(host: &Host) {
     let jobs = host.jobs();
     let system = jobs.iter().rfind(|job| job.line().contains(NSPAWN)).unwrap();
     // The shutdown may kill this command, so its exit code is ignored.
     host.run(&format!("{ON_HOST} sudo systemctl poweroff"));
     assert_eq!(system.wait().code, Some(0));
-    boot(host, cgroup);
 }

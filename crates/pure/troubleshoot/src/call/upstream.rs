@@ -329,7 +329,9 @@ impl<'f> UpstreamFacts<'f> {
              `consul services register` or `consul reload` on that node.",
                 fields.join(", ")
             ))
-            .detail("With `consul connect run`, add -upstream and -replace instead.")
+            .detail(
+                "With `consul connect install`, add -upstream instead; with `run`, also -replace.",
+            )
     }
 
     fn registered_target(&self, upstream: &Upstream) -> Target {

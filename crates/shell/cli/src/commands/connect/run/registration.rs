@@ -300,7 +300,7 @@ impl Request<'_> {
         for destination in &self.change.removed {
             if current.upstreams.iter().all(|upstream| upstream.destination() != *destination) {
                 let summary = format!("{name} has no upstream {destination} to remove");
-                outcome.finding(Finding::warning("upstream.unknown", summary));
+                outcome.finding(Finding::warning("setup.upstream-absent", summary));
             }
         }
         let exists = !service.is_null() || !sidecar.is_null();
