@@ -80,7 +80,7 @@ fn scheduled_backup_restores_a_cluster_on_new_hosts() {
         let tokens = report.join_tokens();
         new2.join(&tokens[0]);
         client.kill();
-        client.ok(&format!("mkdir old && mv .config/consul/consul.d/cluster*.hcl {DATA} old/"));
+        client.ok("consul cluster leave -force");
         client.join(&tokens[1]);
         client.start(run_api).wait_ready();
         establish(&west, &new1.ok(generate));

@@ -10,6 +10,7 @@ mod init_and_join;
 mod install;
 mod join_tokens;
 mod operation;
+mod own_host;
 mod package;
 mod peer_access;
 mod processes;

@@ -26,7 +26,6 @@ pub(crate) use rotate_ca::RotateCa;
 pub(crate) use rotate_tokens::RotateTokens;
 
 use crate::help::HelpPage;
-use crate::host::record;
 
 pub(crate) const GROUP: HelpPage = HelpPage {
     path: "cluster",

@@ -6,7 +6,6 @@ use model::join::{HostToken, JoinRole, TokenPurpose, Workloads};
 use serde_json::json;
 
 use super::local_agent::{LocalAgent, diagnose_cluster, missing_servers};
-use super::record::{Identity, Record, SetupFile};
 use super::restore::{self, Backup};
 use super::settings::{self, Generated};
 use super::setup::{Setup, SetupFlags, failpoint};
@@ -17,6 +16,7 @@ use crate::environment::Environment;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::host::Processes;
+use crate::host::record::{Identity, Record, SetupFile};
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 

@@ -6,14 +6,14 @@ use config::{AgentArgs, AgentConfig, FileDefinitions, Format, SourceText};
 use model::join::{JoinAccepted, JoinRole, JoinToken, TokenPurpose};
 use serde_json::{Value, json};
 
-use super::record::{Identity, SetupFile};
 use crate::config_files::{self, ConfigFile};
 use crate::environment::Environment;
 use crate::host::Host;
+use crate::host::record::{Identity, SetupFile};
 use crate::report::{Failure, ResultExt};
 
 const INVALID: &str = "The agent's configuration would be invalid";
-const HEADER: &str = "# Written by `consul cluster`, which never changes this file again.\n\
+const HEADER: &str = "# Written by `consul cluster`, which later changes only the address.\n\
                       # It is ordinary agent configuration, and may be edited.\n\n";
 /// Prefixes of the generated settings for which the operator's files may choose another value.
 const ADJUSTABLE: [&str; 11] = [
