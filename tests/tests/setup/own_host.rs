@@ -72,6 +72,8 @@ fn adds_a_service_with_a_join_token(server: &Host, client: &Host, first_token: &
     assert_contains(&client.start(&install).wait_ready().stdout, &["done       Exchange"]);
     server.ok("consul intention create -allow web api");
     wait_for_call(client, 9100);
+    let listed = server.run("consul cluster token list -format=json").json();
+    assert_eq!(listed[1]["Hosts"], serde_json::json!(["client"]), "{listed}");
     // The token had one use.
     assert!(!client.ok(&install).contains("done "));
     assert_contains(&server.fails(&format!("{install} -token=")), &["used up"]);

@@ -19,6 +19,7 @@ mod teardown;
 
 pub(crate) use advice::{NO_AGENT_HINT, token_advice, with_advice};
 pub use child::{CHILD_ARGV0, exec_child};
+pub(crate) use directory::Directory;
 pub(crate) use join_token::JoinTokenSource;
 pub(crate) use layout::Host;
 pub(crate) use processes::Processes;

@@ -377,7 +377,7 @@ fn has_other_settings(value: &Value) -> bool {
     const EXPECTED: &str = "Kind ID Service Meta Port Weights Datacenter Namespace Partition \
         Locality LocalServiceAddress LocalServicePort LocalBindAddress LocalBindPort \
         DestinationServiceName DestinationServiceID DestinationType DestinationPeer \
-        DestinationName MeshGateway protocol consul-virtual";
+        DestinationName MeshGateway AccessLogs protocol consul-virtual";
     match value {
         Value::Object(fields) => fields.iter().any(|(key, value)| {
             !EXPECTED.split(' ').any(|it| it == key) && has_other_settings(value)
