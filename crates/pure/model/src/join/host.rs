@@ -189,18 +189,25 @@ pub struct JoinedHost {
     /// ID of the join token that admitted the host, if `claim` now has another.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub first_join_token: Str,
+    /// IDs of the stored join tokens with which the host has added services.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub service_join_tokens: Vec<Str>,
     /// Time by which the certificates that the host got before it had an ID have expired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unmarked_until: Option<Timestamp>,
 }
 
 impl JoinedHost {
-    /// Returns the IDs of the first and the last join token that the host used.
+    /// Returns the IDs of the first and the last join token with which the host joined, and of
+    /// those with which it added services.
     pub fn join_tokens(&self) -> Vec<Str> {
         let last = self.claim.as_ref().map(|claim| &claim.token_id);
         let ids = [&self.first_join_token].into_iter().chain(last).filter(|id| !id.is_empty());
         let mut ids: Vec<Str> = ids.cloned().collect();
         ids.dedup();
+        let mut later = self.service_join_tokens.clone();
+        later.retain(|id| !ids.contains(id));
+        ids.extend(later);
         ids
     }
 }

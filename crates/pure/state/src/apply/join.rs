@@ -276,6 +276,7 @@ pub(super) fn add_host(
         node_id: Str::default(),
         address: Str::default(),
         first_join_token: Str::default(),
+        service_join_tokens: Vec::new(),
         unmarked_until: None,
     });
     if let Some(claim) = claim {
