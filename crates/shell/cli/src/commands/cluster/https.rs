@@ -29,7 +29,7 @@ const CERTIFICATE_FILE: &str = "certificate.pem";
 const LIFETIME: Duration = Duration::from_secs(820 * 86_400);
 const RENEWAL_SECONDS: u64 = 365 * 86_400;
 
-/// Sets up or renews HTTPS if `is_requested`. Otherwise only follows a change of the host's address.
+/// Sets up or renews HTTPS if `is_requested`, and otherwise only follows a change of address.
 /// A change stops a running agent, which the caller starts again.
 pub(super) async fn configure(
     host: &Host,
