@@ -17,6 +17,10 @@ use crate::{
 /// Time after which a server without a leader reports that it is ready.
 const QUORUM_WAIT: Duration = Duration::from_secs(10);
 
+/// Exit code of an agent whose host was removed: `EX_CONFIG`. The packaged unit does not restart
+/// the agent after it.
+const EXIT_REMOVED: i32 = 78;
+
 /// The way in which the agent shuts down.
 enum ShutdownMode {
     /// Leave the cluster gracefully, then exit with code 0.
@@ -26,6 +30,8 @@ enum ShutdownMode {
     Immediate,
     /// Exit with code 1, because the agent cannot be a member of the cluster.
     Failed(agent::PoolFailure),
+    /// Exit with [`EXIT_REMOVED`], and log this message.
+    Removed(String),
 }
 
 /// Runs the agent and returns the exit code.
@@ -109,6 +115,7 @@ async fn serve(
         ShutdownMode::Leave => tracing::info!("Graceful shutdown: leaving"),
         ShutdownMode::Immediate => tracing::info!("Graceful shutdown disabled. Exiting"),
         ShutdownMode::Failed(failure) => tracing::error!("{failure}"),
+        ShutdownMode::Removed(message) => tracing::error!("{message}"),
     }
     manager.notify_stopping();
     let stop = async {
@@ -129,6 +136,7 @@ async fn serve(
     match mode {
         ShutdownMode::Leave => 0,
         ShutdownMode::Failed(_) => 1,
+        ShutdownMode::Removed(_) => EXIT_REMOVED,
         // Exit with 0 under a service manager, which would otherwise record a requested stop as a
         // failure.
         ShutdownMode::Immediate => i32::from(!manager.is_present()),
@@ -198,6 +206,7 @@ async fn wait_for_shutdown(
         agent.leave_requested().await;
         return ShutdownMode::Leave;
     };
+    let mut removed = agent.removed();
     loop {
         let leave_config = agent.config().leave;
         tokio::select! {
@@ -218,6 +227,7 @@ async fn wait_for_shutdown(
                 return if leave_config.on_terminate { leave_if_safe(agent).await } else { ShutdownMode::Immediate };
             }
             () = agent.leave_requested() => return ShutdownMode::Leave,
+            message = &mut removed => return ShutdownMode::Removed(message),
             failure = agent.pool().failure() => return ShutdownMode::Failed(failure),
         }
     }

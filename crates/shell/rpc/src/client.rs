@@ -326,9 +326,10 @@ impl Pool {
     /// Returns `true` if the connection should be replaced because its handshake did not prove the
     /// server. The server may have joined the cluster or received the cluster secret since then.
     fn is_outdated(&self, connection: &Connection, audience: Audience) -> bool {
-        let RemoteServer { evidence, cluster } = &*connection.server;
+        let RemoteServer { evidence, cluster, .. } = &*connection.server;
         match audience {
             Audience::Trusted => self.check(connection).is_err(),
+            Audience::Any if evidence.is_void => true,
             Audience::Any => {
                 cluster.is_some() && self.trust.secret().is_some() && !self.trust.is_proof(evidence)
             }
@@ -380,7 +381,9 @@ impl Pool {
             self.trust.observe(cluster);
         }
         let server = Arc::new(server);
-        let _ = ready.send(Ok(Connection { origin: Arc::clone(origin), sender, server }));
+        let connection =
+            Connection { origin: Arc::clone(origin), sender, server: Arc::clone(&server) };
+        let _ = ready.send(Ok(connection));
         let keep_alive = KeepAlive::CLIENT.run(driver.ping_pong(), last_read);
         let drained = async {
             retired.await;
@@ -389,6 +392,9 @@ impl Pool {
         };
         tokio::select! {
             biased;
+            // Only a server has exclusions.
+            () = self.trust.excluded(&server.party),
+                if self.hello.is_server && !server.evidence.is_void => {}
             _ = &mut driver => {}
             () = drained => {}
             reason = keep_alive => {

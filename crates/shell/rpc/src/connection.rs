@@ -10,6 +10,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::{
     dial::{Dial, Io},
+    exclusion::{Excluded, Party, RemovalNotice},
     handshake::{self, Greeting, Hello, RPC_BYTE, Reply, TLS_BYTE},
     keep_alive::{LastRead, Monitored},
     proof::{Challenge, Evidence, Nonce},
@@ -64,6 +65,7 @@ pub(crate) struct RemoteServer {
     pub(crate) evidence: Evidence,
     /// `None` for a server before 0.4.0.
     pub(crate) cluster: Option<ClusterInfo>,
+    pub(crate) party: Party,
 }
 
 pub(crate) enum ConnectError {
@@ -83,7 +85,7 @@ pub(crate) async fn connect(
     let config = tls.current().map_err(|reason| ConnectError::Unreachable(reason.to_owned()))?;
     let io = dial.connect(address).await.map_err(|e| ConnectError::Unreachable(e.to_string()))?;
     let greeted = greet(io, config.as_deref(), trust, hello, address).await;
-    let (io, server) = greeted.map_err(|error| {
+    let (io, mut server) = greeted.map_err(|error| {
         tls.record_failure(address, &error);
         if !hello.is_server && tls.expected_failures()(&error) {
             return ConnectError::Unreachable(tls::describe_setup_error(&error));
@@ -98,6 +100,14 @@ pub(crate) async fn connect(
             _ => tls::describe_setup_error(&error),
         })
     })?;
+    match trust.check_party(&server.party) {
+        Ok(()) => {}
+        // Keep the connection for the calls that precede an approval.
+        Err(Excluded::UnknownServer) => server.evidence.is_void = true,
+        Err(Excluded::Removed) => {
+            return Err(ConnectError::Unreachable("it was removed from the cluster".to_owned()));
+        }
+    }
     let (io, last_read) = Monitored::new(io);
     let mut builder = h2::client::Builder::new();
     #[cfg(feature = "test-util")]
@@ -117,7 +127,8 @@ pub(crate) async fn connect_to_consul(
     protocol: u8,
 ) -> io::Result<Box<dyn Io>> {
     let config = tls.current().map_err(io::Error::other)?;
-    let started = start_tls(dial.connect(address).await?, config.as_deref()).await;
+    let io = dial.connect(address).await?;
+    let started = start_tls(io, config.as_deref(), &mut Party::callee(address)).await;
     let (mut io, _) = started.map_err(|it| io::Error::other(tls::describe_setup_error(&it)))?;
     io.write_all(&[protocol]).await?;
     Ok(io)
@@ -127,6 +138,7 @@ pub(crate) async fn connect_to_consul(
 async fn start_tls(
     mut io: Box<dyn Io>,
     tls: Option<&RpcTlsConfig>,
+    party: &mut Party,
 ) -> io::Result<(Box<dyn Io>, Evidence)> {
     let mut evidence = Evidence::default();
     if let Some(tls) = tls
@@ -136,6 +148,7 @@ async fn start_tls(
         let stream = TlsConnector::from(config).connect(name, io).await?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         evidence.has_server_certificate = tls.names_server(chain);
+        party.set_certificates(chain, evidence.has_server_certificate);
         io = Box::new(stream);
     }
     Ok((io, evidence))
@@ -148,13 +161,19 @@ async fn greet(
     hello: &Hello,
     address: SocketAddr,
 ) -> io::Result<(Box<dyn Io>, RemoteServer)> {
-    let (mut io, mut evidence) = start_tls(io, tls).await?;
+    let mut party = Party::callee(address);
+    let (mut io, mut evidence) = start_tls(io, tls, &mut party).await?;
     let secret = trust.secret();
     let nonce = secret.is_some().then(Nonce::random).transpose()?;
     let greeting = Greeting { nonce, ..Greeting::new(hello.clone()) };
     handshake::write(&mut io, &[RPC_BYTE], &greeting).await?;
     let reply: Reply = handshake::read(&mut io).await?;
-    let standing = reply.into_result().map_err(io::Error::other)?;
+    if matches!(reply, Reply::Rejected { is_removed: true, .. }) && evidence.has_server_certificate
+    {
+        trust.record_removal(RemovalNotice { server: address, chain: party.chain.clone() });
+    }
+    let (theirs, standing) = reply.into_result().map_err(io::Error::other)?;
+    party.set_hello(&theirs);
     if let Some((secret, ours)) = secret.zip(nonce)
         && let Some(standing) = &standing
         && let Some(theirs) = standing.nonce
@@ -163,5 +182,6 @@ async fn greet(
         handshake::write(&mut io, &[], &dialer.respond(secret.expose())).await?;
         evidence.response = standing.response.map(|response| (acceptor, response));
     }
-    Ok((io, RemoteServer { evidence, cluster: standing.map(|standing| standing.cluster) }))
+    let cluster = standing.map(|standing| standing.cluster);
+    Ok((io, RemoteServer { evidence, cluster, party }))
 }

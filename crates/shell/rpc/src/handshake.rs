@@ -56,6 +56,9 @@ pub(crate) enum Reply {
     },
     Rejected {
         reason: String,
+        /// Set if the client's host was removed from the cluster.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_removed: bool,
     },
 }
 
@@ -98,13 +101,15 @@ impl Greeting {
 }
 
 impl Reply {
-    pub(crate) fn into_result(self) -> Result<Option<Standing>, String> {
+    pub(crate) fn into_result(self) -> Result<(Hello, Option<Standing>), String> {
         match self {
-            Self::Accepted { version: MIN_VERSION..=MAX_VERSION, standing, .. } => Ok(standing),
+            Self::Accepted { version: MIN_VERSION..=MAX_VERSION, hello, standing } => {
+                Ok((hello, standing))
+            }
             Self::Accepted { version, .. } => {
                 Err(format!("the server chose the unsupported RPC version {version}"))
             }
-            Self::Rejected { reason } => Err(one_line(&reason)),
+            Self::Rejected { reason, .. } => Err(one_line(&reason)),
         }
     }
 }

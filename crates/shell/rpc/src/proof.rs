@@ -72,6 +72,8 @@ impl Challenge {
 pub(crate) struct Evidence {
     pub(crate) has_server_certificate: bool,
     pub(crate) response: Option<(Challenge, Mac)>,
+    /// Set if the certificate and the secret prove nothing, because a removed server has both.
+    pub(crate) is_void: bool,
 }
 
 #[cfg(test)]

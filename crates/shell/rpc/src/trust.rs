@@ -9,9 +9,12 @@ use model::Secret;
 use model::error_phrase::{NO_CLUSTER, NOT_ADMITTED, OTHER_CLUSTER};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
-use crate::proof::Evidence;
+use crate::{
+    exclusion::{Excluded, Exclusions, Party, RemovalNotice},
+    proof::Evidence,
+};
 
 /// A server's statement about its Raft cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +34,8 @@ pub struct Trust(Arc<Shared>);
 struct Shared {
     state: RwLock<State>,
     difference: Notify,
+    exclusions: watch::Sender<Exclusions>,
+    removal_notice: watch::Sender<Option<RemovalNotice>>,
 }
 
 #[derive(Debug, Default)]
@@ -42,6 +47,9 @@ struct State {
 
 impl State {
     fn is_proof(&self, evidence: &Evidence) -> bool {
+        if evidence.is_void {
+            return false;
+        }
         evidence.has_server_certificate
             || (self.secret.as_ref().zip(evidence.response))
                 .is_some_and(|(secret, (challenge, mac))| challenge.respond(secret.expose()) == mac)
@@ -73,6 +81,39 @@ impl Trust {
         self.0.difference.notified().await;
     }
 
+    /// Replaces the rules for refusing other agents, and closes the connections that they cover.
+    pub fn exclude(&self, exclusions: Exclusions) {
+        self.0.exclusions.send_if_modified(|current| {
+            let has_changed = *current != exclusions;
+            *current = exclusions;
+            has_changed
+        });
+    }
+
+    /// Returns `true` while only known servers may use the certificates of some trusted CA.
+    pub fn restricts_servers(&self) -> bool {
+        self.0.exclusions.borrow().servers.is_some()
+    }
+
+    /// Subscribes to the statements of certified servers that this agent's host was removed.
+    pub fn removal_notices(&self) -> watch::Receiver<Option<RemovalNotice>> {
+        self.0.removal_notice.subscribe()
+    }
+
+    pub(crate) fn record_removal(&self, notice: RemovalNotice) {
+        self.0.removal_notice.send_replace(Some(notice));
+    }
+
+    pub(crate) fn check_party(&self, party: &Party) -> Result<(), Excluded> {
+        self.0.exclusions.borrow().check(party)
+    }
+
+    /// Resolves once `party` is excluded, which it may be already.
+    pub(crate) async fn excluded(&self, party: &Party) {
+        let mut changes = self.0.exclusions.subscribe();
+        while self.check_party(party).is_ok() && changes.changed().await.is_ok() {}
+    }
+
     /// Returns `true` if the secret has changed.
     pub(crate) fn set_secret(&self, secret: &Secret<String>, requires_proof: bool) -> bool {
         let mut state = self.0.state.write();
@@ -86,7 +127,7 @@ impl Trust {
 
     pub(crate) fn admits(&self, evidence: &Evidence) -> bool {
         let state = self.0.state.read();
-        !state.requires_proof || state.is_proof(evidence)
+        (!state.requires_proof && !evidence.is_void) || state.is_proof(evidence)
     }
 
     /// Compares a server's stated cluster with the one that this agent follows, and wakes

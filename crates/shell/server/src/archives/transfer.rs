@@ -221,6 +221,8 @@ where
     let BeginRestore { credentials, may_relay } =
         request.message().await.map_err(Rejection::invalid)?;
     let (caller, sender) = (credentials.into_caller(peer), peer.hello.node_name.clone());
+    // Only the leader is sure to know that a server was removed, so never vouch for one.
+    let may_relay = may_relay && !peer.has_server_certificate();
     let mut upload = match begin(caller.clone(), may_relay).await {
         Ok(upload) => upload,
         Err(error) => return failed(error),

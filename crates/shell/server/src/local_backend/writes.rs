@@ -113,6 +113,8 @@ impl LocalBackend {
     ) -> Result<Served, RpcError> {
         request.validate(self.replica.options().kv_max_value_size)?;
         let caller = &credentials.into_caller(peer);
+        // Only the leader is sure to know that a server was removed, so never vouch for one.
+        let may_relay = may_relay && !peer.has_server_certificate();
         let once = self.forwarder.once(request.effect());
         let mut request = Some(request);
         let attempt = |leader, _| {

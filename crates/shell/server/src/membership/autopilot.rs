@@ -13,7 +13,11 @@ mod health;
 mod observer;
 mod plan;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use model::{
     Str,
@@ -30,7 +34,11 @@ use throttle::KeyedLogThrottle;
 
 use crate::{
     RpcError,
-    membership::server_probe::{Description, ServerProbe, other_servers},
+    agent_ca::{record_address, record_server},
+    membership::{
+        exclusions::removed_raft_ids,
+        server_probe::{Description, ServerProbe, other_servers},
+    },
     replica::Replica,
 };
 use admission::{Admission, Cluster, admit};
@@ -131,7 +139,9 @@ impl Autopilot {
                 }
             }
         }
-        self.admit_servers(&local, &responses).await;
+        let removed = removed_raft_ids(&self.replica.store());
+        self.evict(&local.server, &removed).await;
+        self.admit_servers(&local, &responses, &removed).await;
         self.observer.lock().record(expected_index, responses);
         let assessments = self.assess();
         self.record_metrics(&local.server, &assessments);
@@ -161,7 +171,31 @@ impl Autopilot {
         roster
     }
 
-    async fn admit_servers(&self, local: &Description, responses: &[Description]) {
+    /// Completes a removal that a change of leader has interrupted.
+    async fn evict(&self, local: &ServerInfo, removed: &BTreeSet<u64>) {
+        for (server, _) in self.replica.consensus().configuration() {
+            if removed.contains(&server.raft_id)
+                && server.raft_id != local.raft_id
+                && let Err(error) = self.remove_server(&server).await
+                && self.log.is_due(&error.to_string(), rt::now())
+            {
+                tracing::warn!(%error, "failed to change the Raft configuration; retrying");
+            }
+        }
+    }
+
+    /// Records a server with the agent CA, whose key the log gives it.
+    async fn record(&self, server: &ServerInfo) -> Result<(), RpcError> {
+        record_server(&self.replica, &server.name).await?;
+        record_address(&self.replica, &server.name, &server.address).await
+    }
+
+    async fn admit_servers(
+        &self,
+        local: &Description,
+        responses: &[Description],
+        removed: &BTreeSet<u64>,
+    ) {
         let consensus = self.replica.consensus();
         let members = Members::clone(&self.members.borrow());
         let is_alive = |server: &ServerInfo| {
@@ -182,13 +216,19 @@ impl Autopilot {
                 alive: &alive,
             };
             let (id, name, address) = (&server.node_id, &server.name, &server.address);
-            let changed = match admit(candidate, cluster) {
+            let admission = if removed.contains(&server.raft_id) {
+                Admission::Reject(format!(
+                    "server {name:?} was removed from the cluster; stop it, or let it join anew \
+                     with an empty data_dir"
+                ))
+            } else {
+                admit(candidate, cluster)
+            };
+            let changed = match admission {
                 Admission::Keep => Ok(()),
                 Admission::AddLearner if self.was_just_removed(server.raft_id) => Ok(()),
                 Admission::AddLearner => {
-                    // Record the server before adding it, because the log gives it the agent CA's
-                    // key.
-                    if let Err(error) = crate::agent_ca::record_server(&self.replica, name).await {
+                    if let Err(error) = self.record(server).await {
                         tracing::warn!(%name, %error, "failed to record a new server; retrying");
                         continue;
                     }
@@ -197,6 +237,10 @@ impl Autopilot {
                     })
                 }
                 Admission::Update => {
+                    if let Err(error) = record_address(&self.replica, name, address).await {
+                        tracing::warn!(%name, %error, "failed to record an address; retrying");
+                        continue;
+                    }
                     tracing::info!(%id, %name, %address, "Updating server");
                     consensus.update_server(server.clone()).await
                 }

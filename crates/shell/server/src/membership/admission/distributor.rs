@@ -23,6 +23,7 @@ use super::{
 use crate::{
     RpcError,
     acl::AclResolver,
+    agent_ca::{record_address, record_server},
     forward::{decode, encode},
     replica::Replica,
     tasks::Tasks,
@@ -159,10 +160,37 @@ impl ServerAdmission {
                  its data_dir, and start it without bootstrap",
             ));
         }
+        if self.needs_approval(&response) {
+            let name = &response.status.identity.server.name;
+            record_server(&self.replica, name).await?;
+            record_address(&self.replica, name, &address.to_string()).await?;
+        }
         self.give(address).await.map_err(|error| invalid(&error.to_string()))?;
         self.waiting.lock().remove(&address);
         tracing::warn!(server = %name, %address, "admitted a server at an operator's request");
         Ok(())
+    }
+
+    /// Returns `true` if no credential can admit the server, because a removed server has them all.
+    fn needs_approval(&self, response: &Response) -> bool {
+        !response.is_proven && self.replica.options().links.rpc.trust().restricts_servers()
+    }
+
+    pub(crate) fn approval_findings(&self) -> Vec<Finding> {
+        let cause = if self.replica.options().links.rpc.trust().restricts_servers() {
+            "A removed server has the same credentials, so check that this is not that host."
+        } else {
+            "It has shown no credential."
+        };
+        let waiting = |(address, name): (&SocketAddr, &Str)| {
+            Finding::warning(
+                "admission.waiting",
+                format!("server {name:?} at {address} waits for approval"),
+            )
+            .detail(format!("{cause} Approval gives it all data, including tokens."))
+            .command(approval_command(*address))
+        };
+        self.waiting.lock().iter().take(MAX_LISTED_SERVERS).map(waiting).collect()
     }
 
     /// Returns the findings of the leader, for a cluster that does not verify server certificates.
@@ -171,16 +199,7 @@ impl ServerAdmission {
         if !options.acl.enabled {
             return Vec::new();
         }
-        let waiting = |(address, name): (&SocketAddr, &Str)| {
-            Finding::warning(
-                "admission.waiting",
-                format!("server {name:?} at {address} waits for approval"),
-            )
-            .detail("It has shown no credential. Approval gives it all data, including tokens.")
-            .command(approval_command(*address))
-        };
-        let mut findings: Vec<_> =
-            self.waiting.lock().iter().take(MAX_LISTED_SERVERS).map(waiting).collect();
+        let mut findings = self.approval_findings();
         let obstacles = self.obstacles.lock();
         let cause = |(member, _): (ServerInfo, bool)| {
             let is_local_cause = member.node_id == options.node_id && !self.holder.is_guarded();
@@ -272,6 +291,13 @@ impl ServerAdmission {
                     "not admitting server {name:?}: it may be meant for the other cluster in this \
                      gossip pool; stop the servers of one of the two clusters"
                 ));
+            } else if self.needs_approval(response) {
+                self.warn(&format!(
+                    "not admitting server {name:?}: a removed server has the key of its CA; if it \
+                     is another host, join it with a token, or run `{}`",
+                    approval_command(address)
+                ));
+                waiting.insert(address, name);
             } else if !self.admit(&name, response).await {
                 self.warn(&format!("not admitting server {name:?}: {}", remedy(address)));
                 waiting.insert(address, name);
