@@ -65,6 +65,7 @@ pub mod member;
 pub mod mesh;
 pub mod peering;
 pub mod prepared_query;
+pub mod server_login;
 pub mod service_export;
 pub mod session;
 pub mod standby;

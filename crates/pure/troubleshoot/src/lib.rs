@@ -18,6 +18,7 @@ pub mod pairs;
 pub mod peerings;
 pub mod proxies;
 pub mod quota;
+pub mod removal;
 pub mod report;
 pub mod topology;
 pub mod traffic;

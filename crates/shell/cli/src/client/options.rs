@@ -158,8 +158,8 @@ pub(crate) fn token(
     Ok(environment.variable("CONSUL_HTTP_TOKEN").map(str::to_owned))
 }
 
-/// Returns the management token that `cluster init` saved for the agent at `address`, unless a flag
-/// or a variable gives a token.
+/// Returns the management token that `cluster init` or `login` saved for the agent at `address`,
+/// unless a flag or a variable gives a token.
 ///
 /// Even an empty token counts as given, so that a script with an empty variable runs as the
 /// anonymous token and does not gain the management token's permissions.
@@ -176,7 +176,7 @@ fn saved_token(
         return None;
     }
     let address = address.host.replace("localhost:", "127.0.0.1:").parse().ok()?;
-    let token = SavedTokens::locate(environment).ok()?.management_for(address)?;
+    let token = SavedTokens::locate(environment).ok()?.token_for(address, environment)?;
     Some(token.expose().clone())
 }
 

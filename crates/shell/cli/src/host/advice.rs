@@ -1,11 +1,10 @@
 //! Advice for a command that lacks a token or an agent, on a host that the set-up has configured.
 
-use std::path::Path;
-
 use model::error_phrase::ANONYMOUS_LACKS_PERMISSION;
 use syntax::shell::quoted;
 
-use super::{Host, SavedTokens, has_packaged_units};
+use super::saved_tokens::{SavedTokens, agent_users};
+use super::systemd::has_packaged_units;
 use crate::environment::Environment;
 use crate::report::Failure;
 
@@ -17,11 +16,7 @@ const STOPPED_AGENT_HINT: &str = "; no agent is listening at this address: repea
                                   `consul cluster init` or `join` to start it, or set -http-addr";
 
 fn is_set_up(environment: &Environment) -> bool {
-    let has_secrets = |config: &Path| config.join("cluster-secrets.hcl").try_exists();
-    // If this user may not read the packaged directory, assume that the host is set up.
-    (has_packaged_units() && has_secrets(Path::new("/etc/consul.d")).unwrap_or(true))
-        || Host::detect(environment, true)
-            .is_ok_and(|host| has_secrets(&host.config.path()).unwrap_or(false))
+    !agent_users(environment).is_empty()
 }
 
 /// Adapts the remedy in any command's error to this host.
@@ -44,15 +39,19 @@ pub(crate) fn token_advice(environment: &Environment, service: Option<&str>) -> 
     if !is_set_up(environment) {
         return None;
     }
-    let advice = "No token was used. Run this on the host and as the user that ran `consul cluster \
-                  init`, or give -token-file with their ~/.config/consul/tokens/management.token.";
+    let sudo = if has_packaged_units() { "sudo " } else { "" };
+    let mut lines = vec![format!(
+        "No token was used. On any server, get one with `{sudo}consul cluster login`. Or give \
+         -token-file with ~/.config/consul/tokens/management.token of the user that ran `consul \
+         cluster init`."
+    )];
     let tokens = SavedTokens::locate(environment).ok()?;
-    Some(match service.map(|name| tokens.service_path(name)).filter(|path| path.exists()) {
-        Some(path) => format!(
-            "{advice}\nTo check only the caller's side, from here, add this before the names: \
-             -token-file {}",
+    lines.extend(tokens.explain_unused());
+    if let Some(path) = service.map(|name| tokens.service_path(name)).filter(|path| path.exists()) {
+        lines.push(format!(
+            "To check only the caller's side, from here, add this before the names: -token-file {}",
             quoted(&path.display().to_string())
-        ),
-        None => advice.to_owned(),
-    })
+        ));
+    }
+    Some(lines.join("\n"))
 }

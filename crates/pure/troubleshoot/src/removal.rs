@@ -1,0 +1,300 @@
+//! The access that a removed host keeps. Each *gap* is a finding with its end and its remedy.
+//!
+//! [`known_gaps`] follow from the removal itself, so a dry run has them too. [`evaluate`] adds those
+//! that depend on proxies, peers, servers and the gossip key. Only what a party has confirmed is
+//! reported as OK.
+
+use model::{
+    PeerName, Str, Timestamp,
+    join::{HostRemoval, PeerDelivery, Removal, RemovalKind, Unrecorded},
+    keyring::{KeyringStatus, list},
+    mesh::proxy_status::Enforcement,
+};
+use serde::{Deserialize, Serialize};
+use syntax::shell::quoted;
+
+use crate::report::{Finding, Status};
+
+const DENY: &str = "To close it sooner, deny the host's services with intentions, which also stops \
+                    their other instances, or block the host in the network.";
+
+/// The leader's observations about one removal.
+#[derive(Clone, Debug, Default)]
+pub struct Facts {
+    /// Every registered sidecar and gateway, as `NODE/ID`.
+    pub proxies: Vec<(Str, Enforcement)>,
+    /// The instances that authorize their callers themselves, as `SERVICE/ID`.
+    pub native_instances: Vec<Str>,
+    pub peers: Vec<(PeerName, PeerDelivery)>,
+    /// The servers that have not confirmed that they store the removal.
+    pub servers_behind: Vec<Str>,
+    pub keyring: KeyringStatus,
+    /// `true` if the host's join token can still be used.
+    pub is_join_token_active: bool,
+}
+
+/// The response of `/v1/cluster/removal/NODE`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct RemovalReport {
+    /// `false` while a gap is about to close by itself.
+    pub settled: bool,
+    pub findings: Vec<Finding>,
+}
+
+fn gap(code: &str, summary: String, ends: &str, remedy: &str) -> Finding {
+    Finding::warning(code, summary).detail(format!("This ends {ends}.")).detail(remedy)
+}
+
+fn at_expiry(time: Timestamp) -> String {
+    format!("by {time}, when the certificates have expired")
+}
+
+fn repeat_command(removal: &Removal) -> String {
+    let partition = match &*removal.partition {
+        model::tenancy::DEFAULT => String::new(),
+        other => format!("-partition {} ", quoted(other)),
+    };
+    format!("consul cluster remove {partition}{}", quoted(&removal.node))
+}
+
+/// Lists the gaps that follow from the result of removing `node`.
+pub fn known_gaps(node: &str, result: &HostRemoval, now: Timestamp) -> Vec<Finding> {
+    let record = result.record.as_deref();
+    let mut findings = match record {
+        Some(removal) => recorded_gaps(removal, now),
+        None if result.found => vec![unrecorded(node, result.unrecorded)],
+        None => {
+            let summary = format!("The cluster has no record of {node}, so nothing was withdrawn");
+            vec![Finding::warning("removal.unknown-host", summary)]
+        }
+    };
+    if result.has_ca_key || record.is_some_and(|removal| removal.server.is_some()) {
+        findings.push(gap(
+            "removal.server",
+            format!(
+                "{node} was a server, so its disk has every ACL token, the service mesh's CA key \
+                 and the peering secrets"
+            ),
+            "when its disk is erased, or when you have replaced those secrets",
+            "If it may be compromised, follow \"Remove a compromised host\" in the manual.",
+        ));
+    }
+    if !result.strays.is_empty() {
+        findings.push(gap(
+            "removal.strays",
+            format!("{node} may have registered these instances: {}", list(&result.strays)),
+            "when you deregister them",
+            "Check each, and delete a false one with PUT /v1/catalog/deregister.",
+        ));
+    }
+    findings
+}
+
+fn unrecorded(node: &str, cause: Option<Unrecorded>) -> Finding {
+    let (summary, cause) = match cause {
+        Some(Unrecorded::TableFull) => {
+            ("keeps", "The cluster already denies the maximum number of hosts.")
+        }
+        Some(Unrecorded::ApplyVersion) => (
+            "keeps",
+            "Denials need apply version 9: upgrade all servers, without raft_max_apply_version.",
+        ),
+        Some(Unrecorded::UnknownName) | None => {
+            ("may keep", "The leader or this agent runs a release that reports no denial.")
+        }
+    };
+    gap(
+        "removal.not-denied",
+        format!("{node} {summary} its certificates and the gossip key, so its sidecars can call"),
+        "for calls when the certificates expire, after 72 hours by default, and for gossip when \
+         you replace the key with `consul keyring`",
+        DENY,
+    )
+    .detail(cause)
+}
+
+fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
+    let node = &removal.node;
+    let mut findings = Vec::new();
+    if !removal.is_denied && now < removal.denied_until {
+        findings.push(gap(
+            "removal.not-denied",
+            format!(
+                "{node} did not join with a token, so its services' ACL tokens and certificates \
+                 are unknown, and stay valid"
+            ),
+            "when you have deleted those tokens and the certificates have expired",
+            DENY,
+        ));
+    }
+    if let Some(until) = removal.unmarked_until.filter(|until| now < *until) {
+        findings.push(gap(
+            "removal.older-certificates",
+            format!("The certificates that {node} got before the upgrade are not refused"),
+            &at_expiry(until),
+            DENY,
+        ));
+    }
+    if removal.kind != RemovalKind::Removed && has_certificates(removal) {
+        let finding = gap(
+            "removal.open-connections",
+            format!("The open connections of {node} to and from services are not closed"),
+            "when either end closes them",
+            "To close them, which also ends other callers' connections through Envoy, run:",
+        );
+        findings.push(finding.command(repeat_command(removal)));
+    }
+    findings
+}
+
+/// Returns `true` if proxies and peers have anything to refuse.
+pub fn has_certificates(removal: &Removal) -> bool {
+    removal.is_denied && (removal.services.any || !removal.services.names.is_empty())
+}
+
+pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
+    let node = &removal.node;
+    let mut findings = Vec::new();
+    let mut settled = facts.keyring.is_settled();
+    if has_certificates(removal) {
+        findings.extend(proxy_findings(removal, facts));
+        findings.extend(peer_findings(removal, &facts.peers));
+        let is_closing =
+            |it: &Enforcement| matches!(it, Enforcement::Pending | Enforcement::Draining(_));
+        settled &= !facts.proxies.iter().any(|(_, it)| is_closing(it))
+            && !facts.peers.iter().any(|(_, it)| matches!(it, PeerDelivery::Pending));
+    }
+    let keyring_gaps = facts.keyring.gaps(node);
+    if keyring_gaps.is_empty() {
+        findings.push(Finding::ok("removal.gossip-key", "The gossip key has been replaced"));
+    }
+    let keyring_gaps = keyring_gaps.into_iter();
+    findings
+        .extend(keyring_gaps.map(|it| gap("removal.gossip-key", it.summary, &it.ends, &it.remedy)));
+    if !facts.servers_behind.is_empty() {
+        findings.push(gap(
+            "removal.servers",
+            format!(
+                "These servers have not confirmed the removal, and may serve their old data to \
+                 {node} while they find no leader: {}",
+                list(&facts.servers_behind)
+            ),
+            "when they reach the leader",
+            "Start or repair them, or remove those that are gone for good.",
+        ));
+    }
+    if facts.is_join_token_active {
+        let finding = gap(
+            "removal.join-token",
+            format!("{node} can join again with its join token, which has uses left"),
+            "when the token expires",
+            "Revoke it:",
+        );
+        let id = quoted(&removal.join_token);
+        let command = match &*removal.partition {
+            model::tenancy::DEFAULT => format!("consul cluster token revoke {id}"),
+            other => format!("consul cluster token revoke -partition {} {id}", quoted(other)),
+        };
+        findings.push(finding.command(command));
+    }
+    RemovalReport { settled, findings }
+}
+
+/// Returns the names whose state is selected, as a list for a message, unless there are none.
+fn names<N: Clone + Into<Str>, S>(
+    rows: &[(N, S)],
+    is_selected: impl Fn(&S) -> bool,
+) -> Option<String> {
+    let selected = rows.iter().filter(|(_, state)| is_selected(state));
+    let names: Vec<Str> = selected.map(|(name, _)| name.clone().into()).collect();
+    (!names.is_empty()).then(|| list(&names))
+}
+
+fn proxy_findings(removal: &Removal, facts: &Facts) -> Vec<Finding> {
+    let node = &removal.node;
+    let proxies = &facts.proxies;
+    let expiry = at_expiry(removal.denied_until);
+    let mut findings = Vec::new();
+    let enforcing = proxies.iter().filter(|(_, it)| *it == Enforcement::Enforced).count();
+    if enforcing > 0 {
+        let summary = format!(
+            "{enforcing} of {} proxies refuse calls with the certificates of {node}",
+            proxies.len()
+        );
+        let limit = "That excludes the certificates of tokens that were made by hand or copied.";
+        findings.push(Finding::ok("removal.proxies", summary).detail(limit));
+    }
+    let drains = proxies.iter().filter_map(|(_, state)| match state {
+        Enforcement::Draining(until) => Some(*until),
+        _ => None,
+    });
+    if let Some((until, names)) =
+        drains.max().zip(names(proxies, |it| matches!(it, Enforcement::Draining(_))))
+    {
+        findings.push(gap(
+            "removal.draining",
+            format!("{node} may still use its open connections to these proxies: {names}"),
+            &format!("by {until}, with Envoy's drain time"),
+            "To close them now, restart those proxies.",
+        ));
+    }
+    if let Some(names) =
+        names(proxies, |it| matches!(it, Enforcement::Pending | Enforcement::Unknown))
+    {
+        let finding = gap(
+            "removal.proxies",
+            format!("These proxies have not confirmed the removal, and may admit {node}: {names}"),
+            &format!("when they reach a server, or {expiry}"),
+            "A proxy that is not running admits no calls. Find the cause for the others with:",
+        );
+        let finding = Finding { status: Status::Unknown, ..finding };
+        findings.push(finding.command("consul troubleshoot proxies"));
+    }
+    if let Some(names) = names(proxies, |it| *it == Enforcement::Unsupported) {
+        let summary = format!(
+            "These proxies, or their agents, are Consul's or too old to refuse {node}: {names}"
+        );
+        findings.push(gap("removal.older-proxies", summary, &expiry, DENY));
+    }
+    if !facts.native_instances.is_empty() {
+        let names = list(&facts.native_instances);
+        let summary = format!("These native integrations may still admit {node}: {names}");
+        findings.push(gap("removal.native", summary, &expiry, DENY));
+    }
+    findings
+}
+
+fn peer_findings(removal: &Removal, peers: &[(PeerName, PeerDelivery)]) -> Vec<Finding> {
+    let node = &removal.node;
+    let expiry = at_expiry(removal.denied_until);
+    let ask = "To close it sooner, ask their operators to deny the host's services with \
+               intentions, or block the host in the network.";
+    let mut findings = Vec::new();
+    if let Some(names) = names(peers, |it| matches!(it, PeerDelivery::Stored)) {
+        let summary = format!("These peers have stored the removal: {names}");
+        let limit = "Their proxies enforce it unless they are disconnected, Consul's or too old, \
+                     which this cluster cannot see.";
+        findings.push(Finding::ok("removal.peers", summary).detail(limit));
+    }
+    if let Some(names) =
+        names(peers, |it| !matches!(it, PeerDelivery::Stored | PeerDelivery::Unsupported))
+    {
+        let finding = gap(
+            "removal.peers",
+            format!("These peers have not confirmed the removal, and may admit {node}: {names}"),
+            &format!("when their peering works again, or {expiry}"),
+            ask,
+        );
+        let finding = Finding { status: Status::Unknown, ..finding };
+        findings.push(finding.command("consul peering doctor"));
+    }
+    if let Some(names) = names(peers, |it| matches!(it, PeerDelivery::Unsupported)) {
+        let summary = format!("These peers are Consul's or too old to refuse {node}: {names}");
+        findings.push(gap("removal.older-peers", summary, &expiry, ask));
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests;
