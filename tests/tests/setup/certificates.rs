@@ -146,7 +146,7 @@ fn calls_continue_through_renewals_a_rotation_and_the_loss_of_the_first_server()
         // A repeated removal succeeds only if every server confirms the rotation.
         s1.kill();
         let repeat = format!("{consul} cluster remove s1");
-        s2.eventually(&repeat, "no such host");
+        s2.eventually(&repeat, "unchanged  Record s1");
         s4.kill();
         s2.eventually(&format!("{consul} kv put elected 1"), "Success");
         let unconfirmed = s2.fails(&repeat);

@@ -7,7 +7,7 @@
 use model::{
     PeerName, Str, Timestamp,
     join::{HostRemoval, PeerDelivery, Removal, RemovalKind, Unrecorded},
-    keyring::{KeyringStatus, list},
+    keyring::{KeyringStatus, list_members as list},
     mesh::proxy_status::Enforcement,
 };
 use serde::{Deserialize, Serialize};
@@ -73,8 +73,8 @@ pub fn known_gaps(node: &str, result: &HostRemoval, now: Timestamp) -> Vec<Findi
         findings.push(gap(
             "removal.server",
             format!(
-                "{node} was a server, so its disk has every ACL token, the service mesh's CA key \
-                 and the peering secrets"
+                "{node} was a server, so its disk has every secret of the cluster, including all ACL \
+                 tokens and the service mesh's CA key"
             ),
             "when its disk is erased, or when you have replaced those secrets",
             "If it may be compromised, follow \"Remove a compromised host\" in the manual.",
@@ -155,7 +155,10 @@ pub fn has_certificates(removal: &Removal) -> bool {
 
 pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
     let node = &removal.node;
-    let mut findings = Vec::new();
+    let summary = format!("The ACL tokens that the cluster has issued to {node} are deleted");
+    let limit = "Tokens that were created by hand or copied to the host are not tracked. They and \
+                 their certificates stay valid.";
+    let mut findings = vec![Finding::ok("removal.tokens", summary).detail(limit)];
     let mut settled = facts.keyring.is_settled();
     if has_certificates(removal) {
         findings.extend(proxy_findings(removal, facts));
@@ -222,8 +225,7 @@ fn proxy_findings(removal: &Removal, facts: &Facts) -> Vec<Finding> {
             "{enforcing} of {} proxies refuse calls with the certificates of {node}",
             proxies.len()
         );
-        let limit = "That excludes the certificates of tokens that were made by hand or copied.";
-        findings.push(Finding::ok("removal.proxies", summary).detail(limit));
+        findings.push(Finding::ok("removal.proxies", summary));
     }
     let drains = proxies.iter().filter_map(|(_, state)| match state {
         Enforcement::Draining(until) => Some(*until),

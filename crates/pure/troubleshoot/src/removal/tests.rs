@@ -16,6 +16,7 @@ fn removal() -> Removal {
         node: "web-1".into(),
         partition: "team".into(),
         node_id: "".into(),
+        address: "".into(),
         join_token: "0123456789ab".into(),
         kind: RemovalKind::Removed,
         services: CertifiedServices { names: ["web".into()].into(), any: false },
@@ -97,7 +98,10 @@ fn nothing_is_claimed_of_proxies_without_a_denial() {
         for facts in [&confirmed(), &pending] {
             let report = evaluate(&removal, facts);
             let codes: Vec<_> = report.findings.iter().map(|it| it.code.as_str()).collect();
-            assert_eq!((codes, report.settled), (vec!["removal.gossip-key"], true));
+            assert_eq!(
+                (codes, report.settled),
+                (vec!["removal.tokens", "removal.gossip-key"], true)
+            );
         }
     }
 }

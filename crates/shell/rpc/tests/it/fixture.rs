@@ -4,7 +4,7 @@ use std::{
     io,
     net::SocketAddr,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
 };
@@ -12,8 +12,8 @@ use std::{
 use bytes::Bytes;
 use futures_util::{StreamExt, future::BoxFuture, stream};
 use rpc::{
-    AUTO_ENCRYPT_METHOD, Acceptor, Body, CallError, Client, Dial, Handler, Hello, Io, Lane, Peer,
-    Rejection, Tls,
+    AUTO_ENCRYPT_METHOD, Acceptor, Body, CallError, Client, Dial, Handler, Hello, Io, Lane,
+    LocalServer, Peer, Rejection, Tls, Trust,
 };
 use tokio::{
     io::{DuplexStream, copy_bidirectional, duplex},
@@ -29,6 +29,8 @@ pub(crate) struct Methods {
     /// Calls of `block` and `endless` that have not been dropped.
     pub(crate) running: watch::Sender<usize>,
     pub(crate) produced_bytes: AtomicUsize,
+    /// Once this is set, the handler describes a server.
+    pub(crate) trust: OnceLock<Trust>,
 }
 
 struct Running(Arc<Methods>);
@@ -80,6 +82,11 @@ impl Handler for Methods {
                 other => Err(Rejection::unknown_method(other)),
             }
         })
+    }
+
+    fn local_server(&self) -> Option<LocalServer> {
+        let trust = self.trust.get()?.clone();
+        Some(LocalServer { address: ADDRESS, trust, cluster: Default::default() })
     }
 }
 

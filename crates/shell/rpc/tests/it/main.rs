@@ -2,6 +2,7 @@
 
 mod agent_ca;
 mod calls;
+mod exclusion;
 mod fixture;
 mod tls;
 mod untrusted_input;

@@ -46,7 +46,12 @@ fn update(replica: &Replica) -> bool {
     let is_deferred = exposed.is_some() && consensus.has_new_log() && !consensus.is_caught_up();
     links.rpc.trust().exclude(Exclusions {
         hosts: removals::all(&store).map(|removal| removal.host).collect(),
-        node_ids: removed_node_ids(&store),
+        node_ids: removed_node_ids(&store, |removal| {
+            // A server that joins again has a host ID in its first certificate, so its node ID can
+            // stay refused until it is back in the catalog.
+            removal.server.is_some()
+                && removals::of_member(&store, &removal.node, &removal.node_id).is_some()
+        }),
         servers: exposed.filter(|_| !is_deferred).map(|ca| known_servers(replica, ca)),
     });
     is_deferred
@@ -59,7 +64,7 @@ fn update(replica: &Replica) -> bool {
 fn exposed_ca(store: &Store) -> Option<&AgentCa> {
     let ca = state::query::agent_ca(store)?;
     let mut servers = removals::all(store).filter_map(|removal| removal.server.as_ref());
-    let exposed = ca.generation.saturating_sub(1)..=ca.generation;
+    let exposed = ca.generation.saturating_sub(1).max(1)..=ca.generation;
     servers.any(|server| exposed.contains(&server.ca_generation)).then_some(ca)
 }
 
@@ -79,13 +84,18 @@ fn known_servers(replica: &Replica, ca: &AgentCa) -> KnownServers {
 
 /// Lists the node IDs that are refused. There are none without an agent CA, where an operator
 /// admits a former host again with a new ACL token alone.
-fn removed_node_ids(store: &Store) -> BTreeSet<Str> {
+///
+/// A machine that joins again may have kept its node ID, so an ID is omitted once a host has joined
+/// under the name, unless `outlasts_join` selects it.
+fn removed_node_ids(store: &Store, outlasts_join: impl Fn(&Removal) -> bool) -> BTreeSet<Str> {
     if state::query::agent_ca(store).is_none() {
         return BTreeSet::new();
     }
-    // A machine that joins again under its name may have kept its node ID.
-    let is_gone = |it: &&Removal| state::join::host(store, &it.partition, &it.node).is_none();
-    let node_ids = removals::all(store).filter(is_gone).map(|removal| removal.node_id.clone());
+    let is_refused = |removal: &&Removal| {
+        state::join::host(store, &removal.partition, &removal.node).is_none()
+            || outlasts_join(removal)
+    };
+    let node_ids = removals::all(store).filter(is_refused).map(|removal| removal.node_id.clone());
     node_ids.filter(|id| !id.is_empty()).collect()
 }
 
@@ -99,7 +109,7 @@ pub(crate) fn removed_raft_ids(store: &Store) -> BTreeSet<u64> {
 pub(crate) fn removed_member(replica: &Replica) -> Option<ServerInfo> {
     let store = replica.store();
     let raft_ids = removed_raft_ids(&store);
-    let node_ids = removed_node_ids(&store);
+    let node_ids = removed_node_ids(&store, |_| false);
     let mut servers = replica.consensus().configuration().into_iter().map(|(server, _)| server);
     servers.find(|server| {
         raft_ids.contains(&server.raft_id)

@@ -312,3 +312,21 @@ async fn apply_version_rises_only_when_every_server_supports_it() {
     wait_for("the new version", || is_raised().then_some(())).await;
     cluster.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn removed_server_that_keeps_running_is_not_added_again() {
+    let cluster = TestCluster::start(3).await;
+    let leader = cluster.leader().await;
+    let removed = cluster.followers().await[0];
+    let request = crate::RemoveHost {
+        partition: "default".into(),
+        node: TestCluster::name(removed).into(),
+        is_running: true,
+        ..Default::default()
+    };
+    cluster.client(leader).operate(OPERATOR, request).await.unwrap();
+    rt::sleep(MINUTE).await;
+    let members = configuration(&cluster).await;
+    assert!(members.len() == "0 1".len() && !members.contains(&removed.to_string()), "{members}");
+    cluster.shutdown().await;
+}

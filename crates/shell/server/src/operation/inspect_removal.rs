@@ -70,11 +70,8 @@ impl InspectRemoval {
             for partition in store.query(&PartitionList) {
                 let partition = &partition.name;
                 facts.proxies.extend(proxies_of(replica, proxies, &store, partition, removal));
-                if removal.services.any || *partition == removal.partition {
-                    let peers = peerings.removal_delivery(partition, removal.host).into_iter();
-                    facts.peers.extend(peers.map(|(peer, delivery)| {
-                        (label(removal, partition, &peer).into(), delivery)
-                    }));
+                for (peer, delivery) in peerings.removal_delivery(partition, removal.host) {
+                    facts.peers.push((label(removal, partition, &peer).into(), delivery));
                 }
             }
             facts.native_instances = native_instances(&store)

@@ -81,7 +81,13 @@ impl Subcommand for Remove {
             .query("dry-run", outcome.is_dry_run().to_string())
             .query("force", self.force.to_string())
             .query("keep-connections", self.keeps_connections.to_string());
-        let removal: HostRemoval = request.fetch().await.context(context)?;
+        let removal = request.fetch::<HostRemoval>().await;
+        // The removal of the host whose agent serves this request cuts off the response.
+        let is_uncertain =
+            self.force && !matches!(removal, Err(ClientError::Status { code: 400..500, .. }));
+        let hint =
+            if is_uncertain { "\nIt may have been removed; repeat this on a server." } else { "" };
+        let removal = removal.context(context).map_err(|failure| failure.append(hint))?;
         let start = Instant::now();
         report_steps(&node, &removal, &mut outcome);
         report_rotation(&client, &node, &removal, &mut outcome).await?;
