@@ -1,8 +1,8 @@
 //! The access that a removed host keeps. Each *gap* is a finding with its end and its remedy.
 //!
-//! [`known_gaps`] follow from the removal itself, so a dry run has them too. [`evaluate`] adds those
-//! that depend on proxies, peers, servers and the gossip key. Only what a party has confirmed is
-//! reported as OK.
+//! [`known_gaps`] follow from the removal itself, so a dry run has them too. [`evaluate`] adds
+//! those that depend on proxies, peers, servers and the gossip key. Only what a party has confirmed
+//! is reported as OK.
 
 use model::{
     PeerName, Str, Timestamp,

@@ -206,7 +206,7 @@ async fn wait_for_shutdown(
         agent.leave_requested().await;
         return ShutdownMode::Leave;
     };
-    let mut removed = agent.removed();
+    let mut removed = agent::host_removed(agent);
     loop {
         let leave_config = agent.config().leave;
         tokio::select! {

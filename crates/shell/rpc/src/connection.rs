@@ -173,7 +173,7 @@ async fn greet(
         trust.record_removal(RemovalNotice { server: address, chain: party.chain.clone() });
     }
     let (theirs, standing) = reply.into_result().map_err(io::Error::other)?;
-    party.set_hello(&theirs);
+    party.set_node(&theirs.node_id, &theirs.node_name, true);
     if let Some((secret, ours)) = secret.zip(nonce)
         && let Some(standing) = &standing
         && let Some(theirs) = standing.nonce

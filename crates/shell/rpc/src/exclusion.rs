@@ -12,8 +12,6 @@ use std::{
 use model::{NodeName, Str, join::HostId};
 use rustls::pki_types::CertificateDer;
 
-use crate::handshake::Hello;
-
 /// The rules by which a server refuses other agents. The default refuses none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Exclusions {
@@ -43,8 +41,10 @@ pub(crate) struct Party {
     address: IpAddr,
     is_caller: bool,
     host: Option<HostId>,
-    /// Empty on Consul's protocols.
-    hello: Hello,
+    /// The agent's own statements, which Consul's protocols lack. The ID is in lowercase.
+    node_id: String,
+    node_name: String,
+    is_server: bool,
     /// The certificates of a server.
     pub(crate) chain: Vec<CertificateDer<'static>>,
 }
@@ -58,8 +58,15 @@ pub(crate) enum Excluded {
 
 impl Party {
     pub(crate) fn caller(address: SocketAddr) -> Self {
-        let address = address.ip().to_canonical();
-        Self { address, is_caller: true, host: None, hello: Hello::default(), chain: Vec::new() }
+        Self {
+            address: address.ip().to_canonical(),
+            is_caller: true,
+            host: None,
+            node_id: String::new(),
+            node_name: String::new(),
+            is_server: false,
+            chain: Vec::new(),
+        }
     }
 
     pub(crate) fn callee(address: SocketAddr) -> Self {
@@ -73,8 +80,10 @@ impl Party {
         }
     }
 
-    pub(crate) fn set_hello(&mut self, hello: &Hello) {
-        self.hello = Hello { node_id: hello.node_id.to_ascii_lowercase().into(), ..hello.clone() };
+    pub(crate) fn set_node(&mut self, id: &str, name: &str, is_server: bool) {
+        self.node_id = id.to_ascii_lowercase();
+        self.node_name = name.to_owned();
+        self.is_server = is_server;
     }
 }
 
@@ -82,15 +91,15 @@ impl Exclusions {
     pub(crate) fn check(&self, party: &Party) -> Result<(), Excluded> {
         let is_removed = match party.host {
             Some(host) => self.hosts.contains(&host),
-            None => self.node_ids.contains(&party.hello.node_id),
+            None => self.node_ids.contains(party.node_id.as_str()),
         };
         if is_removed {
             return Err(Excluded::Removed);
         }
-        // Only a caller can be a client agent.
-        let is_server = party.hello.is_server || !party.is_caller;
         match &self.servers {
-            Some(servers) if is_server && !servers.admit(party) => Err(Excluded::UnknownServer),
+            Some(servers) if party.is_server && !servers.admit(party) => {
+                Err(Excluded::UnknownServer)
+            }
             _ => Ok(()),
         }
     }
@@ -98,7 +107,7 @@ impl Exclusions {
 
 impl KnownServers {
     fn admit(&self, party: &Party) -> bool {
-        let named = self.addresses.iter().filter(|(name, _)| name.matches(&party.hello.node_name));
+        let named = self.addresses.iter().filter(|(name, _)| name.matches(&party.node_name));
         let mut addresses = named.map(|(_, address)| address.map(|it| it.to_canonical()));
         if !pki::descends_from(&party.chain, &self.ca) {
             return addresses.any(|address| address == Some(party.address));

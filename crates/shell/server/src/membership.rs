@@ -9,7 +9,6 @@ pub(crate) mod autopilot;
 pub(crate) mod bootstrap;
 pub(crate) mod catalog;
 pub(crate) mod departure;
-pub(crate) mod exclusions;
 pub(crate) mod recovery;
 pub(crate) mod self_registration;
 pub(crate) mod server_probe;

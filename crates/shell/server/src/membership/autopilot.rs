@@ -35,10 +35,8 @@ use throttle::KeyedLogThrottle;
 use crate::{
     RpcError,
     agent_ca::{record_address, record_server},
-    membership::{
-        exclusions::removed_raft_ids,
-        server_probe::{Description, ServerProbe, other_servers},
-    },
+    exclusions::removed_raft_ids,
+    membership::server_probe::{Description, ServerProbe, other_servers},
     replica::Replica,
 };
 use admission::{Admission, Cluster, admit};

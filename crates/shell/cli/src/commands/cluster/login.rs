@@ -7,12 +7,12 @@ use serde::Deserialize;
 use serde_json::json;
 use syntax::shell::quoted;
 
-use super::record::SetupFile;
 use super::{network, settings};
 use crate::client::flags::ClientFlags;
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
+use crate::host::record::SetupFile;
 use crate::host::{Host, SavedTokens, is_agent_at, wall_clock};
 use crate::outcome::OutcomeFlags;
 use crate::report::{Failure, Report, ResultExt};
