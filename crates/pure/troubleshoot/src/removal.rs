@@ -31,6 +31,8 @@ pub struct Facts {
     pub keyring: KeyringStatus,
     /// `true` if the host's join token can still be used.
     pub is_join_token_active: bool,
+    /// `true` with `acl.default_policy = "allow"`.
+    pub allows_by_default: bool,
 }
 
 /// The response of `/v1/cluster/removal/NODE`.
@@ -185,6 +187,14 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
             ),
             "when they reach the leader",
             "Start or repair them, or remove those that are gone for good.",
+        ));
+    }
+    if facts.allows_by_default {
+        findings.push(gap(
+            "removal.default-allow",
+            format!("ACLs allow by default, so {node} can get new certificates and keys"),
+            "when ACLs deny by default",
+            "Set acl.default_policy to deny on all agents, or block the host in the network.",
         ));
     }
     if facts.is_join_token_active {

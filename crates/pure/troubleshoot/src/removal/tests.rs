@@ -72,6 +72,7 @@ fn every_party_that_has_not_confirmed_is_a_gap() {
         (peer(PeerDelivery::Unsupported), "older-peers", "east", true),
         (keyring(RotationState::Rotating), "gossip-key", "still has", false),
         (keyring(RotationState::Unmanaged), "gossip-key", "still has", true),
+        (Facts { allows_by_default: true, ..confirmed() }, "default-allow", "web-1", true),
         (Facts { servers_behind: names(), ..confirmed() }, "servers", "n/db", true),
         (
             Facts { is_join_token_active: true, ..confirmed() },

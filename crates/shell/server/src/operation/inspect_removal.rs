@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use model::{
     CheckServiceNode, NodeName, Scope, ServiceKind, Str, Tenancy,
-    acl::{Access::Write, Permission, Required, Resource},
+    acl::{Access::Write, DefaultPolicy, Permission, Required, Resource},
     agent_ca::server_key,
     join::{JoinTokenStatus, Removal},
     mesh::proxy_status::Enforcement,
@@ -66,6 +66,7 @@ impl InspectRemoval {
         let is_join_token_active =
             token.is_some_and(|token| token.status(replica.now()) == JoinTokenStatus::Active);
         let mut facts = Facts { keyring, servers_behind, is_join_token_active, ..Facts::default() };
+        facts.allows_by_default = replica.options().acl.default_policy == DefaultPolicy::Allow;
         if has_certificates(removal) {
             for partition in store.query(&PartitionList) {
                 let partition = &partition.name;
