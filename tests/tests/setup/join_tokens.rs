@@ -35,7 +35,9 @@ fn operator_manages_tokens_and_replaces_a_host() {
         server.ok(&format!("{remove} -force -dry-run old"));
         assert_eq!(acl_tokens(), 3);
         let forced = server.ok(&format!("{remove} -force old"));
-        assert!(forced.contains("still a member") && forced.contains("of old (3)"), "{forced}");
+        assert!(forced.contains("token revoke") && forced.contains("of old (3)"), "{forced}");
+        old.jobs().last().unwrap().wait();
+        assert!(old.data_dir().join("removed").exists());
         assert_eq!(acl_tokens(), 0);
         old.kill();
         server.ok(&format!("{remove} old"));

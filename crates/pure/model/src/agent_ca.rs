@@ -3,7 +3,11 @@
 //! A rotation has two steps. The first replaces the CA and keeps trusting the previous one. The
 //! second, once every server presents a certificate of the new CA, ends that trust.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +23,9 @@ pub const SERVER_FILE: &str = "server.pem";
 pub const CA_KEY_FILE: &str = "ca-key.pem";
 /// The secret of a new cluster's management token, until the first leader has bootstrapped ACLs.
 pub const BOOTSTRAP_TOKEN_FILE: &str = "bootstrap.token";
+
+/// The file in `data_dir` that an agent writes when it learns that its host was removed.
+pub const REMOVED_FILE: &str = "removed";
 
 /// The default of `agent_ca.cert_ttl`, and the lifetime of each server's first certificate.
 pub const DEFAULT_CERT_TTL: Duration = Duration::from_secs(30 * 86_400);
@@ -47,6 +54,10 @@ pub struct AgentCa {
     /// Lowercase names of the servers that a rotation waits for. Unlike the Raft configuration, the
     /// set keeps a server that is down, because ending a rotation without it would lock it out.
     pub servers: BTreeSet<Str>,
+    /// The last address of each of `servers` that has been a member or was approved. While a
+    /// removed server has the key of a trusted CA, the address tells a server from an impostor.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub addresses: BTreeMap<Str, IpAddr>,
     /// `true` if a removed server has this CA's key, with which it could rejoin.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_rotation: bool,
@@ -74,6 +85,8 @@ pub enum AgentCaChange {
     },
     AddServer(Str),
     ForgetServer(Str),
+    /// Records the address of a known server.
+    SetAddress(Str, IpAddr),
 }
 
 impl AgentCaChange {
@@ -84,8 +97,12 @@ impl AgentCaChange {
         let is_changed = match self {
             Self::Replace(new) => {
                 let is_next = ca.generation.checked_add(1) == Some(new.generation);
-                return (is_next && ca.previous.is_none())
-                    .then(|| AgentCa { servers: ca.servers, ..AgentCa::clone(new) });
+                let AgentCa { servers, addresses, previous, .. } = ca;
+                return (is_next && previous.is_none()).then(|| AgentCa {
+                    servers,
+                    addresses,
+                    ..AgentCa::clone(new)
+                });
             }
             Self::Finish { generation, ready } => {
                 ca.generation == *generation
@@ -95,7 +112,12 @@ impl AgentCaChange {
             Self::AddServer(name) => ca.servers.insert(server_key(name)),
             Self::ForgetServer(name) => {
                 ca.needs_rotation = true;
+                ca.addresses.remove(&server_key(name));
                 ca.servers.remove(&server_key(name))
+            }
+            Self::SetAddress(name, address) => {
+                ca.servers.contains(&server_key(name))
+                    && ca.addresses.insert(server_key(name), *address) != Some(*address)
             }
         };
         (is_changed && stored.is_some()).then_some(ca)
@@ -195,6 +217,21 @@ mod tests {
                 assert!(stored.as_ref().unwrap().needs_rotation, "b has the key of generation 2");
             }
         }
+    }
+
+    #[test]
+    fn address_outlasts_a_rotation_but_not_its_server() {
+        let address = IpAddr::from([10, 0, 0, 1]);
+        let set = AgentCaChange::SetAddress("A".into(), address);
+        let mut ca = AgentCa { generation: 1, ..AgentCa::default() };
+        assert_eq!(set.apply_to(Some(&ca)), None);
+        let rotate = AgentCaChange::Replace(Box::new(AgentCa { generation: 2, ..ca.clone() }));
+        for change in [AgentCaChange::AddServer("a".into()), set, rotate] {
+            ca = change.apply_to(Some(&ca)).unwrap();
+        }
+        assert_eq!(ca.addresses, BTreeMap::from([("a".into(), address)]));
+        let ca = AgentCaChange::ForgetServer("a".into()).apply_to(Some(&ca)).unwrap();
+        assert!(ca.addresses.is_empty());
     }
 
     #[test]

@@ -224,6 +224,9 @@ impl Command {
         {
             return VAULT_CA_VERSION;
         }
+        if matches!(self, Self::AgentCa(model::agent_ca::AgentCaChange::SetAddress(..))) {
+            return REMOVALS_VERSION;
+        }
         if let Self::RouteVerdictPut { verdict: RouteVerdict::PartiallyInvalid { .. }, .. } = self {
             return PRECISE_ROUTE_STATUS_VERSION;
         }

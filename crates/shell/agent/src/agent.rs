@@ -21,6 +21,7 @@ mod options;
 mod proxy_reports;
 mod reload;
 mod remote_exec;
+pub(crate) mod removal;
 mod shutdown;
 mod start;
 mod token_rotation;

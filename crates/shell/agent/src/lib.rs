@@ -54,6 +54,7 @@ pub use agent::Agent;
 pub use agent::doctor::diagnose_cluster;
 pub use agent::https::TlsConnection;
 pub use agent::keyring::{run_key_operation, skipped_members_warning};
+pub use agent::removal::host_removed;
 pub use agent_tokens::AgentTokens;
 pub use call_trace::troubleshoot_call;
 pub use config::AgentTokenKind;

@@ -23,6 +23,6 @@ pub(crate) use directory::Directory;
 pub(crate) use join_token::JoinTokenSource;
 pub(crate) use layout::Host;
 pub(crate) use processes::Processes;
-pub(crate) use saved_tokens::SavedTokens;
+pub(crate) use saved_tokens::{SavedTokens, is_agent_at, wall_clock};
 pub(crate) use sidecar::InstalledSidecar;
 pub(crate) use systemd::{check_agent_unit, has_packaged_units};

@@ -89,6 +89,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<cluster::Init>(),
     CommandEntry::command::<cluster::Join>(),
     CommandEntry::command::<cluster::Leave>(),
+    CommandEntry::command::<cluster::login::Login>(),
     CommandEntry::command::<cluster::remove::Remove>(),
     CommandEntry::command::<cluster::RotateCa>(),
     CommandEntry::command::<cluster::RotateTokens>(),

@@ -13,6 +13,7 @@ mod authorize;
 mod autopilot;
 mod ca;
 pub(crate) mod catalog;
+mod cluster_login;
 mod config;
 mod coordinate;
 mod cutover;
@@ -41,6 +42,7 @@ mod plan;
 mod prepared_query;
 mod proxy_config;
 pub(crate) mod query_counters;
+mod removal;
 mod rollback;
 pub(crate) mod root;
 mod service_exports;
@@ -284,6 +286,8 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/cluster/join-token/", [DELETE], join::revoke_token),
     endpoint!("/v1/cluster/join-tokens", [GET], join::list_tokens),
     endpoint!("/v1/cluster/hosts", [GET], join::list_hosts),
+    endpoint!("/v1/cluster/removal/", [GET], removal::report),
+    open!("/v1/cluster/login", [PUT], cluster_login::log_in),
     endpoint!("/v1/cluster/host/", [PUT, DELETE], join::host),
     endpoint!("/v1/cluster/own-host/service/", [PUT, DELETE], own_host::service),
     endpoint!("/v1/cluster/own-host/leave", [PUT], own_host::leave),

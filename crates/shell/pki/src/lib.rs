@@ -69,6 +69,7 @@ mod server_verifier;
 
 // The agent CA that the servers manage.
 pub mod agent_ca;
+mod descent;
 mod pinned;
 
 // HTTPS and JWT support for external identity providers.
@@ -85,6 +86,7 @@ pub use check::{CaError, canonical_roots, check_ca_pems};
 pub use client_chain::{ClientChain, describe_client_chain};
 pub use client_hello::client_hello;
 pub use cross_sign::attach_cross_signed;
+pub use descent::descends_from;
 pub use gateway_leaf::{IngressCsr, MeshGatewayCsr};
 pub use host_subject::{certificate_host, pem_host};
 pub use https_client::https_client_config;

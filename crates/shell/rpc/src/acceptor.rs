@@ -27,6 +27,7 @@ use crate::{
     consul_agent::{self, ConsulConnection, ConsulHandler, ConsulProtocol},
     dial::Io,
     error::{Rejection, one_line},
+    exclusion::{Excluded, Party},
     handler::{
         AUTO_CONFIG_METHOD, AUTO_ENCRYPT_METHOD, Handler, JOIN_METHOD, KEYRING_METHOD, Peer,
     },
@@ -35,6 +36,7 @@ use crate::{
     log_limiter::LogLimiter,
     proof::{Challenge, Evidence, Nonce},
     tls::{self, Tls},
+    trust::Trust,
 };
 
 /// Lifetime of a connection without a certificate, which exists only to request one.
@@ -50,6 +52,19 @@ fn certificate_required() -> String {
          cert_file and key_file in tls.internal_rpc on the agent, or use auto_encrypt",
         model::error_phrase::REQUIRES_TLS
     )
+}
+
+fn describe(excluded: Excluded) -> &'static str {
+    match excluded {
+        Excluded::Removed => {
+            "the host was removed from the cluster; it needs a new join token and an empty data \
+             directory"
+        }
+        Excluded::UnknownServer => {
+            "a removed server has the key of this server's CA, and the cluster knows no server of \
+             this name at this address; join with a token, or approve it as `consul doctor` shows"
+        }
+    }
 }
 
 /// Limits on incoming connections. Zero disables a limit.
@@ -170,14 +185,20 @@ impl Acceptor {
             let mut calls = JoinSet::new();
             // A token of its own spares each wake-up a lock that all connections share.
             let stop = stop.child_token();
-            stop.run_until_cancelled(shared.serve(io, remote, &mut calls)).await;
+            stop.run_until_cancelled(shared.serve(io, remote, &mut calls, &stop)).await;
             calls.shutdown().await;
         })
     }
 }
 
 impl Shared {
-    async fn serve(&self, io: Box<dyn Io>, remote: SocketAddr, calls: &mut JoinSet<()>) {
+    async fn serve(
+        &self,
+        io: Box<dyn Io>,
+        remote: SocketAddr,
+        calls: &mut JoinSet<()>,
+        stop: &CancellationToken,
+    ) {
         let limits = *self.limits.lock();
         let Some(_permit) = self.acquire(remote.ip(), limits.max_connections_per_client) else {
             return self.limit_warnings.warn(format_args!(
@@ -189,9 +210,20 @@ impl Shared {
         let limit = Some(limits.handshake_timeout).filter(|limit| !limit.is_zero());
         let retired = Box::pin(self.tls.retired());
         let is_expected = self.tls.expected_failures();
+        let mut party = Party::caller(remote);
         // Boxed, so that an established connection does not retain the memory of the handshake.
-        let admit = Box::pin(self.admit(io, remote));
-        let reason = match timeout(limit.unwrap_or(Duration::MAX), admit).await {
+        let admit = Box::pin(self.admit(io, remote, &mut party));
+        let handshake = timeout(limit.unwrap_or(Duration::MAX), admit).await;
+        if matches!(handshake, Ok(Ok(Handshake::Native(_) | Handshake::Consul(..)))) {
+            let trust = self.trust();
+            let stop = stop.clone();
+            // A task of its own, because polling the watch takes a lock that connections share.
+            calls.spawn(async move {
+                trust.excluded(&party).await;
+                stop.cancel();
+            });
+        }
+        let reason = match handshake {
             Ok(Ok(Handshake::Closed)) => return,
             Ok(Ok(Handshake::Consul(handler, connection))) => {
                 if connection.protocol != ConsulProtocol::Enrollment {
@@ -229,7 +261,16 @@ impl Shared {
         Some(Permit(self, address))
     }
 
-    async fn admit(&self, mut io: Box<dyn Io>, remote: SocketAddr) -> io::Result<Handshake> {
+    fn trust(&self) -> Trust {
+        self.handler.local_server().map(|local| local.trust).unwrap_or_default()
+    }
+
+    async fn admit(
+        &self,
+        mut io: Box<dyn Io>,
+        remote: SocketAddr,
+        party: &mut Party,
+    ) -> io::Result<Handshake> {
         // TCP health checks connect and close without sending a byte.
         let Ok(mut first) = io.read_u8().await else { return Ok(Handshake::Closed) };
         let config = self.tls.current().map_err(io::Error::other)?;
@@ -244,7 +285,9 @@ impl Shared {
                 ));
             };
             let stream = TlsAcceptor::from(server).accept(io).await?;
-            role = config.role(stream.get_ref().1.peer_certificates().unwrap_or_default());
+            let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+            role = config.role(chain);
+            party.set_certificates(chain, matches!(role, RpcRole::Server | RpcRole::Unverified));
             may_be_anonymous = config.allows_auto_encrypt();
             io = Box::new(stream);
             if first == TLS_BYTE {
@@ -252,6 +295,7 @@ impl Shared {
             }
         }
         if let Some(protocol) = ConsulProtocol::from_byte(first) {
+            self.trust().check_party(party).map_err(|it| io::Error::other(describe(it)))?;
             return self.admit_consul(protocol, io, remote, role).await;
         }
         // Close Consul's Raft connections without a warning. They are expected during a migration,
@@ -265,21 +309,30 @@ impl Shared {
             )));
         }
         let greeting: Greeting = handshake::read(&mut io).await?;
+        let Hello { node_id, node_name, is_server, .. } = &greeting.hello;
+        party.set_node(node_id, node_name, *is_server);
+        let excluded = self.trust().check_party(party).err();
+        let is_removed = excluded == Some(Excluded::Removed);
         let decision = match role {
+            _ if is_removed => Err(describe(Excluded::Removed).to_owned()),
             RpcRole::Anonymous if !may_be_anonymous => Err(certificate_required()),
             RpcRole::Anonymous | RpcRole::Client if greeting.hello.is_server => Err(format!(
                 "the agent claims to be a server, but has no server certificate; issue one with \
                  `{}`",
                 config.map(|it| it.issue_command()).unwrap_or_default()
             )),
-            _ => greeting.negotiate(&self.hello),
+            _ => match excluded {
+                Some(excluded) => Err(describe(excluded).to_owned()),
+                None => greeting.negotiate(&self.hello),
+            },
         };
         let version = match decision {
             Ok(version) => version,
             Err(reason) => {
                 let node = one_line(&greeting.hello.node_name);
                 let error = io::Error::other(format!("node {node:?}: {reason}"));
-                let _ = handshake::write(&mut io, &[], &Reply::Rejected { reason }).await;
+                let reply = Reply::Rejected { reason, is_removed };
+                let _ = handshake::write(&mut io, &[], &reply).await;
                 return Err(error);
             }
         };
@@ -341,7 +394,8 @@ impl Shared {
             Some(challenge) => Some((challenge, handshake::read(io).await?)),
             None => None,
         };
-        let evidence = Evidence { has_server_certificate: role == RpcRole::Server, response };
+        let has_server_certificate = role == RpcRole::Server;
+        let evidence = Evidence { has_server_certificate, response, is_void: false };
         Ok(Peer { address: remote, hello: greeting.hello, evidence, trust })
     }
 

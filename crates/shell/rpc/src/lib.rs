@@ -13,6 +13,7 @@
 //! - A call to a server that falls silent fails within [`SILENCE_TIMEOUT`].
 //! - [`CallError::NotSent`] means that no handler saw the call.
 //! - Only [`Client::call_unproven`] sends a request to a server that [`Trust`] rejects.
+//! - A connection ends as soon as the server's [`Exclusions`] cover its other end.
 //! - A body ends without an error only if its sender finished it.
 //! - The crate opens sockets only through [`Dial`] and uses only Tokio's clock, so that it runs
 //!   under simulation.
@@ -25,6 +26,7 @@ mod connection;
 mod consul_agent;
 mod dial;
 mod error;
+mod exclusion;
 mod handler;
 mod handshake;
 mod keep_alive;
@@ -41,6 +43,7 @@ pub use client::{Client, Lane};
 pub use consul_agent::{ConsulConnection, ConsulHandler, ConsulProtocol};
 pub use dial::{Dial, Io, TcpDial};
 pub use error::{BodyError, CallError, Rejection, RejectionKind};
+pub use exclusion::{Exclusions, KnownServers, RemovalNotice};
 pub use handler::{
     AUTO_CONFIG_METHOD, AUTO_ENCRYPT_METHOD, Handler, JOIN_METHOD, KEYRING_METHOD, LocalServer,
     Peer,

@@ -4,7 +4,7 @@
 //! that it has applied in its [`AgentCaLink`]. The leader polls those revisions, and ends the trust
 //! in the previous CA once no server depends on it.
 
-use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, sync::atomic::Ordering, time::Duration};
 
 use futures_util::future::join_all;
 use model::{
@@ -13,10 +13,11 @@ use model::{
 };
 use raft::{ServerInfo, rt};
 use serde::{Deserialize, Serialize};
-use state::{Command, RequestId, query::TrustedCasGet};
+use state::{Command, REMOVALS_VERSION, RequestId, query::TrustedCasGet};
 
 use crate::{
-    RpcError, error::invalid_request, forward::Forwarder, links::AgentCaLink, replica::Replica,
+    RpcError, error::invalid_request, exclusions::removed_member, forward::Forwarder,
+    links::AgentCaLink, replica::Replica,
 };
 
 /// The RPC method that returns a server's node ID and its applied revision.
@@ -81,6 +82,13 @@ pub(crate) async fn rotate(replica: &Replica, request: RequestId) -> Result<u64,
     replica.wait_ready().await?;
     let (old, link) = (stored(replica)?, link(replica)?);
     if old.previous.is_none() {
+        if let Some(server) = removed_member(replica) {
+            return Err(RpcError::Unavailable(format!(
+                "the removed server {} is still in the Raft configuration, and would get the new \
+                 key; retry when `consul operator raft list-peers` no longer shows it",
+                server.name
+            )));
+        }
         for (server, _) in replica.consensus().configuration() {
             record_server(replica, &server.name).await?;
         }
@@ -101,6 +109,26 @@ pub(crate) async fn record_server(replica: &Replica, name: &Str) -> Result<(), R
     let is_unknown = |ca: &AgentCa| !ca.servers.contains(&server_key(name));
     if state::query::agent_ca(&replica.store()).is_some_and(is_unknown) {
         replica.command(Command::AgentCa(AgentCaChange::AddServer(name.clone()))).await?;
+    }
+    Ok(())
+}
+
+/// Records the RPC address of a server that [`record_server`] has recorded.
+pub(crate) async fn record_address(
+    replica: &Replica,
+    name: &Str,
+    address: &str,
+) -> Result<(), RpcError> {
+    let Ok(address) = address.parse::<SocketAddr>() else { return Ok(()) };
+    let key = server_key(name);
+    let is_new =
+        |ca: &AgentCa| ca.servers.contains(&key) && ca.addresses.get(&key) != Some(&address.ip());
+    let store = replica.store();
+    if store.apply_version() >= REMOVALS_VERSION
+        && state::query::agent_ca(&store).is_some_and(is_new)
+    {
+        let change = AgentCaChange::SetAddress(name.clone(), address.ip());
+        replica.command(Command::AgentCa(change)).await?;
     }
     Ok(())
 }
@@ -178,6 +206,12 @@ async fn advance(replica: &Replica) -> Result<Duration, RpcError> {
     // Record the leader itself. Autopilot records only the servers that it adds, which excludes the
     // cluster's first server.
     record_server(replica, &replica.options().node_name).await?;
+    // Autopilot records later addresses.
+    for (server, _) in replica.consensus().configuration() {
+        if !ca.addresses.contains_key(&server_key(&server.name)) {
+            record_address(replica, &server.name, &server.address).await?;
+        }
+    }
     if ca.previous.is_none() {
         link.progress.lock().clear();
         let remaining = ca.not_after.0.saturating_sub(replica.now().0);

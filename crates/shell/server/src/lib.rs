@@ -58,6 +58,7 @@ mod status;
 mod applications;
 mod client_settings;
 mod error;
+mod exclusions;
 mod key_confirmations;
 mod links;
 mod node_dials;
@@ -90,8 +91,8 @@ pub use operation::{
     RemoveHost, UpdateCoordinate,
 };
 pub use operation::{
-    ChangeIntention, Operate, Operation, Outcome, RemoveServer, RotateHostTokens, RotationAction,
-    SetPreparedQuery, TransferLeadership,
+    ChangeIntention, InspectRemoval, Operate, Operation, Outcome, RemoveServer, RotateHostTokens,
+    RotationAction, SetPreparedQuery, TransferLeadership,
 };
 pub use options::{Bootstrap, ServerOptions};
 pub use peers::AcceptedStream;

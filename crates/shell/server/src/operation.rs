@@ -7,6 +7,7 @@
 
 mod auto_config;
 mod coordinates;
+mod inspect_removal;
 mod intention;
 mod join;
 mod own_host;
@@ -67,6 +68,7 @@ use servers::{remove_server, transfer_leadership};
 pub use auto_config::{AutoConfigure, AutoConfigured};
 pub(crate) use coordinates::CoordinateBatcher;
 pub use coordinates::UpdateCoordinate;
+pub use inspect_removal::InspectRemoval;
 pub use intention::ChangeIntention;
 pub use join::{CreateJoinToken, IssueHostTokens};
 pub use own_host::{ChangeOwnHost, OwnHostChange};
@@ -184,6 +186,8 @@ operations! {
     IssueHostTokens => Vec<HostToken>,
     /// Deletes a host's ACL tokens and frees its name.
     RemoveHost => HostRemoval,
+    /// Reports the access that a removed host keeps.
+    InspectRemoval => Option<troubleshoot::removal::RemovalReport>,
     /// Adds or drops a service of the calling host, or removes that host.
     ChangeOwnHost => Option<HostToken>,
     /// Begins or continues the rotation of a host's ACL tokens.
@@ -211,6 +215,7 @@ impl Operation {
             | Self::RetryPeering(_)
             | Self::InspectAgentCa(_)
             | Self::ChangeKeyring(_)
+            | Self::InspectRemoval(_)
             | Self::RenewSession(_)
             | Self::UpdateCoordinate(_)
             | Self::ReportProxies(_)
@@ -305,6 +310,7 @@ impl Operation {
             Self::CreateJoinToken(request) => request.required_permissions(),
             Self::IssueHostTokens(request) => request.required_permissions(),
             Self::ChangeOwnHost(request) => request.required_permissions(),
+            Self::InspectRemoval(request) => request.required_permissions(),
             Self::RemoveHost(request) => request.required_permissions(store),
             Self::SetVaultCa(request) => request.required_permissions(store.ca_state().as_deref()),
             Self::SetCa(_) | Self::RemoveServer(_) | Self::TransferLeadership(_) => {
@@ -351,6 +357,7 @@ impl OperationRouter {
         host: Option<HostId>,
         operation: Operation,
     ) -> Result<Outcome, RpcError> {
+        let Self { replica, logins, tokens, ca, proxies, .. } = self;
         Ok(match operation {
             Operation::GenerateToken(params) => {
                 Outcome::GenerateToken(generate_token(&self.peerings, request, params).await?)
@@ -394,22 +401,18 @@ impl OperationRouter {
             Operation::UpdateCoordinate(params) => Outcome::UpdateCoordinate(
                 self.coordinates.update(&self.replica, request, params).await?,
             ),
-            Operation::ReportProxies(params) => {
-                Outcome::ReportProxies(self.proxies.report(params)?)
-            }
+            Operation::ReportProxies(params) => Outcome::ReportProxies(proxies.report(params)?),
             Operation::SetCa(params) => Outcome::SetCa(self.ca.set_ca(request, params).await?),
             Operation::SetVaultCa(params) => {
                 Outcome::SetVaultCa(self.ca.set_ca(request, params.0).await?)
             }
             Operation::InspectAgentCa(_) => {
-                Outcome::InspectAgentCa(agent_ca::inspect(&self.replica).await?)
+                Outcome::InspectAgentCa(agent_ca::inspect(replica).await?)
             }
             Operation::RotateAgentCa(_) => {
                 Outcome::RotateAgentCa(agent_ca::rotate(&self.replica, request).await?)
             }
-            Operation::SignLeaf(params) => {
-                Outcome::SignLeaf(self.ca.sign_leaf(params, host).await?)
-            }
+            Operation::SignLeaf(params) => Outcome::SignLeaf(ca.sign_leaf(params, host).await?),
             Operation::ChangeKeyring(params) => {
                 Outcome::ChangeKeyring(Box::pin(params.run(&self.replica)).await?)
             }
@@ -423,12 +426,9 @@ impl OperationRouter {
                 Outcome::BootstrapAcl(self.tokens.bootstrap_acl(request, params).await?)
             }
             Operation::LogIn(params) => Outcome::LogIn(self.logins.log_in(request, params).await?),
-            Operation::AutoConfigure(params) => {
-                let Self { replica, logins, tokens, ca, .. } = self;
-                Outcome::AutoConfigure(
-                    auto_configure(replica, logins, tokens, ca, request, params).await?,
-                )
-            }
+            Operation::AutoConfigure(params) => Outcome::AutoConfigure(
+                auto_configure(replica, logins, tokens, ca, request, params).await?,
+            ),
             Operation::RotateHostTokens(params) => {
                 Outcome::RotateHostTokens(params.run(&self.replica, request).await?)
             }
@@ -444,6 +444,9 @@ impl OperationRouter {
             Operation::ChangeOwnHost(params) => {
                 Outcome::ChangeOwnHost(params.run(&self.replica, &self.autopilot, request).await?)
             }
+            Operation::InspectRemoval(params) => {
+                Outcome::InspectRemoval(params.run(replica, proxies, &self.peerings).await?)
+            }
             Operation::JoinRequest(params) => {
                 Outcome::JoinRequest(join::join(&self.replica, request, params).await?)
             }
@@ -456,9 +459,7 @@ impl OperationRouter {
             Operation::ApproveServer(params) => {
                 Outcome::ApproveServer(self.admission.approve(params).await?)
             }
-            Operation::BeginOidc(params) => {
-                Outcome::BeginOidc(self.logins.begin_oidc(params).await?)
-            }
+            Operation::BeginOidc(params) => Outcome::BeginOidc(logins.begin_oidc(params).await?),
             Operation::RemoveServer(params) => {
                 Outcome::RemoveServer(remove_server(&self.replica, &self.autopilot, &params).await?)
             }

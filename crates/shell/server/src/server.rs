@@ -14,6 +14,7 @@ use crate::{
     acl::{AclObjectWriter, AclResolver, LoginManager, TokenWriter},
     archives::{SnapshotRestorer, SnapshotSaver},
     ca::CaManager,
+    exclusions,
     forward::Forwarder,
     initial_state::InitialState,
     leader::{executor::Executor, tasks::LeaderTasks},
@@ -70,6 +71,7 @@ impl Server {
         let tasks = Tasks::default();
         let (standby, replica) = Standby::open(options, forwarder.clone(), tasks.clone()).await?;
         let admission = ServerAdmission::start(&replica, &tasks).await?;
+        exclusions::start(&replica, &tasks);
         let ca = Arc::new(CaManager::new(replica.clone()));
         let peerings = PeeringManager::new(replica.clone(), ca.clone(), tasks.clone());
         let sessions = Arc::new(SessionManager::new(replica.clone()));
@@ -201,6 +203,11 @@ impl Server {
     /// Returns the findings about server admission. Meaningful only on the leader.
     pub fn admission_findings(&self) -> Vec<troubleshoot::report::Finding> {
         self.rpc_service.backend.operations.admission.findings()
+    }
+
+    /// Returns the findings about servers that wait for approval. Meaningful only on the leader.
+    pub fn approval_findings(&self) -> Vec<troubleshoot::report::Finding> {
+        self.rpc_service.backend.operations.admission.approval_findings()
     }
 
     /// Returns the requests for connections from other nodes, which the agent carries out. Only the

@@ -164,6 +164,8 @@ pub enum Unrecorded {
     ApplyVersion,
     /// The table holds the maximum number of live denials.
     TableFull,
+    /// No host has the name, and none was removed under it.
+    UnknownName,
 }
 
 /// A row of the table of joined hosts. It reserves the name until the host is removed.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Filter, KeyListPolicy, StoreQuery};
 use crate::{
-    Key, Reader,
+    Key, Reader, Store,
     apply::{join::is_server, removals::has_returned},
 };
 
@@ -28,6 +28,15 @@ impl<'s> Reader<'s> {
         denials.sort_by_key(|denial| denial.host);
         denials
     }
+}
+
+/// Returns the partition and `SERVICE/ID` of each local instance that authorizes its callers itself.
+pub fn native_instances(store: &Store) -> Vec<(Str, String)> {
+    let rows = store.services.rows.values().map(|row| &row.value);
+    let native = rows.filter(|it| it.connect.native && it.peer_name.is_local());
+    native
+        .map(|it| (it.partition.clone(), format!("{}/{}", it.service, it.effective_id())))
+        .collect()
 }
 
 /// Query for the records of removed hosts in all partitions.

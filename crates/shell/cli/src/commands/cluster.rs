@@ -9,6 +9,7 @@ mod init;
 mod join;
 mod leave;
 mod local_agent;
+pub(crate) mod login;
 mod network;
 mod pinned_client;
 pub(crate) mod remove;

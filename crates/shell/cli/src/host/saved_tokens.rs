@@ -1,9 +1,10 @@
 //! The ACL tokens that the set-up saves for the invoking user.
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
-use model::Secret;
+use model::{Secret, Timestamp};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -11,18 +12,66 @@ use serde_json::json;
 use super::account::Account;
 use super::directory::Directory;
 use super::layout::{Host, xdg_directory};
+use super::systemd::has_packaged_units;
 use crate::environment::Environment;
 use crate::report::Failure;
 
 const MANAGEMENT: &str = "management.token";
 const AGENT: &str = "agent.json";
+const LOGIN: &str = "login.token";
+const LOGIN_AGENT: &str = "login.json";
+/// The address at which a management token is used if it was copied here without [`AGENT`].
+const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8500);
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
-/// The agent for which the management token was saved.
+/// The agent for which a management token was saved.
 #[derive(Serialize, Deserialize)]
 struct LocalAgent {
     address: SocketAddr,
     uid: u32,
+    /// The expiry of the token of a login.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    expires: Option<Timestamp>,
+}
+
+impl LocalAgent {
+    fn has_expired(&self) -> bool {
+        self.expires.is_some_and(|expires| expires <= wall_clock())
+    }
+
+    /// Returns `true` if `address` is this agent's, and only the agent's user listens there.
+    ///
+    /// While the agent is stopped, any local user could open its port and receive the token.
+    fn is_at(&self, address: SocketAddr) -> bool {
+        if self.address != address || !address.ip().is_loopback() {
+            return false;
+        }
+        let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(std::fs::read_to_string);
+        let sockets: String = tables.into_iter().flatten().collect();
+        is_only_listener(&sockets, address.port(), self.uid)
+    }
+}
+
+/// Returns `true` if `address` is on loopback, and only the user of `host`'s agent listens there.
+pub(crate) fn is_agent_at(host: &Host, address: SocketAddr) -> bool {
+    LocalAgent { address, uid: host.agent_uid, expires: None }.is_at(address)
+}
+
+pub(crate) fn wall_clock() -> Timestamp {
+    let nanos = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos();
+    Timestamp(i64::try_from(nanos).unwrap_or(i64::MAX))
+}
+
+/// Returns the IDs of the users for which the set-up has configured an agent on this host.
+pub(super) fn agent_users(environment: &Environment) -> Vec<u32> {
+    let has_secrets = |config: &Path| config.join("cluster-secrets.hcl").try_exists();
+    // If this user may not read the packaged directory, assume that the host is set up.
+    let is_packaged =
+        has_packaged_units() && has_secrets(Path::new("/etc/consul.d")).unwrap_or(true);
+    let packaged = is_packaged.then(|| Account::find("consul")).flatten().map(|it| it.uid);
+    let own = Host::detect(environment, true).ok();
+    let own = own.filter(|host| has_secrets(&host.config.path()).unwrap_or(false));
+    packaged.into_iter().chain(own.map(|host| host.agent_uid)).collect()
 }
 
 /// A directory with one private file for each token, in the format of `-token-file`.
@@ -66,22 +115,77 @@ impl SavedTokens {
         address: SocketAddr,
     ) -> Result<(), Failure> {
         self.directory.create(MANAGEMENT, &format!("{}\n", token.expose()), 0o600)?;
-        let agent = json!(LocalAgent { address, uid: host.agent_uid });
+        let agent = json!(LocalAgent { address, uid: host.agent_uid, expires: None });
         self.directory.replace(AGENT, &agent.to_string())
     }
 
-    /// Returns the management token if it was saved for `address`, and only the agent's user
-    /// listens there.
-    ///
-    /// While the agent is stopped, any local user could open its port and receive the token.
-    pub(crate) fn management_for(&self, address: SocketAddr) -> Option<Secret<String>> {
-        let agent: LocalAgent = serde_json::from_str(&self.directory.read(AGENT).ok()??).ok()?;
-        if agent.address != address || !address.ip().is_loopback() {
-            return None;
+    pub(crate) fn login_path(&self) -> PathBuf {
+        self.directory.path().join(LOGIN)
+    }
+
+    /// Saves the token of `cluster login`, replacing an earlier one.
+    pub(crate) fn save_login(
+        &self,
+        token: &Secret<String>,
+        host: &Host,
+        address: SocketAddr,
+        expires: Timestamp,
+    ) -> Result<(), Failure> {
+        self.directory.replace(LOGIN, &format!("{}\n", token.expose()))?;
+        let agent = json!(LocalAgent { address, uid: host.agent_uid, expires: Some(expires) });
+        self.directory.replace(LOGIN_AGENT, &agent.to_string())
+    }
+
+    pub(crate) fn remove_login(&self) -> Result<(), Failure> {
+        self.directory.remove(LOGIN)?;
+        self.directory.remove(LOGIN_AGENT)
+    }
+
+    /// Returns the token for the local agent at `address`: that of a current login, which a user
+    /// makes when the other is lost or deleted, or else the management token.
+    pub(crate) fn token_for(
+        &self,
+        address: SocketAddr,
+        environment: &Environment,
+    ) -> Option<Secret<String>> {
+        if self.agent(LOGIN_AGENT).is_some_and(|it| !it.has_expired() && it.is_at(address))
+            && let Ok(Some(token)) = self.read(LOGIN)
+        {
+            return Some(token);
         }
-        let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(std::fs::read_to_string);
-        let sockets: String = tables.into_iter().flatten().collect();
-        self.management().ok()?.filter(|_| is_only_listener(&sockets, address.port(), agent.uid))
+        let token = self.management().ok()??;
+        let is_local = match self.agent(AGENT) {
+            Some(agent) => agent.is_at(address),
+            None => agent_users(environment).into_iter().any(|uid| {
+                LocalAgent { address: DEFAULT_ADDRESS, uid, expires: None }.is_at(address)
+            }),
+        };
+        is_local.then_some(token)
+    }
+
+    /// Names each saved management token, with the reason why a request may have gone without it.
+    pub(super) fn explain_unused(&self) -> Vec<String> {
+        let files = [(LOGIN, LOGIN_AGENT), (MANAGEMENT, AGENT)];
+        let explain = |(file, agent): (&str, &str)| {
+            let path = self.directory.path().join(file);
+            let reason = match (self.directory.read(file), self.agent(agent)) {
+                (Ok(None), _) => return None,
+                (Err(failure), _) => failure.to_string(),
+                (Ok(Some(text)), _) if text.trim().is_empty() => "it is empty".to_owned(),
+                (_, Some(agent)) if agent.has_expired() => "it has expired".to_owned(),
+                (_, agent) => format!(
+                    "it is used only without token flags and variables, and only while this \
+                     host's agent listens at {}",
+                    agent.map_or(DEFAULT_ADDRESS, |it| it.address)
+                ),
+            };
+            Some(format!("{} was ignored: {reason}.", path.display()))
+        };
+        files.into_iter().filter_map(explain).collect()
+    }
+
+    fn agent(&self, name: &str) -> Option<LocalAgent> {
+        serde_json::from_str(&self.directory.read(name).ok()??).ok()
     }
 
     pub(crate) fn service_path(&self, service: &str) -> PathBuf {

@@ -68,6 +68,9 @@ impl RemoveHost {
         if removal.found && !has_records {
             removal.unrecorded = Some(Unrecorded::ApplyVersion);
         }
+        if has_records && !removal.found && removals::latest(&store, partition, node).is_none() {
+            removal.unrecorded = Some(Unrecorded::UnknownName);
+        }
         if self.dry_run {
             let earlier = || removals::latest(&store, partition, node).cloned();
             removal.record = planned.or_else(earlier).map(Box::new);

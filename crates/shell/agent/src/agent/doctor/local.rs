@@ -161,6 +161,8 @@ pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup)
         let tls = &agent.config().tls;
         if !(tls.internal_rpc.verify_incoming && tls.verify_server_hostname) {
             findings.extend(server.admission_findings());
+        } else {
+            findings.extend(server.approval_findings());
         }
     }
     if may_read {

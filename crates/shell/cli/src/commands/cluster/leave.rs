@@ -106,6 +106,7 @@ impl Subcommand for Leave {
             failpoint();
             let tokens = &setup.saved_tokens;
             tokens.services().iter().try_for_each(|service| tokens.remove_service(service))?;
+            tokens.remove_login()?;
             host.delete_files()?;
         }
         kept.extend(Some(setup.saved_tokens.management_path()).filter(|path| path.exists()));
