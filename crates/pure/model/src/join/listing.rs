@@ -18,7 +18,7 @@ pub struct HostInfo {
     #[serde(rename = "HostID")]
     pub host: Option<HostId>,
     pub role: JoinRole,
-    /// IDs of the first and the last join token that the host used.
+    /// IDs of the join tokens that the host used.
     pub join_tokens: Vec<Str>,
     pub services: Vec<Str>,
     pub gateway: bool,
@@ -53,12 +53,11 @@ impl HostInfo {
     }
 
     pub fn of_removed(removal: &Removal) -> Self {
-        let join_token = Some(removal.join_token.clone()).filter(|id| !id.is_empty());
         Self {
             node: removal.node.clone(),
             host: Some(removal.host),
             role: if removal.server.is_some() { JoinRole::Server } else { JoinRole::Client },
-            join_tokens: Vec::from_iter(join_token),
+            join_tokens: removal.join_tokens().cloned().collect(),
             services: removal.services.names.iter().cloned().collect(),
             gateway: false,
             removal: Some(removal.kind),

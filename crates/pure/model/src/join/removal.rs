@@ -76,8 +76,15 @@ pub struct Removal {
     /// ID of the join token that admitted the host. Empty if it used none.
     #[serde(rename = "JoinTokenID")]
     pub join_token: Str,
+    /// IDs of the other join tokens that the host has presented.
+    #[serde(rename = "LaterJoinTokenIDs", default)]
+    pub later_join_tokens: Vec<Str>,
     pub kind: RemovalKind,
     pub services: CertifiedServices,
+    /// Some of the services with a proxy on the host's node for which it had no token of its own.
+    /// Their tokens were made by hand, so no denial covers their certificates.
+    #[serde(default)]
+    pub other_services: BTreeSet<Str>,
     pub server: Option<RemovedServer>,
     /// Time of the first removal.
     pub removed_at: Timestamp,
@@ -123,6 +130,10 @@ pub struct Denial {
 }
 
 impl Removal {
+    pub fn join_tokens(&self) -> impl Iterator<Item = &Str> {
+        [&self.join_token].into_iter().filter(|id| !id.is_empty()).chain(&self.later_join_tokens)
+    }
+
     /// Returns `true` if the record describes the agent with this name and node ID.
     pub fn is_agent(&self, name: &str, node_id: &str) -> bool {
         if self.node_id.is_empty() {
@@ -130,6 +141,14 @@ impl Removal {
         } else {
             self.node_id.eq_ignore_ascii_case(node_id)
         }
+    }
+
+    /// Returns the record after a repeated removal.
+    #[must_use]
+    pub fn raised_to(&self, kind: RemovalKind, now: Timestamp) -> Self {
+        let begins =
+            self.kind == RemovalKind::Omitted && kind > self.kind && self.denied_until > now;
+        Self { kind: kind.max(self.kind), is_denied: self.is_denied || begins, ..self.clone() }
     }
 
     pub fn denial(&self) -> Option<Denial> {

@@ -42,11 +42,11 @@ pub fn certify(store: &Store, id: HostId, service: Option<(&Tenancy, &str)>) -> 
 
 /// Lists, as `NODE/ID`, instances of a host's services on other nodes that have no
 /// agent. Nothing else would deregister those if the host's tokens registered them.
-pub fn strays(store: &Store, partition: &str, node: &str) -> Vec<Str> {
+pub fn strays(store: &Store, partition: &str, node: &str, is_confined: bool) -> Vec<Str> {
     let scope = Scope::local(partition);
     let Some(host) = store.joined_hosts.get(&node_key(&scope, node)) else { return Vec::new() };
-    // Only a host from before the upgrade has had tokens that were not confined to its node.
-    if host.id.is_some() && host.unmarked_until.is_none() {
+    // A host from before the upgrade has had tokens that were not confined to its node.
+    if is_confined && host.id.is_some() && host.unmarked_until.is_none() {
         return Vec::new();
     }
     let is_own = |service: &NodeService| {

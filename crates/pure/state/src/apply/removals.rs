@@ -4,18 +4,20 @@
 //! days, so that admission and diagnosis still recognize the host. The record of a server also
 //! remains until the agent CA whose key it has is no longer trusted.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
-    NodeName, Scope, Str, Timestamp,
+    NodeName, NodeService, Scope, Str, Timestamp,
     join::{
-        HostId, JoinedHost, MAX_REMOVALS, Removal, RemovalChange, RemovalKind, RemovalOrder,
-        RemovedServer,
+        GATEWAY_SERVICE, HostId, JoinedHost, MAX_REMOVALS, Removal, RemovalChange, RemovalKind,
+        RemovalOrder, RemovedServer, TokenPurpose,
     },
+    tenancy::DEFAULT,
 };
 
 use super::{
-    agent_ca, former_peers, gossip_keyring, hosts, join, leaf_horizon, transaction::Transaction,
+    agent_ca, catalog, former_peers, gossip_keyring, hosts, join, leaf_horizon,
+    transaction::Transaction,
 };
 use crate::{
     Key, Reply, Store,
@@ -24,6 +26,8 @@ use crate::{
 
 /// Time for which a record outlasts its denial: 30 days.
 const RETENTION_NANOS: i64 = 30 * 24 * 3_600 * 1_000_000_000;
+/// Maximum length of [`Removal::other_services`].
+const MAX_OTHER_SERVICES: usize = 10;
 
 pub(super) fn apply(tx: &mut Transaction<'_>, change: &RemovalChange) -> Reply {
     match change {
@@ -67,25 +71,59 @@ pub(crate) fn has_returned(store: &Store, removal: &Removal) -> bool {
     if may_have_returned && store.nodes_by_id.range(&by_id).next().is_some() {
         return true;
     }
-    let is_registered = node.is_some();
-    let has_successor = join::host(store, &removal.partition, &removal.node).is_some();
     if removal.node_id.is_empty() {
-        is_registered || has_successor
-    } else {
-        has_successor && !is_registered && removal.server.is_none()
+        return is_name_in_use(store, &removal.node);
     }
+    let has_successor = join::host(store, &removal.partition, &removal.node).is_some();
+    has_successor && node.is_none() && removal.server.is_none()
 }
 
-/// Returns `true` if `id` has the length of a UUID, and no local node or host other than `node`
-/// has it.
-pub fn is_own_node_id(store: &Store, node: &NodeName, id: &str) -> bool {
+/// Returns `true` if a node or a host of any partition has the name.
+fn is_name_in_use(store: &Store, node: &str) -> bool {
+    let partitions = store.partitions.rows.values().map(|row| &*row.value.name);
+    partitions.chain([DEFAULT]).any(|partition| {
+        let key = node_key(&Scope::local(partition), node);
+        store.nodes.get(&key).is_some() || store.joined_hosts.get(&key).is_some()
+    })
+}
+
+/// Returns `true` if `id` has the length of a UUID, and belongs to no other local node or host,
+/// which a record with that ID would lock out.
+///
+/// The same name in another partition counts as another node, except for the operators of the
+/// default partition: a server can have a second node there.
+pub fn is_own_node_id(store: &Store, partition: &str, node: &NodeName, id: &str) -> bool {
     let nodes = store.nodes.rows.values().map(|row| &row.value);
-    let nodes = nodes.filter(|it| it.peer_name.is_local()).map(|it| (&it.node, &it.id));
-    let hosts = store.joined_hosts.rows.values().map(|row| (&row.value.node, &row.value.node_id));
+    let nodes = nodes.filter(|it| it.peer_name.is_local());
+    let nodes = nodes.map(|it| (&it.partition, &it.node, &it.id));
+    let hosts = store.joined_hosts.rows.values().map(|row| &row.value);
+    let hosts = hosts.map(|it| (&it.partition, &it.node, &it.node_id));
+    let mut holders = nodes.chain(hosts).filter(|(_, _, other)| other.eq_ignore_ascii_case(id));
     id.len() == 36
-        && nodes
-            .chain(hosts)
-            .all(|(name, other)| node.matches(name) || !other.eq_ignore_ascii_case(id))
+        && holders.all(|(its_partition, name, _)| {
+            node.matches(name) && (partition == DEFAULT || **its_partition == *partition)
+        })
+}
+
+/// Lists services that have a proxy or a native instance on a host's node, and for which the host
+/// has never had a token.
+fn other_services(store: &Store, host: &JoinedHost) -> BTreeSet<Str> {
+    let scope = Scope::local(&host.partition);
+    let has_gateway = host.tokens.iter().any(|token| token.purpose == TokenPurpose::Gateway);
+    let identity = |instance: &Arc<NodeService>| {
+        let name: &str = if !instance.proxy.destination_service_name.is_empty() {
+            &instance.proxy.destination_service_name
+        } else if instance.kind.is_typical() && !instance.connect.native {
+            return None;
+        } else {
+            &instance.service
+        };
+        let is_own = host.services.iter().any(|it| it == (&*instance.namespace, name))
+            || has_gateway && name == GATEWAY_SERVICE;
+        (!is_own).then(|| Str::from(name))
+    };
+    let instances = catalog::services_on_node(store, &scope, &host.node);
+    instances.iter().filter_map(identity).take(MAX_OTHER_SERVICES).collect()
 }
 
 /// Returns the record that `order` would create, or `None` if no host or node has the name.
@@ -100,16 +138,20 @@ pub fn plan(store: &Store, order: &RemovalOrder, now: Timestamp) -> Option<Remov
     let id = host.and_then(hosts::id_of);
     let row = store.nodes.get(&node_key(&Scope::local(partition), node));
     let node_ids = [row.map(|it| &it.id), host.map(|it| &it.node_id), Some(node_id)];
-    let node_id = node_ids.into_iter().flatten().find(|id| is_own_node_id(store, node, id));
+    let node_id =
+        node_ids.into_iter().flatten().find(|id| is_own_node_id(store, partition, node, id));
     let ca_generation = agent_ca::stored(store).map_or(0, |ca| ca.generation);
     let address = row.map(|it| &it.address).or_else(|| host.map(|it| &it.address));
+    let mut join_tokens = host.map(JoinedHost::join_tokens).unwrap_or_default().into_iter();
     Some(Removal {
         host: id.unwrap_or_else(|| HostId::derive(&format!("{partition}/{node}/{}", store.index))),
         node: host.map_or(node, |host| &host.node).clone(),
         partition: partition.clone(),
         node_id: node_id.map(|id| id.to_ascii_lowercase().into()).unwrap_or_default(),
         address: address.cloned().unwrap_or_default(),
-        join_token: host.and_then(|it| it.join_tokens().into_iter().next()).unwrap_or_default(),
+        join_token: join_tokens.next().unwrap_or_default(),
+        later_join_tokens: join_tokens.collect(),
+        other_services: host.map(|host| other_services(store, host)).unwrap_or_default(),
         kind: *kind,
         services: host.map(|host| host.services.clone()).unwrap_or_default(),
         server: is_server.then(|| RemovedServer { raft_ids: raft_ids.clone(), ca_generation }),
@@ -124,15 +166,21 @@ pub fn plan(store: &Store, order: &RemovalOrder, now: Timestamp) -> Option<Remov
 
 fn remove(tx: &mut Transaction<'_>, order: &RemovalOrder) -> Reply {
     let RemovalOrder { partition, node, kind, .. } = order;
-    let is_known = raise_kind(tx, partition, node, *kind);
+    raise_kind(tx, partition, node, *kind);
     let planned = plan(tx.store, order, tx.now());
-    // A repeated removal rotates the key again, because older agents may have revealed the last.
-    if let Some(it) = planned.clone().or_else(|| latest(tx.store, partition, node).cloned()) {
-        gossip_keyring::exclude(tx, partition, &it.node, &it.node_id, *kind == RemovalKind::Left);
+    if let Some(removal) = &planned {
+        join::remove_host(tx, partition, node, false);
+        insert(tx, removal);
     }
-    let Some(removal) = planned else { return Reply::Bool(is_known) };
-    join::remove_host(tx, partition, node, false);
-    insert(tx, &removal);
+    // A repeated removal rotates the key again, because older agents may have revealed the last.
+    let Some(removal) = planned.or_else(|| latest(tx.store, partition, node).cloned()) else {
+        return Reply::Bool(false);
+    };
+    // Without a node ID, the name would exclude the agent that has it in another partition.
+    if removal.is_denied || !removal.node_id.is_empty() || !is_name_in_use(tx.store, node) {
+        let is_voluntary = *kind == RemovalKind::Left;
+        gossip_keyring::exclude(tx, partition, &removal.node, &removal.node_id, is_voluntary);
+    }
     Reply::Bool(true)
 }
 
@@ -155,21 +203,13 @@ fn order_for(host: &JoinedHost) -> RemovalOrder {
     }
 }
 
-/// Raises the kind of the name's earlier records. Returns `false` if there are none.
-fn raise_kind(
-    tx: &mut Transaction<'_>,
-    partition: &Str,
-    node: &NodeName,
-    kind: RemovalKind,
-) -> bool {
+/// Raises the kind of the name's earlier records.
+fn raise_kind(tx: &mut Transaction<'_>, partition: &Str, node: &NodeName, kind: RemovalKind) {
     let earlier: Vec<Removal> = named(tx.store, partition, node).into_iter().cloned().collect();
     for removal in earlier.iter().filter(|removal| removal.kind < kind) {
-        let is_denied = removal.is_denied
-            || removal.kind == RemovalKind::Omitted && removal.denied_until > tx.now();
-        let raised = Removal { kind, is_denied, index: tx.index(), ..removal.clone() };
+        let raised = Removal { index: tx.index(), ..removal.raised_to(kind, tx.now()) };
         tx.put(|store| &mut store.removals, removal_key(removal), raised);
     }
-    !earlier.is_empty()
 }
 
 /// Stores a record, unless the table is full of records that matter more.

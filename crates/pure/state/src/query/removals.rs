@@ -15,50 +15,16 @@ use crate::{
     apply::{join::is_server, removals::has_returned},
 };
 
-impl<'s> Reader<'s> {
-    /// Returns the records of removed hosts in all partitions, regardless of ACLs.
-    pub fn removals(&self) -> Vec<&'s Arc<Removal>> {
-        let rows = self.range(&self.store.removals, &Key::of(&[]));
-        rows.into_iter().map(|(_, removal)| removal).collect()
-    }
-
-    /// Returns this cluster's live denials in the order of their host IDs, regardless of ACLs.
-    pub fn denials(&self) -> Vec<Denial> {
-        let mut denials: Vec<_> = self.removals().iter().filter_map(|it| it.denial()).collect();
-        denials.sort_by_key(|denial| denial.host);
-        denials
-    }
+fn records<'s>(reader: &Reader<'s>) -> Vec<&'s Arc<Removal>> {
+    let rows = reader.range(&reader.store.removals, &Key::of(&[]));
+    rows.into_iter().map(|(_, removal)| removal).collect()
 }
 
-/// Returns the partition and `SERVICE/ID` of each local instance that authorizes its callers itself.
-pub fn native_instances(store: &Store) -> Vec<(Str, String)> {
-    let rows = store.services.rows.values().map(|row| &row.value);
-    let native = rows.filter(|it| it.connect.native && it.peer_name.is_local());
-    native
-        .map(|it| (it.partition.clone(), format!("{}/{}", it.service, it.effective_id())))
-        .collect()
-}
-
-/// Query for the records of removed hosts in all partitions.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct RemovalList;
-
-impl StoreQuery for RemovalList {
-    type Rows = Vec<Arc<Removal>>;
-
-    const CACHEABLE: bool = true;
-
-    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.removals().into_iter().cloned().collect()
-    }
-
-    fn permissions(&self, _: KeyListPolicy) -> Required {
-        Permission::unnamed(Resource::Operator, Read, &Tenancy::default())
-    }
-
-    fn filter(&self) -> Filter<Self> {
-        Filter::none()
-    }
+/// Returns this cluster's live denials in the order of their host IDs, regardless of ACLs.
+pub fn live_denials(reader: &Reader<'_>) -> Vec<Denial> {
+    let mut denials: Vec<_> = records(reader).iter().filter_map(|it| it.denial()).collect();
+    denials.sort_by_key(|denial| denial.host);
+    denials
 }
 
 /// Query for the records of the removed hosts that have not been admitted again. An address that a
@@ -84,7 +50,7 @@ impl StoreQuery for ExcludedHosts {
                 Arc::clone(removal)
             }
         };
-        let excluded = reader.removals().into_iter().filter(|it| !has_returned(store, it));
+        let excluded = records(reader).into_iter().filter(|it| !has_returned(store, it));
         excluded.map(without_used_address).collect()
     }
 

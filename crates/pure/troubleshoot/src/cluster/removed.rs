@@ -3,7 +3,7 @@
 //! A removed host has lost its tokens and the gossip key on purpose, so its symptoms are taken out
 //! of the facts. Their usual remedies would give the host its access back.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use model::{
     Tenancy, Timestamp,
@@ -23,6 +23,8 @@ use super::{
 use crate::report::{Finding, Status};
 
 const RUNNING: &str = "host.removed";
+/// The findings that gossip with another key causes at its receivers.
+const KEY_SYMPTOMS: [&str; 2] = ["gossip.undecryptable", "failure.gossip"];
 
 /// Evaluates the cluster like [`super::diagnose`], given the records of the hosts that have not
 /// returned, and the members of the gossip pool.
@@ -36,7 +38,11 @@ pub fn diagnose(
         let is_host = |it: &&&Member| removal.is_agent(&it.name, it.node_id().unwrap_or_default());
         let member = members.iter().find(is_host);
         let is_member = member.is_some_and(|it| it.status == MemberStatus::Alive);
-        let is_sending = ignore_sender(&mut facts, &removal.address);
+        let ip = removal.address.parse::<IpAddr>().ok();
+        let is_reused = members
+            .iter()
+            .any(|it| it.status == MemberStatus::Alive && ip == Some(it.address.ip()));
+        let is_sending = (is_member || !is_reused) && ignore_sender(&mut facts, &removal.address);
         if let Some(member) = member {
             ignore_member(&mut facts, &member.name);
         }
@@ -65,7 +71,7 @@ fn ignore_sender(facts: &mut ClusterFacts, ip: &str) -> bool {
     if is_sending && reports.all(|report| report.undecryptable.is_empty()) {
         for probe in facts.probes.iter_mut().chain(&mut facts.clients.probes) {
             if let Outcome::Responded { report, .. } = &mut probe.outcome {
-                report.findings.retain(|finding| finding.code != "gossip.undecryptable");
+                report.findings.retain(|finding| !KEY_SYMPTOMS.contains(&finding.code.as_str()));
             }
         }
     }
@@ -100,6 +106,12 @@ fn running(removal: &Removal, is_member: bool) -> Finding {
             "It is still a member of the gossip pool. Once it is blocked, remove it again, and \
              rotate the gossip key unless the servers manage it.",
         );
+    } else {
+        finding = finding.detail(format!(
+            "Gossip with an unknown key arrives from its address {}. If another host has that \
+             address now, that host has the wrong key instead.",
+            one_line(&removal.address)
+        ));
     }
     if is_member || removal.kind != RemovalKind::Removed {
         let flag = partition_flag(&removal.partition);

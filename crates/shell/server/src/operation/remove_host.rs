@@ -63,7 +63,8 @@ impl RemoveHost {
         let mut removal = state::join::plan_removal(&store, partition, node);
         removal.has_ca_key |= !servers.is_empty() && state::query::agent_ca(&store).is_some();
         removal.found |= !servers.is_empty() || removal.has_ca_key;
-        removal.strays = state::hosts::strays(&store, partition, node);
+        let is_confined = replica.options().acl.enforces_host_node;
+        removal.strays = state::hosts::strays(&store, partition, node, is_confined);
         let planned = removals::plan(&store, &order, replica.now()).filter(|_| has_records);
         if removal.found && !has_records {
             removal.unrecorded = Some(Unrecorded::ApplyVersion);
@@ -72,8 +73,9 @@ impl RemoveHost {
             removal.unrecorded = Some(Unrecorded::UnknownName);
         }
         if self.dry_run {
-            let earlier = || removals::latest(&store, partition, node).cloned();
-            removal.record = planned.or_else(earlier).map(Box::new);
+            let earlier = removals::latest(&store, partition, node);
+            let earlier = earlier.map(|it| it.raised_to(self.kind, replica.now()));
+            removal.record = planned.or(earlier).map(Box::new);
             return Ok(removal);
         }
         if servers.iter().any(|it| it.node_id == replica.options().node_id) {
@@ -124,14 +126,17 @@ impl RemoveHost {
 
     fn order(&self, replica: &Replica, servers: &[ServerInfo]) -> RemovalOrder {
         let members = replica.options().links.gossip.members().borrow().clone();
-        let member = members.values().find(|it| self.node.matches(&it.name));
+        let member = members
+            .values()
+            .find(|it| self.node.matches(&it.name) && *it.partition() == *self.partition);
         let node_ids = servers.iter().map(|server| &*server.node_id);
         let mut node_ids =
             node_ids.chain(member.and_then(|it| it.node_id())).chain([&*self.node_id]);
         // A member chooses its own tag, so ignore an ID that names another node, which would
         // otherwise count as removed.
         let store = replica.store();
-        let node_id = node_ids.find(|id| removals::is_own_node_id(&store, &self.node, id));
+        let node_id =
+            node_ids.find(|id| removals::is_own_node_id(&store, &self.partition, &self.node, id));
         RemovalOrder {
             partition: self.partition.clone(),
             node: self.node.clone(),

@@ -191,7 +191,6 @@ rpc_queries! {
     JoinTokenList: query::JoinTokenList,
     ExcludedHosts: query::ExcludedHosts,
     HostList: query::HostList,
-    RemovalList: query::RemovalList,
     TrustBundleGet: query::TrustBundleGet,
     DeniedHosts: query::DeniedHosts,
     OwnHostTokens: query::OwnHostTokens,
@@ -264,7 +263,7 @@ impl QueryRequest {
     /// Returns the error to report if a server cannot decode this query, for the queries that
     /// servers of the previous release lack.
     pub(crate) fn unsupported_error(&self) -> Option<RpcError> {
-        if matches!(self, Self::ExcludedHosts(_) | Self::HostList(_) | Self::RemovalList(_)) {
+        if matches!(self, Self::ExcludedHosts(_) | Self::HostList(_)) {
             let text =
                 "a server does not list hosts; upgrade all servers to Proconsul 0.5.0 or later";
             return Some(RpcError::InvalidRequest(text.to_owned()));

@@ -106,7 +106,7 @@ fn remove(store: &mut Store, name: &str, kind: RemovalKind) -> Reply {
 }
 
 fn denials(store: &Store) -> Vec<Denial> {
-    Reader::new(store).denials()
+    query::live_denials(&Reader::new(store))
 }
 
 fn expire_at(store: &mut Store, now: u64) {
@@ -179,6 +179,48 @@ fn host_that_left_the_catalog_is_recognized_until_it_joins_again() {
     join_host(&mut store, "a", 1);
     assert!(removals::of_member(&store, "a", &node_id(1)).is_none());
     assert_eq!(store.query(&query::ExcludedHosts).len(), 0);
+}
+
+#[test]
+fn removal_in_one_partition_excludes_no_agent_of_another() {
+    for id in [node_id(1), String::new()] {
+        let mut store = cluster(9);
+        join_host(&mut store, "a", 1);
+        let partition = json!({"PartitionPut": {"partition": {"Name": "team"}}});
+        let twin = json!({"Register": {
+            "scope": {"partition": "team", "peer": ""}, "skip_node_update": false, "checks": [],
+            "node": {"Node": "a", "ID": id, "Address": "10.0.0.9"}, "service": null,
+        }});
+        let removal = json!({"Removal": {"Remove": {
+            "partition": "team", "node": "a", "kind": "removed", "node_id": id, "raft_ids": [],
+        }}});
+        for command in [partition, twin, removal] {
+            apply(&mut store, serde_json::from_value(command).unwrap())
+                .reply
+                .into_result()
+                .unwrap();
+        }
+        assert_eq!(&*removals::latest(&store, "team", "a").unwrap().node_id, "");
+        assert!(removals::of_member(&store, "a", &node_id(1)).is_none());
+    }
+}
+
+#[test]
+fn record_names_the_proxies_whose_tokens_were_made_by_hand() {
+    let mut store = cluster(9);
+    join_host(&mut store, "a", 1);
+    for name in ["web", "db"] {
+        let service = json!({
+            "Kind": "connect-proxy", "ID": format!("{name}-proxy"), "Service": format!("{name}-proxy"),
+            "Port": 1, "Proxy": {"DestinationServiceName": name},
+        });
+        let Command::Register(mut rows) = register("a", "x", "x", "passing") else { panic!() };
+        (rows.service, rows.checks) = (serde_json::from_value(service).unwrap(), Vec::new());
+        assert_eq!(apply(&mut store, Command::Register(rows)).reply, Reply::Bool(true));
+    }
+    remove(&mut store, "a", RemovalKind::Removed);
+    let record = removals::latest(&store, "default", "a").unwrap();
+    assert_eq!(record.other_services, ["db".into()].into());
 }
 
 #[test]

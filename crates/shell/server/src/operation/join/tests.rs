@@ -1,5 +1,7 @@
 //! Tests of join tokens on a cluster in one process.
 
+mod confinement;
+
 use model::{
     Caller, Timestamp,
     acl::{Policy, Token},
@@ -260,34 +262,6 @@ async fn name_is_in_use_until_its_host_is_removed() {
     assert_eq!(policies(), builtin);
     assert_eq!(it.remove("unknown").await, HostRemoval::default());
     assert_eq!(it.remove("shared").await.name_held_by, Some(NameOwner::NodeIdentity));
-    it.server.shutdown().await;
-}
-
-#[tokio::test]
-async fn service_token_writes_only_to_the_node_of_its_host() {
-    let it = Fixture::start().await;
-    let token = it.token(json!({"Services": ["web"]})).await;
-    let tokens = it.grant(&request(&token, "own")).await.tokens;
-    let caller = Caller::Client(Some(tokens[2].secret_id.clone()));
-    for (node, is_allowed) in [("own", true), ("other", false)] {
-        let scope = json!({"partition": "default", "peer": ""});
-        let service = json!({"ID": "web", "Service": "web"});
-        let register = json!({"Register": {
-            "scope": scope, "node": {"Node": node, "Address": "10.0.0.1"}, "service": service,
-            "skip_node_update": true, "checks": [],
-        }});
-        it.apply(register.clone()).await;
-        let txn = json!({"Txn": [{"Service": ["set", node, service]}]});
-        let deregister = json!({"Deregister": {
-            "scope": scope, "node": node, "namespace": "default", "service_id": "web", "check_id": "",
-        }});
-        for command in [register, txn, deregister] {
-            let command: Command = serde_json::from_value(command).unwrap();
-            let error = it.server.cluster().command(&caller, command).await.err();
-            let is_confined = error.as_ref().map(|it| it.to_string().contains("another host"));
-            assert_eq!(is_confined, (!is_allowed).then_some(true), "{node}: {error:?}");
-        }
-    }
     it.server.shutdown().await;
 }
 

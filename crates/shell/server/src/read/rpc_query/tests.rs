@@ -156,7 +156,6 @@ fn check_mesh(checker: &mut RoundTripChecker) {
     checker.check(ImportQuotaGet);
     checker.check(ExcludedHosts);
     checker.check(HostList { partition: default_name() });
-    checker.check(RemovalList);
     checker.check(JoinTokenList { partition: "default".into() });
     checker.check(CaRootsGet);
     checker.check(DeniedHosts { partition: default_name() });

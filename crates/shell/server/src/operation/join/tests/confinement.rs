@@ -1,0 +1,31 @@
+//! Tests that a host's ACL tokens write only to its own node.
+
+use super::*;
+
+#[tokio::test]
+async fn service_token_writes_only_to_the_node_of_its_host() {
+    let it = Fixture::start().await;
+    let token = it.token(json!({"Services": ["web"]})).await;
+    let tokens = it.grant(&request(&token, "own")).await.tokens;
+    let caller = Caller::Client(Some(tokens[2].secret_id.clone()));
+    for (node, is_allowed) in [("own", true), ("other", false)] {
+        let scope = json!({"partition": "default", "peer": ""});
+        let service = json!({"ID": "web", "Service": "web"});
+        let register = json!({"Register": {
+            "scope": scope, "node": {"Node": node, "Address": "10.0.0.1"}, "service": service,
+            "skip_node_update": true, "checks": [],
+        }});
+        it.apply(register.clone()).await;
+        let txn = json!({"Txn": [{"Service": ["set", node, service]}]});
+        let deregister = json!({"Deregister": {
+            "scope": scope, "node": node, "namespace": "default", "service_id": "web", "check_id": "",
+        }});
+        for command in [register, txn, deregister] {
+            let command: Command = serde_json::from_value(command).unwrap();
+            let error = it.server.cluster().command(&caller, command).await.err();
+            let is_confined = error.as_ref().map(|it| it.to_string().contains("another host"));
+            assert_eq!(is_confined, (!is_allowed).then_some(true), "{node}: {error:?}");
+        }
+    }
+    it.server.shutdown().await;
+}
