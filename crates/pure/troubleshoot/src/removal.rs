@@ -29,8 +29,8 @@ pub struct Facts {
     /// The servers that have not confirmed that they store the removal.
     pub servers_behind: Vec<Str>,
     pub keyring: KeyringStatus,
-    /// `true` if the host's join token can still be used.
-    pub is_join_token_active: bool,
+    /// IDs of the host's join tokens that can still be used.
+    pub active_join_tokens: Vec<Str>,
     /// `true` with `acl.default_policy = "allow"`.
     pub allows_by_default: bool,
 }
@@ -130,6 +130,18 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
             DENY,
         ));
     }
+    if !removal.other_services.is_empty() && now < removal.denied_until {
+        let names: Vec<Str> = removal.other_services.iter().cloned().collect();
+        findings.push(gap(
+            "removal.not-denied",
+            format!(
+                "{node} ran {} with tokens that were made by hand, which stay valid",
+                list(&names)
+            ),
+            "when you have deleted those tokens and the certificates have expired",
+            DENY,
+        ));
+    }
     if let Some(until) = removal.unmarked_until.filter(|until| now < *until) {
         findings.push(gap(
             "removal.older-certificates",
@@ -197,14 +209,14 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
             "Set acl.default_policy to deny on all agents, or block the host in the network.",
         ));
     }
-    if facts.is_join_token_active {
+    for id in &facts.active_join_tokens {
         let finding = gap(
             "removal.join-token",
             format!("{node} can join again with its join token, which has uses left"),
             "when the token expires",
             "Revoke it:",
         );
-        let id = quoted(&removal.join_token);
+        let id = quoted(id);
         let command = match &*removal.partition {
             model::tenancy::DEFAULT => format!("consul cluster token revoke {id}"),
             other => format!("consul cluster token revoke -partition {} {id}", quoted(other)),

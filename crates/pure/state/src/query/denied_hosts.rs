@@ -5,7 +5,7 @@ use std::sync::Arc;
 use model::{PeerName, Str, acl::Required, join::DeniedHost, tenancy::DEFAULT};
 use serde::{Deserialize, Serialize};
 
-use super::{Filter, KeyListPolicy, StoreQuery};
+use super::{Filter, KeyListPolicy, StoreQuery, removals::live_denials};
 use crate::{Key, Reader, Store};
 
 /// The denied hosts of one cluster. They apply only to that cluster's certificates.
@@ -35,7 +35,7 @@ impl StoreQuery for DeniedHosts {
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
         let mut rows = Vec::new();
         // Include the hosts of all partitions, because a service can admit callers from any.
-        let local: Vec<_> = reader.denials().iter().filter_map(DeniedHost::of).collect();
+        let local: Vec<_> = live_denials(reader).iter().filter_map(DeniedHost::of).collect();
         if !local.is_empty()
             && let Some(ca) = reader.ca()
         {
@@ -73,7 +73,7 @@ impl StoreQuery for DeniedHosts {
 
 /// Returns the denied hosts that the peers of `partition` need, sorted by host ID.
 pub fn denials_for_peers(store: &Store, partition: &str) -> Vec<DeniedHost> {
-    let mut denials = Reader::new(store).denials();
+    let mut denials = live_denials(&Reader::new(store));
     // Only a token of the default partition can have permissions in another one.
     denials
         .retain(|it| &*it.partition == partition || (it.services.any && &*it.partition == DEFAULT));

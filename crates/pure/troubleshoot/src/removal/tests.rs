@@ -18,6 +18,8 @@ fn removal() -> Removal {
         node_id: "".into(),
         address: "".into(),
         join_token: "0123456789ab".into(),
+        later_join_tokens: Vec::new(),
+        other_services: Default::default(),
         kind: RemovalKind::Removed,
         services: CertifiedServices { names: ["web".into()].into(), any: false },
         server: None,
@@ -75,7 +77,7 @@ fn every_party_that_has_not_confirmed_is_a_gap() {
         (Facts { allows_by_default: true, ..confirmed() }, "default-allow", "web-1", true),
         (Facts { servers_behind: names(), ..confirmed() }, "servers", "n/db", true),
         (
-            Facts { is_join_token_active: true, ..confirmed() },
+            Facts { active_join_tokens: vec!["0123456789ab".into()], ..confirmed() },
             "join-token",
             "revoke -partition team 0123456789ab",
             true,
@@ -132,4 +134,12 @@ fn removal_itself_shows_what_no_denial_covers() {
     }
     let unknown = known_gaps("web-1", &HostRemoval::default(), NOW);
     assert_eq!((unknown[0].status, &*unknown[0].code), (Status::Warning, "removal.unknown-host"));
+}
+
+#[test]
+fn service_with_a_token_made_by_hand_is_a_gap() {
+    let removal = Removal { other_services: ["db".into()].into(), ..removal() };
+    let findings = recorded_gaps(&removal, NOW);
+    assert_eq!(gaps(&findings), ["removal.not-denied"]);
+    assert!(findings.iter().any(|finding| finding.summary.contains("ran db with")));
 }

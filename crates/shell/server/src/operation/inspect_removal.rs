@@ -62,10 +62,12 @@ impl InspectRemoval {
         let (keyring, servers_behind) =
             tokio::join!(crate::keyring::status(replica, &removal.node), servers_behind(replica));
         let tokens = store.query(&JoinTokenList { partition: removal.partition.clone() });
-        let token = tokens.iter().find(|token| token.id == removal.join_token);
-        let is_join_token_active =
-            token.is_some_and(|token| token.status(replica.now()) == JoinTokenStatus::Active);
-        let mut facts = Facts { keyring, servers_behind, is_join_token_active, ..Facts::default() };
+        let active = tokens.into_iter().filter(|token| {
+            token.status(replica.now()) == JoinTokenStatus::Active
+                && removal.join_tokens().any(|id| *id == token.id)
+        });
+        let active_join_tokens = active.map(|token| token.id).collect();
+        let mut facts = Facts { keyring, servers_behind, active_join_tokens, ..Facts::default() };
         facts.allows_by_default = replica.options().acl.default_policy == DefaultPolicy::Allow;
         if has_certificates(removal) {
             for partition in store.query(&PartitionList) {
