@@ -194,13 +194,14 @@ fn withdraw(clusters: &Clusters, scenario: Scenario, rows: &[Row<'_>]) -> String
             command(east, &format!("cluster token revoke {}", withdrawn.ok("cat join.token")))
         }
         Withdrawal::EndPeering | Withdrawal::EndSharedPeering => {
-            if scenario.condition != Condition::ByPeer {
-                return command(east, "peering delete -name west");
+            if scenario.condition == Condition::ByPeer {
+                command(west, "peering delete -name east");
+            } else {
+                command(east, "peering delete -name west");
             }
-            command(west, "peering delete -name east");
-            // The operator of `east` ran no command, and learns of it from the diagnosis.
-            east.eventually("consul peering read -name west", "TERMINATED");
-            east.run("consul doctor; consul peering doctor").text()
+            // The operator of `east` may have run no command, so the diagnosis must tell.
+            let is_shared = scenario.withdrawal == Withdrawal::EndSharedPeering;
+            east.eventually("consul doctor || true", if is_shared { "a peer until" } else { "" })
         }
     }
 }

@@ -10,8 +10,11 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
         return vec![Finding::new(DOCUMENT, "is missing")];
     };
     let mut findings = Vec::new();
+    let mut lists_restrictions = false;
     for (index, line) in document.text.lines().enumerate() {
-        let Some(test) = cited_test(line) else { continue };
+        lists_restrictions =
+            line.starts_with("| Cannot |") || (lists_restrictions && line.starts_with('|'));
+        let Some(test) = cited_test(line).filter(|_| lists_restrictions) else { continue };
         if traps::find_test_source(files, test).is_none() {
             let location = format!("{DOCUMENT}:{}", index + 1);
             findings.push(Finding::new(location, format!("`{test}` is not an existing test")));
@@ -33,7 +36,8 @@ mod tests {
     #[test]
     fn reports_rows_without_an_existing_test() {
         for (cell, expected) in [("`rpc::tls::rejects`", 0), ("`rpc::tls::renamed`", 1), ("", 1)] {
-            let table = format!("| Cannot | Test |\n| --- | --- |\n| Join | {cell} |\n");
+            let other = "| Keeps | Until |\n| --- | --- |\n| A key | Later |\n";
+            let table = format!("| Cannot | Test |\n| --- | --- |\n| Join | {cell} |\n\n{other}");
             let findings = check(&[
                 SourceFile::new(DOCUMENT, &table),
                 SourceFile::new("crates/shell/rpc/src/tls.rs", "#[test]\nfn rejects() {}"),

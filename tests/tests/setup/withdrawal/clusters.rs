@@ -92,6 +92,12 @@ impl Clusters {
             host.start(&format!("consul connect install web -port {APPLICATION_PORT}"))
                 .wait_ready();
         }
+        if withdrawal == Withdrawal::Leave {
+            // Leaves share one rotation of the gossip key in an hour, so use that one up.
+            let node = json!({"Node": "earlier", "Address": "127.0.0.2"});
+            request(east, "PUT", "/v1/catalog/register", &node).unwrap();
+            east.ok("consul cluster remove earlier");
+        }
         let voters = 1 + self.followers.len() + usize::from(is_server);
         east.eventually("consul operator raft list-peers | grep -cw true", &voters.to_string());
     }

@@ -116,7 +116,7 @@ impl Withdrawal {
             | (Self::Rotate, GatewayCertificate)
             | (Self::DeleteToken, ManualCertificate) => "certificates",
             (Self::RevokeJoinToken, AgentToken | DnsToken | ServiceToken) => "withdrawn",
-            (Self::EndSharedPeering, SharedCaKey) => "the ca of",
+            (Self::EndSharedPeering, SharedCaKey) => "has the key of",
             _ => return None,
         })
     }
