@@ -226,6 +226,7 @@ fn backups_are_copied_once_and_damaged_ones_are_reported() {
         host.init("");
         let doctor = "consul doctor; true";
         host.eventually(doctor, "backup.command fails on s1");
+        host.eventually(&format!("cat {BACKUPS}/*-command.log"), "remote");
         host.ok("mkdir remote && consul reload");
         host.eventually(
             &format!("cmp {BACKUPS}/*.snap remote/*.snap && ls {BACKUPS}/.*copied"),

@@ -29,7 +29,7 @@ use troubleshoot::cluster::backup::{BackupError, BackupFacts};
 
 use self::{
     integrity::Integrity,
-    series::{Retention, Series},
+    series::{Retention, Series, write_private},
 };
 use crate::system::wall_clock;
 
@@ -141,11 +141,18 @@ impl Backups {
         }
         let stored = run_blocking(&series, |series| std::fs::read(series.receipt_path())).await;
         if stored.as_ref() != Ok(&receipt) {
-            copy::run(command, &path, copy::TIMEOUT).await?;
+            let mut output = String::new();
+            if let Err(error) = copy::run(command, &path, copy::TIMEOUT, &mut output).await {
+                // Keep the output out of the log, which every token with `agent:read` can stream.
+                let save = move |it: &Series| write_private(&it.output_path(), output.as_bytes());
+                let _ = run_blocking(&series, save).await;
+                return Err(error);
+            }
             tracing::info!(path = %path.display(), "copied a backup with backup.command");
             // Ignore an error: without the receipt, a restart only copies this backup once more.
             let saved = receipt.clone();
-            let _ = run_blocking(&series, move |series| series.save_receipt(&saved)).await;
+            let save = move |it: &Series| write_private(&it.receipt_path(), &saved);
+            let _ = run_blocking(&series, save).await;
         }
         *last = receipt;
         Ok(())

@@ -62,8 +62,8 @@ pub fn findings(node: &str, facts: &BackupFacts, may_read_agent: bool) -> Vec<Fi
         Finding::warning(NOT_COPIED, format!("backup.command fails on {node}"))
             .detail(format!("Cause: {}.", one_line(cause)))
             .detail(
-                "To see its output, run consul monitor -log-level=debug there, and consul reload, \
-                 which retries at once.",
+                "Its output is in the file *-command.log in backup.directory. After a fix, consul \
+                 reload retries at once.",
             )
     });
     [finding(node, facts, may_read_agent), damaged, not_copied].into_iter().flatten().collect()

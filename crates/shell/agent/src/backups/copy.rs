@@ -17,12 +17,13 @@ pub(super) fn receipt(command: &Secret<String>, backup: &Path) -> Vec<u8> {
     hash.chain_update(command.expose()).finalize().to_vec()
 }
 
-/// Runs the command. The error quotes neither the command nor its output, because both may contain
-/// credentials.
+/// Runs the command, and stores the end of its output in `text`. The error quotes neither the
+/// command nor that output, because both may contain credentials.
 pub(super) async fn run(
     command: &Secret<String>,
     backup: &Path,
     limit: Duration,
+    text: &mut String,
 ) -> Result<(), String> {
     // Pass the command in the environment, because other users of the host can read arguments.
     let args =
@@ -46,7 +47,7 @@ pub(super) async fn run(
         }
     };
     let result = timeout(limit, exit).await;
-    tracing::debug!(output = tail.text_with_notice(), "backup.command output");
+    *text = tail.text_with_notice();
     let status = result.map_err(|_| format!("killed after {} s", limit.as_secs()))?;
     group.disarm();
     let status = status.map_err(|error| error.to_string())?;
@@ -71,7 +72,9 @@ mod tests {
             ("echo hunter2; exit 7", TIMEOUT, Err("exit status: 7")),
             ("exec tail -f /dev/null", Duration::ZERO, Err("killed after 0 s")),
         ] {
-            let result = run(&Secret::new(command.to_owned()), &backup, limit).await;
+            let mut output = String::new();
+            let result = run(&Secret::new(command.to_owned()), &backup, limit, &mut output).await;
+            assert_eq!(output.contains("hunter2"), command.contains("hunter2"));
             assert_eq!(result, expected.map_err(str::to_owned), "{command}");
         }
         assert_eq!(std::fs::read(root.path().join("a $b.snap.copy")).unwrap(), b"data");

@@ -136,10 +136,9 @@ impl Series {
         self.directory.join(format!(".{}copied", self.prefix))
     }
 
-    pub(super) fn save_receipt(&self, receipt: &[u8]) -> io::Result<()> {
-        let mut options = File::options();
-        options.write(true).create(true).truncate(true).mode(0o600);
-        options.open(self.receipt_path())?.write_all(receipt)
+    /// Returns the file with the output of the last failure of `backup.command`.
+    pub(super) fn output_path(&self) -> PathBuf {
+        self.directory.join(format!("{}command.log", self.prefix))
     }
 
     /// Returns the backups with their numbers, newest first.
@@ -184,6 +183,11 @@ fn write(
         call(|| file.write_all(&chunk))?;
     }
     call(|| file.sync_all())
+}
+
+pub(super) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    remove(path)?;
+    File::options().write(true).create_new(true).mode(0o600).open(path)?.write_all(bytes)
 }
 
 fn sync_directory(path: &Path) -> io::Result<()> {
