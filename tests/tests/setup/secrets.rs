@@ -18,6 +18,7 @@ acl { tokens {
 } }
 telemetry { circonus_api_token = "MARK-circonus" }
 cloud { client_secret = "MARK-cloud" }
+backup { command = "true MARK-backup" }
 ui_config {
   metrics_provider = "prometheus"
   metrics_proxy {
