@@ -161,6 +161,7 @@ fn missing_leaf_closes_its_users_without_naming_a_secret() {
         leaves: vec![leaf("key")],
         endpoints: vec![endpoints("db", &[])],
         plan: None,
+        removed_hosts: None,
     });
     assert_eq!((renderer.resources(), renderer.warnings()), (&complete, Vec::new()));
 }

@@ -136,10 +136,15 @@ impl Sources {
     async fn removed_hosts(&self, feed: &Feed, partition: &Str) {
         let query = DeniedHosts { partition: partition.clone() };
         let mut cursor = Cursor::new();
+        let mut index = 0;
         loop {
+            let is_stale = cursor.options.consistency == Consistency::Stale;
             match cursor.read(&self.cluster, feed, &query).await {
+                // A lagging server must not readmit a host, so only the leader can go back.
+                Ok(_) if is_stale && cursor.options.min_index < index => cursor = Cursor::new(),
                 Ok(clusters) => {
-                    let hosts = RemovedHosts::new(cursor.options.min_index, clusters);
+                    index = cursor.options.min_index;
+                    let hosts = RemovedHosts::new(index, clusters);
                     feed.publish(Value::RemovedHosts(Arc::new(hosts)));
                 }
                 // No host is removed while the cluster has a server that lacks the query.
