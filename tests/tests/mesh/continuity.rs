@@ -346,9 +346,16 @@ fn built_in_sidecar_keeps_serving_when_its_agent_restarts_without_a_server() {
     let body = r#"{"Target": "db", "ClientCertURI": "spiffe://a.consul/ns/default/dc/dc/svc/web"}"#;
     let path = "/v1/agent/connect/authorize";
     let port = cluster.agent().spec.http_port;
-    let reply = http::request_with_token(Some(&token), port, "POST", path, body).unwrap();
+    let authorize = || http::request_with_token(Some(&token), port, "POST", path, body);
+    let reply = mesh::wait("the agent responds", authorize);
     assert_eq!(reply.status, 503, "{}", reply.body);
     for _ in 0..2 {
         assert_eq!(call::tcp(web.upstream("db")).as_deref(), Ok("db"));
     }
+
+    // A sidecar that starts now is told why its registration is not found.
+    let arguments = ["connect", "proxy", "-token", &token, "-sidecar-for", "db"];
+    let output = cluster.command().args(arguments).output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(error.contains("the agent cannot verify the token"), "{error}");
 }

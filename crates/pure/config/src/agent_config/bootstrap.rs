@@ -27,7 +27,8 @@ pub struct RaftConfig {
     pub mode: BootstrapMode,
     /// `read_replica`: the server is not promoted to voter.
     pub read_replica: bool,
-    /// `server_rejoin_age_max`: maximum downtime after which a server may still start.
+    /// `server_rejoin_age_max`: maximum downtime after which a server may still start; zero for
+    /// no limit.
     pub rejoin_age_max: Duration,
     /// `raft_max_apply_version`; `None` if unset or 0.
     pub max_apply_version: Option<u32>,
@@ -77,12 +78,17 @@ impl RaftConfig {
             threshold.unwrap_or(DEFAULT_SNAPSHOT_THRESHOLD),
             interval.unwrap_or(DEFAULT_SNAPSHOT_INTERVAL),
         );
+        // With an agent CA, a server that was replaced meanwhile is refused anyway, and the limit
+        // would only keep a cluster that was off from starting.
+        let limits_downtime = settings.is_explicit("server_rejoin_age_max")
+            || !is_enabled(settings, "agent_ca.enabled");
+        let rejoin_age_max = duration(settings, "server_rejoin_age_max")?;
         Ok(Self {
             snapshot_trigger: (threshold.is_some() || interval.is_some()).then_some(trigger),
             trailing_logs: count("raft_trailing_logs").unwrap_or(0),
             mode,
             read_replica,
-            rejoin_age_max: duration(settings, "server_rejoin_age_max")?,
+            rejoin_age_max: if limits_downtime { rejoin_age_max } else { Duration::ZERO },
             max_apply_version: Some(max_apply_version).filter(|version| *version > 0),
             admits_any_server: is_enabled(settings, "disable_server_admission"),
         })

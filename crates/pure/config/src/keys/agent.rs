@@ -182,7 +182,7 @@ pub(super) const KEYS: &[Key] = &[
         "server_rejoin_age_max",
         Duration,
         "Maximum time a server may be offline and still rejoin the cluster. Does not apply to \
-         the only server of a cluster.",
+         the only server of a cluster, nor by default with `agent_ca.enabled`.",
     )
     .default("168h"),
     key("experiments", StringList, "Experimental features to enable.")

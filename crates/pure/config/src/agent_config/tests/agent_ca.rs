@@ -14,6 +14,13 @@ fn defaults_equal_the_lifetimes_of_the_first_certificates() {
 }
 
 #[test]
+fn downtime_is_limited_only_on_request() {
+    let limit = |hcl: &str| build(&[], hcl).unwrap().0.raft.rejoin_age_max.as_secs();
+    assert_eq!(limit(SERVER), 0);
+    assert_eq!(limit(&format!("{SERVER} server_rejoin_age_max = \"9h\"")), 9 * 3_600);
+}
+
+#[test]
 fn rejects_other_files_and_missing_verification() {
     for (from, to, expected) in [
         ("ca.pem", "own.pem", "ca_file = \"/d/agent-tls/ca.pem\""),

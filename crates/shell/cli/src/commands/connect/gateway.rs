@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use config::Interface;
 use serde_json::{Value, json};
 
-use super::lookup::local_services;
+use super::lookup::{explain_absence, local_services};
 use crate::client::Client;
 use crate::goflag::FlagSet;
 use crate::report::{Failure, ResultExt};
@@ -314,9 +314,12 @@ impl Gateway {
         let ids: Vec<&str> = services.iter().map(|service| &*service.id).collect();
         match ids.as_slice() {
             [id] => Ok((*id).to_owned()),
-            [] => Err(Failure::new(format!(
-                "No {kind} services registered with this agent; add -register"
-            ))),
+            [] => {
+                let cause = explain_absence(client).await;
+                Err(Failure::new(format!(
+                    "No {kind} services registered with this agent; add -register{cause}"
+                )))
+            }
             several => Err(Failure::new(format!(
                 "More than one {kind} is registered with this agent; set -proxy-id to one of: {}",
                 several.join(", ")
