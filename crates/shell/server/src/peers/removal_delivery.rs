@@ -36,6 +36,11 @@ impl PeeringManager {
             };
             deliveries.push((row.peering.name.clone(), delivery));
         }
+        // A peer that has yet to learn that its peering was deleted still trusts this cluster. Only
+        // a dialer can tell, because an acceptor keeps its tombstone either way.
+        let unnotified = state::peering_tombstones::all(&store).filter(|it| it.secret.is_some());
+        let deleted = unnotified.map(|it| &it.row.peering).filter(|it| &*it.partition == partition);
+        deliveries.extend(deleted.map(|it| (it.name.clone(), PeerDelivery::Disconnected)));
         deliveries
     }
 }
