@@ -11,7 +11,6 @@
 mod denied_host;
 mod error;
 mod host;
-mod host_id;
 mod listing;
 mod removal;
 mod request;
@@ -26,7 +25,6 @@ pub use host::{
     HostRemoval, HostToken, JoinClaim, JoinedHost, ProposedToken, TokenPurpose, Unrecorded,
     validate_node_name,
 };
-pub use host_id::{HostId, InvalidHostId};
 pub use listing::HostInfo;
 pub use removal::{
     CertifiedServices, Denial, MAX_REMOVALS, Removal, RemovalChange, RemovalKind, RemovalOrder,
@@ -44,3 +42,5 @@ pub use text::{InvalidJoinToken, JoinToken};
 pub use workloads::{
     GATEWAY_SERVICE, SIDECARS_DIRECTORY, Workloads, sidecar_directory, split_service,
 };
+
+pub use crate::host_id::{HostId, InvalidHostId};

@@ -7,7 +7,7 @@ use super::{
     Grants, InvalidObject, Link, RESERVED_ID_PREFIX, digest::ContentHash, grants::GrantOwner,
     name::is_uuid,
 };
-use crate::{Secret, Str, Tenancy, Timestamp, join::HostId, tenancy::default_name};
+use crate::{Secret, Str, Tenancy, Timestamp, host_id::HostId, tenancy::default_name};
 
 /// Placeholder for a redacted secret.
 pub const REDACTED: &str = "<hidden>";

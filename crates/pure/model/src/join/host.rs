@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     error::NameOwner,
-    host_id::HostId,
     removal::{CertifiedServices, Removal},
     stored::JoinRole,
     workloads::{GATEWAY_SERVICE, Workloads, split_service},
@@ -12,6 +11,7 @@ use super::{
 use crate::{
     NodeName, Secret, Str, Tenancy, Timestamp,
     acl::{Link, NodeIdentity, Policy, ServiceIdentity, TemplatedPolicy, Token},
+    host_id::HostId,
     tenancy::DEFAULT,
 };
 

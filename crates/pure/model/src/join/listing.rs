@@ -4,11 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     host::{JoinedHost, TokenPurpose},
-    host_id::HostId,
     removal::{Removal, RemovalKind},
     stored::JoinRole,
 };
-use crate::{NodeName, Str, Timestamp};
+use crate::{NodeName, Str, Timestamp, host_id::HostId};
 
 /// A current or removed host, without secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

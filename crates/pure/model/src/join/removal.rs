@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{host_id::HostId, workloads::split_service};
-use crate::{NodeName, Str, Timestamp};
+use super::workloads::split_service;
+use crate::{NodeName, Str, Timestamp, host_id::HostId};
 
 /// Maximum number of records of removed hosts.
 pub const MAX_REMOVALS: usize = 10_000;

@@ -27,6 +27,15 @@ pub fn live_denials(reader: &Reader<'_>) -> Vec<Denial> {
     denials
 }
 
+/// Returns the partition and `SERVICE/ID` of each local instance that authorizes its own callers.
+pub fn native_instances(store: &Store) -> Vec<(Str, String)> {
+    let rows = store.services.rows.values().map(|row| &row.value);
+    let native = rows.filter(|it| it.connect.native && it.peer_name.is_local());
+    native
+        .map(|it| (it.partition.clone(), format!("{}/{}", it.service, it.effective_id())))
+        .collect()
+}
+
 /// Query for the records of the removed hosts that have not been admitted again. An address that a
 /// current node has is left out.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

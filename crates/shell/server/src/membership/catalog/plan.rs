@@ -316,7 +316,7 @@ fn reported_failures(store: &Store, row: &AgentNode, digests: &str) -> Option<Ch
             && digests.contains(&check_digest(&ScopedId::from_check(check).to_string()))
     });
     let critical = |check: &Arc<HealthCheck>| HealthCheck {
-        status: CheckStatus::Critical,
+        status: CheckStatus::Critical.into(),
         output: "The check has failed, and its agent has no ACL token that may write it.".into(),
         ..HealthCheck::clone(check)
     };

@@ -3,8 +3,7 @@
 use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
-
-use crate::acl::fingerprint;
+use sha2::{Digest, Sha256};
 
 const HEX_DIGITS: usize = 16;
 
@@ -23,8 +22,8 @@ impl HostId {
 
     /// Derives an ID from unique text, so that every server computes the same one.
     pub fn derive(seed: &str) -> Self {
-        let digest = fingerprint(seed);
-        digest.get(..HEX_DIGITS).and_then(|digits| digits.parse().ok()).unwrap_or(Self(0))
+        let digest = Sha256::digest(seed);
+        Self(digest.iter().take(size_of::<u64>()).fold(0, |id, byte| (id << 8) | u64::from(*byte)))
     }
 
     /// Returns the common name in the subject of the host's certificates.
