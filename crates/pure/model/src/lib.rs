@@ -23,6 +23,7 @@
 //! redacted in `Debug` and cannot be serialized as JSON.
 
 mod buffered;
+mod host_id;
 mod indexed;
 mod label;
 mod nullable;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{host_id::HostId, removal::Denial};
+use super::removal::Denial;
 use crate::ServiceName;
 
 /// A hash of a service's namespace and name, which keeps lists short and names from peers. A
@@ -91,7 +91,7 @@ pub enum PeerDelivery {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Timestamp, join::CertifiedServices};
+    use crate::{Timestamp, host_id::HostId, join::CertifiedServices};
 
     fn denied(names: &[&str], any: bool) -> Option<DeniedHost> {
         DeniedHost::of(&Denial {
