@@ -150,6 +150,18 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
             DENY,
         ));
     }
+    if removal.services.any {
+        let finding = gap(
+            "removal.gateway",
+            format!(
+                "{node} had a gateway's token or a wider one, so it may have changed any config \
+                 entry of the service mesh, and read the private keys of inline certificates"
+            ),
+            "when you have reviewed those entries and replaced those keys",
+            "If the host may be compromised, start with proxy-defaults and exported-services:",
+        );
+        findings.push(finding.command("consul config list -kind proxy-defaults"));
+    }
     if removal.kind != RemovalKind::Removed && has_certificates(removal) {
         let finding = gap(
             "removal.open-connections",
@@ -172,7 +184,8 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
     let summary = format!("The ACL tokens that the cluster has issued to {node} are deleted");
     let limit = "Tokens that were created by hand or copied to the host are not tracked. They and \
                  their certificates stay valid.";
-    let mut findings = vec![Finding::ok("removal.tokens", summary).detail(limit)];
+    let writes = "The config entries that it has written remain.";
+    let mut findings = vec![Finding::ok("removal.tokens", summary).detail(limit).detail(writes)];
     let mut settled = facts.keyring.is_settled();
     if has_certificates(removal) {
         findings.extend(proxy_findings(removal, facts));
@@ -247,7 +260,8 @@ fn proxy_findings(removal: &Removal, facts: &Facts) -> Vec<Finding> {
             "{enforcing} of {} proxies refuse calls with the certificates of {node}",
             proxies.len()
         );
-        findings.push(Finding::ok("removal.proxies", summary));
+        let limit = "Envoy still accepts them from a host that takes over an instance's address.";
+        findings.push(Finding::ok("removal.proxies", summary).detail(limit));
     }
     let drains = proxies.iter().filter_map(|(_, state)| match state {
         Enforcement::Draining(until) => Some(*until),

@@ -113,6 +113,7 @@ fn nothing_is_claimed_of_proxies_without_a_denial() {
 fn removal_itself_shows_what_no_denial_covers() {
     let recorded = |removal| HostRemoval { record: Some(Box::new(removal)), ..Default::default() };
     let unrecorded = |unrecorded| HostRemoval { found: true, unrecorded, ..Default::default() };
+    let services = CertifiedServices { any: true, ..CertifiedServices::default() };
     let server = Some(RemovedServer::default());
     for (result, expected) in [
         (recorded(removal()), ""),
@@ -124,6 +125,7 @@ fn removal_itself_shows_what_no_denial_covers() {
         ),
         (recorded(Removal { unmarked_until: Some(NOW), ..removal() }), ""),
         (recorded(Removal { kind: RemovalKind::Left, ..removal() }), "removal.open-connections"),
+        (recorded(Removal { services, ..removal() }), "removal.gateway"),
         (recorded(Removal { server, ..removal() }), "removal.server"),
         (HostRemoval { strays: vec!["n/web".into()], ..recorded(removal()) }, "removal.strays"),
         (unrecorded(Some(Unrecorded::ApplyVersion)), "removal.not-denied"),
