@@ -62,6 +62,13 @@ pub struct IncomingQuery {
     pub(crate) relay_factor: u8,
 }
 
+impl IncomingQuery {
+    /// Sends the response only directly. A relay would encrypt it again with its own primary key.
+    pub const fn forbid_relays(&mut self) {
+        self.relay_factor = 0;
+    }
+}
+
 /// The outcome of a query, once all members have responded or it has timed out.
 #[derive(Clone, Debug, Default)]
 pub struct QueryResult {

@@ -145,8 +145,11 @@ pub(crate) async fn manage(shared: &Shared, keys: Keyring) -> Result<(), String>
 
 /// Applies key queries in order. Consul sends no other queries that need a response.
 pub(crate) async fn serve(shared: Arc<Shared>, mut queries: mpsc::Receiver<IncomingQuery>) {
-    while let Some(query) = queries.recv().await {
+    while let Some(mut query) = queries.recv().await {
         let response = apply(&shared, &query).await.unwrap_or_else(KeyResponse::failure);
+        if shared.is_managed.load(Ordering::Acquire) {
+            query.forbid_relays();
+        }
         if let Err(error) = shared.update(|pool, _| pool.respond(&query, response.encode())) {
             shared.warnings.warn(format_args!("failed to respond to {}: {error}", query.name));
         }
@@ -162,7 +165,7 @@ async fn apply(shared: &Shared, query: &IncomingQuery) -> Result<KeyResponse, St
     let old = shared.keyring();
     if shared.is_managed.load(Ordering::Acquire) {
         if operation == KeyOperation::List {
-            return Ok(KeyResponse::concealing(&old));
+            return Ok(KeyResponse::concealing(&old, shared.options.verify_outgoing));
         }
         return Err("the servers manage this agent's keys; run consul keyring on one".to_owned());
     }

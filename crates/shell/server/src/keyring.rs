@@ -114,6 +114,7 @@ async fn advance(
         is_confirmed: progress.is_confirmed,
         waited: rt::now().saturating_duration_since(progress.since),
         servers: &removed_servers(replica, keyring),
+        is_exposed: survey::has_queried_members(replica),
     };
     let readmitted = keyring
         .readmit(seen.now, |it| state::join::host(&store, &it.partition, &it.name).is_some());

@@ -95,7 +95,7 @@ pub struct KeyResponse {
     pub message: String,
     pub keys: Vec<GossipKey>,
     pub primary: Option<GossipKey>,
-    /// Digests of the installed keys that `keys` omits. Consul ignores them.
+    /// Digests of the installed keys that `keys` omits, in their order. Consul ignores them.
     pub digests: Vec<String>,
 }
 
@@ -107,20 +107,24 @@ impl KeyResponse {
         Self { succeeded: true, message: String::new(), keys, primary, digests: Vec::new() }
     }
 
-    /// Lists the keys without revealing any but the primary key, which encrypts the response
-    /// anyway. A removed host could otherwise ask for the key that is about to replace its own.
-    pub fn concealing(keyring: &Keyring) -> Self {
-        let primary = keyring.keys().first().cloned();
-        let digests = keyring.keys().iter().skip(1).map(GossipKey::digest).collect();
+    /// Lists the keys as digests, because a removed host could otherwise ask for the key that is
+    /// about to replace its own. With `names_primary`, which requires that the response is
+    /// encrypted with that key and never relayed, agents that know no digests see the primary key.
+    pub fn concealing(keyring: &Keyring, names_primary: bool) -> Self {
+        let primary = keyring.keys().first().filter(|_| names_primary).cloned();
         let keys = Vec::from_iter(primary.clone());
+        let digests = keyring.keys().iter().skip(keys.len()).map(GossipKey::digest).collect();
         Self { succeeded: true, message: String::new(), keys, primary, digests }
     }
 
     /// Adds to an encoded listing those `known` keys of which it has only the digests.
     pub fn reveal(payload: &mut Vec<u8>, known: &Keyring) {
         if let Some(mut response) = Self::decode(payload).ok().filter(|it| !it.digests.is_empty()) {
-            let listed = known.keys().iter().filter(|it| response.digests.contains(&it.digest()));
-            response.keys.extend(listed.cloned());
+            let find = |digest: &String| known.keys().iter().find(|it| it.digest() == *digest);
+            response.keys.extend(response.digests.iter().filter_map(find).cloned());
+            if response.primary.is_none() {
+                response.primary = response.digests.first().and_then(find).cloned();
+            }
             *payload = response.encode();
         }
     }

@@ -41,6 +41,10 @@ pub struct StoredKeyring {
     /// Set if a host was removed after the last rotation began.
     due: Option<Urgency>,
     last_rotation: Option<Timestamp>,
+    /// Set if the last rotation had members from which a removed host could read the new key.
+    was_exposed: bool,
+    /// Set while `removed` omits a host that may still have a key.
+    is_incomplete: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -59,6 +63,12 @@ pub struct RemovedMember {
     #[serde(rename = "NodeID")]
     pub node_id: Str,
     stage: Stage,
+}
+
+impl RemovedMember {
+    const fn may_have_key(&self) -> bool {
+        !matches!(self.stage, Stage::Retired(_))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,6 +90,8 @@ pub struct Observation<'a> {
     pub waited: Duration,
     /// Names of the servers in the Raft configuration.
     pub servers: &'a [Str],
+    /// `true` if a member takes its keys from gossip, and so reveals them to any other.
+    pub is_exposed: bool,
 }
 
 impl StoredKeyring {
@@ -130,7 +142,7 @@ impl StoredKeyring {
         let earlier = earlier.filter(|_| node_id.is_empty());
         let node_id = earlier.map_or_else(|| node_id.into(), |it| it.node_id);
         if next.removed.len() >= MAX_REMOVED_MEMBERS {
-            next.removed.remove(0);
+            next.is_incomplete |= next.removed.remove(0).may_have_key();
         }
         let partition = partition.clone();
         let member =
@@ -152,6 +164,7 @@ impl StoredKeyring {
         };
         self.removed.iter().any(is_over).then(|| {
             let mut next = self.successor();
+            next.is_incomplete |= self.removed.iter().any(|it| is_over(it) && it.may_have_key());
             next.removed.retain(|it| !is_over(it));
             next
         })
@@ -169,27 +182,33 @@ impl StoredKeyring {
         }
         let mut next = self.successor();
         next.keys_revision = next.revision;
+        next.was_exposed |= seen.is_exposed;
         if self.keys.keys().first() != Some(key) {
             next.keys.set_primary(key).ok()?;
             return Some(next);
         }
         next.keys = Keyring::new(next.new_key.take());
         next.retired_revision = next.revision;
+        next.is_incomplete &= next.due.is_some();
         next.change_stage(Stage::Rotating, Stage::Retired(seen.now));
         Some(next)
     }
 
-    /// Tells whether the removed host `name` has lost the key. For a host that is no longer listed,
-    /// the result covers all removed hosts.
+    /// Returns `true` if removing the host `name` a second time calls for a rotation at once.
+    pub fn needs_rotation_for(&self, name: &NodeName) -> bool {
+        self.was_exposed || self.state_of(name, &[]) == RotationState::Scheduled
+    }
+
+    /// Tells whether the removed host `name` has lost the key.
     pub fn state_of(&self, name: &NodeName, servers: &[Str]) -> RotationState {
         let listed = self.removed.iter().rev().find(|it| name.matches(&it.name));
         match (listed.map(|it| it.stage), self.due) {
             _ if !self.is_managed() => RotationState::Unmanaged,
             (Some(Stage::Retired(_)), _) => RotationState::Retired,
+            (None, _) if !self.is_incomplete => RotationState::Retired,
             (Some(Stage::Rotating), _) => RotationState::Rotating,
             (_, Some(_)) if self.has_removed_server(servers) => RotationState::WaitingForRaft,
             (_, Some(Urgency::Hourly)) => RotationState::Scheduled,
-            (None, None) if !self.is_rotating() => RotationState::Retired,
             _ => RotationState::Rotating,
         }
     }
@@ -205,6 +224,7 @@ impl StoredKeyring {
         let mut next = self.successor();
         next.keys.install(key.clone());
         next.keys_revision = next.revision;
+        next.was_exposed = seen.is_exposed;
         next.change_stage(Stage::Waiting, Stage::Rotating);
         Some(Self { new_key: Some(key), due: None, last_rotation: Some(seen.now), ..next })
     }

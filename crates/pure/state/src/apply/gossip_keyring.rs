@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use model::{NodeName, Str, keyring::StoredKeyring};
+use model::{
+    join::{Removal, RemovalKind},
+    keyring::StoredKeyring,
+};
 
 use super::{agent_ca, transaction::Transaction};
 use crate::{Key, Reader, Reply, Store, apply_version::GOSSIP_KEYRING_VERSION};
@@ -32,16 +35,17 @@ pub(super) fn put(tx: &mut Transaction<'_>, keyring: &StoredKeyring) -> Reply {
     Reply::Bool(is_next)
 }
 
-/// Excludes a removed host from the gossip pool, and makes a rotation due.
+/// Excludes a removed host from the gossip pool, and makes a rotation due. A repeated removal does
+/// so only if the host may still have the key.
 pub(super) fn exclude(
     tx: &mut Transaction<'_>,
-    partition: &Str,
-    node: &NodeName,
-    node_id: &str,
-    is_voluntary: bool,
+    removal: &Removal,
+    kind: RemovalKind,
+    is_repeat: bool,
 ) {
-    if is_supported(tx.store) {
-        let next = stored(tx.store).without_host(partition, node, node_id, is_voluntary);
-        put(tx, &next);
+    let Removal { partition, node, node_id, .. } = removal;
+    let keyring = stored(tx.store);
+    if is_supported(tx.store) && (!is_repeat || keyring.needs_rotation_for(node)) {
+        put(tx, &keyring.without_host(partition, node, node_id, kind == RemovalKind::Left));
     }
 }

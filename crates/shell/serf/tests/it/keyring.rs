@@ -144,3 +144,26 @@ async fn keys_that_are_sent_to_one_member_reach_no_other() {
     }
     assert_eq!(bystander.serf.installed_keys(), [key(1)]);
 }
+
+#[tokio::test]
+async fn new_primary_key_reaches_no_member_that_has_only_the_old_one() {
+    // The response would travel in plaintext, or through a member that still uses the old key.
+    for verify_outgoing in [false, true] {
+        let options = move |options: &mut SerfOptions| {
+            encrypted(1)(options);
+            options.verify_incoming = false;
+            options.verify_outgoing = verify_outgoing;
+            options.config.timing.suspicion_mult = 1_000;
+        };
+        let ahead = TestMember::start("ahead", options).await;
+        let behind = TestMember::start("behind", options).await;
+        let removed = TestMember::start("removed", options).await;
+        behind.join(&ahead).await;
+        removed.join(&ahead).await;
+        ahead.wait_for("behind", Alive).await;
+        ahead.serf.manage(Keyring::new([key(2), key(1)]), Vec::new()).await.unwrap();
+        behind.serf.manage(Keyring::new([key(1), key(2)]), Vec::new()).await.unwrap();
+        let listed = removed.serf.keyring(KeyOperation::List, 5).await.unwrap().keys;
+        assert_eq!(Vec::from_iter(listed.into_iter().map(|it| it.key)), [key(1)]);
+    }
+}

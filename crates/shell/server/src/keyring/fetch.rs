@@ -10,6 +10,7 @@ use model::{
     Caller, Keyring, NodeName, Secret, Str, Tenancy,
     acl::{Access, Permission, Resource, Token},
     keyring::StoredKeyring,
+    tenancy::DEFAULT,
 };
 use raft::rt;
 use rpc::{KEYRING_METHOD, Peer};
@@ -158,9 +159,13 @@ impl KeySource<'_> {
         }
         let name = &peer.hello.node_name;
         let partition = &request.partition;
-        let has_joined = state::join::host(store, partition, name).is_some();
+        let host = state::join::host(store, partition, name);
+        let has_joined = host.is_some();
+        // A partition's administrator can create node identities there, but may not read the keys.
+        let is_vouched_for = &**partition == DEFAULT || host.is_some_and(|it| it.claim.is_some());
         let is_removed = keyring.lists(name, &peer.hello.node_id) && !has_joined;
-        let is_own_token = token.flatten().is_some_and(|token| identifies(&token, name))
+        let is_own_token = is_vouched_for
+            && token.flatten().is_some_and(|token| identifies(&token, name))
             && (has_joined || state::removals::latest(store, partition, name).is_none());
         let members = self.replica.options().links.gossip.members().borrow().clone();
         let is_member = members.get(name).is_some_and(|member| {

@@ -125,11 +125,11 @@ impl Fixture {
     }
 
     /// Returns the agent token and the DNS token of agent `number`.
-    async fn host_tokens(&self, number: u8) -> Vec<HostToken> {
+    async fn host_tokens(&self, partition: &str, number: u8) -> Vec<HostToken> {
         let node = TestCluster::name(number).into();
         let workloads = Workloads { services: Default::default(), gateway: false };
         let request =
-            IssueHostTokens { partition: "default".into(), node, workloads, dry_run: false };
+            IssueHostTokens { partition: partition.into(), node, workloads, dry_run: false };
         self.server().cluster().operate(&Caller::Server, request).await.unwrap()
     }
 
@@ -141,6 +141,15 @@ impl Fixture {
 
     /// Asks for the keys as agent `number`, bypassing the checks of the RPC handshake.
     async fn fetch(&self, number: u8, token: Option<&Secret<String>>) -> Result<Keyring, RpcError> {
+        self.fetch_in("default", number, token).await
+    }
+
+    async fn fetch_in(
+        &self,
+        partition: &str,
+        number: u8,
+        token: Option<&Secret<String>>,
+    ) -> Result<Keyring, RpcError> {
         let hello = self.cluster.links(number, false).rpc.hello().clone();
         let peer = rpc::Peer::new(TestCluster::address(number), hello);
         let client = self.server().cluster();
@@ -148,7 +157,7 @@ impl Fixture {
         let source =
             KeySource { replica: &backend.replica, acl: &backend.acl, barrier: &backend.barrier };
         let request =
-            FetchKeyring { token: token.cloned(), partition: "default".into(), revision: 0 };
+            FetchKeyring { token: token.cloned(), partition: partition.into(), revision: 0 };
         Ok(source.serve(&request, Some(&peer)).await?.keys)
     }
 
@@ -160,7 +169,7 @@ impl Fixture {
 #[tokio::test(start_paused = true)]
 async fn only_the_agent_token_of_a_current_host_gets_the_keys() {
     let it = Fixture::start().await;
-    let tokens = it.host_tokens(1).await;
+    let tokens = it.host_tokens("default", 1).await;
     let agent = Some(&tokens[0].secret_id);
     assert_eq!(it.fetch(1, agent).await.unwrap().keys(), [first_key()]);
     for (number, token) in [(1, None), (1, Some(&tokens[1].secret_id)), (2, agent)] {
@@ -179,6 +188,16 @@ async fn only_the_agent_token_of_a_current_host_gets_the_keys() {
     for token in [agent, Some(&shared.secret_id)] {
         assert!(it.fetch(1, token).await.unwrap_err().is_denial());
     }
+    it.cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_identity_from_the_administrator_of_a_partition_gets_no_keys() {
+    let it = Fixture::start().await;
+    let create = json!({"PartitionPut": {"partition": {"Name": "team"}, "create": true}});
+    it.cluster.replica(0).command(serde_json::from_value(create).unwrap()).await.unwrap();
+    let token = it.host_tokens("team", 1).await.remove(0).secret_id;
+    assert!(it.fetch_in("team", 1, Some(&token)).await.unwrap_err().is_denial());
     it.cluster.shutdown().await;
 }
 

@@ -21,7 +21,7 @@ fn remove(keyring: &StoredKeyring, name: &str, is_voluntary: bool) -> StoredKeyr
 
 fn at(seconds: u64) -> Observation<'static> {
     let now = Timestamp::from_millis(seconds * 1_000);
-    Observation { now, is_confirmed: true, waited: Duration::ZERO, servers: &[] }
+    Observation { now, is_confirmed: true, waited: Duration::ZERO, servers: &[], is_exposed: false }
 }
 
 fn step(keyring: &StoredKeyring, seen: Observation<'_>) -> Option<StoredKeyring> {
@@ -70,6 +70,19 @@ fn voluntary_leaves_share_one_rotation_an_hour_unless_a_removal_follows() {
     assert!(step(&left, at(3_600)).is_some());
     let removed = remove(&remove(&left, "b", false), "c", true);
     assert_eq!(state(&rotate(&removed, 1), "c"), RotationState::Retired);
+}
+
+#[test]
+fn repeated_removal_needs_a_rotation_only_if_the_host_may_have_the_key() {
+    let needs_rotation = |keyring: &StoredKeyring| keyring.needs_rotation_for(&"a".into());
+    assert!(needs_rotation(&remove(&managed(), "a", true)));
+    let removed = remove(&managed(), "a", false);
+    let forgotten = rotate(&removed, 0).readmit(at(300).now, |_| false).unwrap();
+    assert!(!needs_rotation(&remove(&forgotten, "b", true)));
+    let installed = step(&removed, Observation { is_exposed: true, ..at(0) }).unwrap();
+    let exposed = step(&step(&installed, at(0)).unwrap(), at(0)).unwrap();
+    assert!(needs_rotation(&exposed));
+    assert!(!needs_rotation(&rotate(&remove(&exposed, "a", false), 0)));
 }
 
 #[test]
