@@ -172,14 +172,13 @@ fn remove(tx: &mut Transaction<'_>, order: &RemovalOrder) -> Reply {
         join::remove_host(tx, partition, node, false);
         insert(tx, removal);
     }
-    // A repeated removal rotates the key again, because older agents may have revealed the last.
+    let is_repeat = planned.is_none();
     let Some(removal) = planned.or_else(|| latest(tx.store, partition, node).cloned()) else {
         return Reply::Bool(false);
     };
     // Without a node ID, the name would exclude the agent that has it in another partition.
     if removal.is_denied || !removal.node_id.is_empty() || !is_name_in_use(tx.store, node) {
-        let is_voluntary = *kind == RemovalKind::Left;
-        gossip_keyring::exclude(tx, partition, &removal.node, &removal.node_id, is_voluntary);
+        gossip_keyring::exclude(tx, &removal, *kind, is_repeat);
     }
     Reply::Bool(true)
 }
