@@ -152,7 +152,7 @@ fn leader_leaves_its_cluster() {
         second.join(&first.init("-servers 2").join_tokens()[0]);
         first.eventually("consul operator raft list-peers | grep -c true", "2");
         second.write("token", &first.ok("cat .config/consul/tokens/management.token"));
-        assert_contains(&second.fails("consul cluster leave"), &["Permission denied"]);
+        assert_contains(&second.fails("consul cluster leave -force"), &["Permission denied"]);
         assert_contains(&first.ok("consul cluster leave"), &["done       Remove s1"]);
         second.eventually("consul kv put -token-file token key value", "Success");
         assert!(!second.ok("consul operator raft list-peers -token-file token").contains("s1"));

@@ -40,7 +40,7 @@ pub(crate) struct Record {
     /// The join tokens that `init` has created.
     pub(crate) join_tokens: Vec<String>,
     pub(crate) is_complete: bool,
-    /// `true` once `cluster leave` has begun to stop the processes and to delete the files.
+    /// `true` once `cluster leave` knows that the cluster has removed the host.
     pub(crate) has_left: bool,
 }
 

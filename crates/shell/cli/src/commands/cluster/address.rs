@@ -60,6 +60,13 @@ impl Setup {
                     return Err(overridden());
                 }
             }
+            if config.server {
+                self.outcome.next(
+                    "Earlier join tokens, and peers that reach no other server, still have the \
+                     old address and need new tokens. To check the peers, run",
+                    "consul peering doctor",
+                );
+            }
         }
         if let Some(identity) = self.record.identity.as_mut().filter(|_| recorded != new) {
             identity.address = new;

@@ -32,6 +32,19 @@ pub(crate) struct Leave {
     shared: SetupFlags,
 }
 
+/// The reason why the cluster still has this host.
+enum NotRemoved {
+    Failed(Failure),
+    /// A running server lacks an operator's token, or the others would have no quorum without it.
+    ServerNeeded(Failure),
+}
+
+impl From<Failure> for NotRemoved {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
 impl Subcommand for Leave {
     const PAGE: HelpPage = HelpPage {
         path: "cluster leave",
@@ -76,21 +89,34 @@ impl Subcommand for Leave {
         setup.outcome.step(!was_removed, format!("Remove {node} from the cluster"));
         let agent =
             setup.config(call.environment).and_then(|it| LocalAgent::new(&it, setup.timeout));
-        if !was_removed
-            && let Err(failure) = Box::pin(self.remove(&setup, call, agent.as_ref())).await
-        {
-            if !self.force {
+        let result = if was_removed {
+            Ok(())
+        } else {
+            Box::pin(self.remove(&setup, call, agent.as_ref())).await
+        };
+        match result {
+            Ok(()) => {
+                setup.record.has_left = true;
+                setup.save()?;
+            }
+            Err(NotRemoved::Failed(failure)) if self.force => {
+                setup.outcome.retract_step();
+                let summary = format!("{node} may still be a member, with valid tokens: {failure}");
+                setup.outcome.finding(Finding::warning("setup.not-removed", summary));
+            }
+            Err(NotRemoved::Failed(failure)) => {
                 return Err(failure.append(&format!(
                     "\nNothing was deleted. Fix the cause and repeat the command, or run `consul \
                      cluster remove {node}` on a server and add -force here."
                 )));
             }
-            setup.outcome.retract_step();
-            let summary = format!("{node} may still be a member, with valid tokens: {failure}");
-            setup.outcome.finding(Finding::warning("setup.not-removed", summary));
+            Err(NotRemoved::ServerNeeded(failure)) => {
+                return Err(failure.append(
+                    "\nNothing was deleted. The cluster may depend on this server, so -force \
+                     applies only once its agent is stopped.",
+                ));
+            }
         }
-        setup.record.has_left = true;
-        setup.save()?;
         let what =
             if host.uses_systemd() { "and disable the agent and its proxies" } else { "the agent" };
         if setup.outcome.step(true, format!("Stop {what}")) {
@@ -144,13 +170,13 @@ impl Leave {
         setup: &Setup,
         call: &Invocation<'_>,
         agent: Result<&LocalAgent, &Failure>,
-    ) -> Result<(), Failure> {
-        let agent = agent.map_err(Clone::clone)?;
+    ) -> Result<(), NotRemoved> {
+        let agent = agent.map_err(Failure::clone)?;
         if !setup.host.agent_listens_on(agent.http.port()) {
-            return Err(Failure::new(
+            return Err(NotRemoved::Failed(Failure::new(
                 "The agent is not running, so it cannot tell the cluster; repeat this host's \
                  `consul cluster init` or `join` to start it",
-            ));
+            )));
         }
         let mut flags =
             agent.flags(&setup.record.acl_token(&TokenPurpose::Agent).unwrap_or_default());
@@ -159,7 +185,11 @@ impl Leave {
         }
         let client = call.client(&flags)?;
         let path = "/v1/cluster/own-host/leave";
-        client.put(path).query("dry-run", "true").send_ok().await.context(CONTEXT)?;
+        let plan = client.put(path).query("dry-run", "true").send_ok().await;
+        if agent.is_server && matches!(plan, Err(ClientError::Status { code: 403 | 409, .. })) {
+            return plan.map(drop).context(CONTEXT).map_err(NotRemoved::ServerNeeded);
+        }
+        plan.context(CONTEXT)?;
         if agent.is_server {
             hand_over(&client, agent, setup.outcome.is_dry_run()).await?;
         }
@@ -171,7 +201,10 @@ impl Leave {
         if !matches!(error, ClientError::Status { code: 400 | 409, .. }) {
             setup.host.wait_for_agent_exit(EXIT_TIMEOUT).await;
         }
-        if is_marked_removed(&setup.host) { Ok(()) } else { Err(error).context(CONTEXT) }
+        if is_marked_removed(&setup.host) {
+            return Ok(());
+        }
+        Err(NotRemoved::Failed(Failure::new(format!("{CONTEXT}: {error}"))))
     }
 }
 

@@ -7,6 +7,7 @@ use model::Secret;
 use model::join::{JoinToken, split_service};
 use model::tenancy::DEFAULT;
 use serde_json::Value;
+use troubleshoot::report::Finding;
 
 use super::diagnosis::diagnose;
 use super::flags::{ServiceFlags, service_argument};
@@ -100,6 +101,15 @@ impl Subcommand for Install {
             outcome.step(true, format!("Run the sidecar of {name}"));
             return Ok(outcome.report());
         };
+        if let Some(token) = &token
+            && Box::pin(is_untracked(&service, token, &host, &self.shared.http, call)).await?
+        {
+            let summary = format!(
+                "the token of {name} was not issued to this host, so it is not rotated, and stays \
+                 valid after the host leaves or is removed; to replace it, add -join-token"
+            );
+            outcome.finding(Finding::warning("setup.token-kept", summary));
+        }
         let arguments = self.arguments(&service, &sidecar, token.is_some(), call)?;
         let client = call.client(&with_token(&self.shared.http, token.as_ref()))?;
         let is_connected = readiness::is_running(&client, &sidecar_id(name)).await;
@@ -172,7 +182,7 @@ impl Install {
             Ok(Access::of(&client, split_service(service).1).await? == Access::Service)
         };
         if given.is_none() || join_token.is_some() {
-            if let Some(token) = sidecar.token()?
+            if let Some(token) = sidecar.token()?.filter(|_| join_token.is_none())
                 && works(&token).await?
             {
                 return Ok(Credential::Found(Some(token)));
@@ -262,6 +272,20 @@ async fn host_token(
     let request = request.bytes(join_token.encode().expose().clone().into_bytes());
     let token: Value = request.fetch().await.context(&format!("Cannot add {service}"))?;
     Ok(found(&token).or_else(|| outcome.is_dry_run().then_some(Credential::Planned)))
+}
+
+/// Returns `true` if the servers track this host's tokens, and `token` is not one of them.
+async fn is_untracked(
+    service: &str,
+    token: &Secret<String>,
+    host: &Host,
+    http: &ClientFlags,
+    call: &Invocation<'_>,
+) -> Result<bool, Failure> {
+    let Some(as_agent) = http.as_agent(host, call.environment)? else { return Ok(false) };
+    let client = call.client(&as_agent)?;
+    let own = client.put(&format!("/v1/cluster/own-host/service/{service}")).fetch::<Value>().await;
+    Ok(own.is_ok_and(|own| own["SecretID"] != token.expose().as_str()))
 }
 
 /// Starts the sidecar's unit, in place of one that an operator has made by hand.

@@ -128,7 +128,7 @@ impl Subcommand for Uninstall {
         if !valid.is_empty() {
             let summary = format!(
                 "Certificates that {name} got on this host stay valid until they expire, by default \
-                 within 72 hours. If they may have been copied, run on a server"
+                 within 72 hours. If they may have been copied, remove the whole host on a server"
             );
             outcome.next(summary, "consul cluster remove -force NODE");
         }
