@@ -148,3 +148,21 @@ fn reconnection_drains_only_if_envoy_missed_a_change_or_a_part_of_one() {
     second.resume(&extension);
     assert_eq!(second.resources(), first.resources());
 }
+
+#[test]
+fn changed_envoy_extension_is_reported_as_a_drain() {
+    let with_logger = |name: &str| {
+        let config = json!({"Name": name, "MessageType": "a.Logger", "Fields": {}});
+        let extension = json!({
+            "Name": "builtin/otel-access-logging", "IsProtective": false, "Resources": [LISTENER],
+            "Change": {"AccessLog": config},
+        });
+        Plan { extensions: vec![serde_json::from_value(extension).unwrap()], ..plan() }
+    };
+    let mut renderer = stream(0, &with_logger("a"));
+    for (plan, expected) in [(with_logger("a"), false), (with_logger("b"), true), (plan(), true)] {
+        let before = renderer.last_revocation();
+        renderer.apply(&with_plan(&plan));
+        assert_eq!(renderer.last_revocation() != before, expected);
+    }
+}

@@ -142,3 +142,31 @@ async fn authorize_requires_service_certificate_uri() {
     }
     cluster.agent.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn subject_of_a_removed_host_is_denied_in_its_own_trust_domain() {
+    let cluster = Cluster::with_config("default_intention_policy = \"allow\"").await;
+    create_peering(&cluster, "east").await;
+    let begun = apply_command(&cluster, &json!({"ImportBegin": {"id": "east"}})).await;
+    let Accepted::Index(epoch) = begun else { panic!("{begun:?}") };
+    let hosts = json!([["00000000000000e1", [], true, 0]]);
+    let put = json!({"PeerRemovalsPut": {"id": "east", "epoch": epoch, "hosts": hosts}});
+    apply_command(&cluster, &put).await;
+    let export = json!({"Kind": "exported-services", "Name": "default",
+        "Services": [{"Name": "db", "Consumers": [{"Peer": "east"}]}]});
+    assert_eq!(cluster.put("/v1/config", &export.to_string()).await.json(), json!(true));
+    let roots = cluster.get("/v1/connect/ca/roots").await.json();
+    let home = roots["TrustDomain"].as_str().unwrap();
+    for (domain, subject, is_allowed) in [
+        ("east.consul", "CN=h-00000000000000e1", false),
+        ("east.consul", "h-00000000000000e1", false),
+        ("east.consul", "CN=h-00000000000000e2", true),
+        ("east.consul", "", true),
+        (home, "CN=h-00000000000000e1", true),
+    ] {
+        let uri = format!("spiffe://{domain}/ns/default/dc/dc1/svc/web");
+        let body = json!({"Target": "db", "ClientCertURI": uri, "ClientCertSubject": subject});
+        let response = cluster.call("POST", "/v1/agent/connect/authorize", &body.to_string()).await;
+        assert_eq!(response.json()["Authorized"], is_allowed, "{body}");
+    }
+}
