@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::removal::Denial;
 use crate::ServiceName;
+use crate::host_id::HostId;
 
 /// A hash of a service's namespace and name, which keeps lists short and names from peers. A
 /// collision only sends a denial to a proxy that does not need it.
@@ -91,7 +92,7 @@ pub enum PeerDelivery {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Timestamp, host_id::HostId, join::CertifiedServices};
+    use crate::{Timestamp, join::CertifiedServices};
 
     fn denied(names: &[&str], any: bool) -> Option<DeniedHost> {
         DeniedHost::of(&Denial {
