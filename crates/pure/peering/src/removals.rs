@@ -21,7 +21,6 @@ pub(crate) fn from_wire(removals: &Removals) -> Option<Vec<DeniedHost>> {
             host: HostId(host.id),
             services: services.copied().map(ServiceHash).collect(),
             drains: !host.keeps_connections,
-            index: 0,
         }
     };
     let hosts = &removals.hosts;
@@ -43,7 +42,6 @@ mod tests {
             host: HostId((1 << 63) + number),
             services: services.clone(),
             drains: false,
-            index: 0,
         };
         (0..).take(count).map(host).collect()
     }

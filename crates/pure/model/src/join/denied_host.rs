@@ -3,8 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::removal::Denial;
-use crate::ServiceName;
-use crate::host_id::HostId;
+use crate::{ServiceName, host_id::HostId};
 
 /// A hash of a service's namespace and name, which keeps lists short and names from peers. A
 /// collision only sends a denial to a proxy that does not need it.
@@ -30,22 +29,20 @@ pub struct DeniedHost {
     pub services: Vec<ServiceHash>,
     /// See [`Denial::drains`].
     pub drains: bool,
-    /// See [`Denial::index`]. Zero for a peer's host.
-    pub index: u64,
 }
 
 /// The encoding has no field names, so that the longest list fits in one log entry.
-type Fields = (HostId, Vec<ServiceHash>, bool, u64);
+type Fields = (HostId, Vec<ServiceHash>, bool);
 
 impl From<Fields> for DeniedHost {
-    fn from((host, services, drains, index): Fields) -> Self {
-        Self { host, services, drains, index }
+    fn from((host, services, drains): Fields) -> Self {
+        Self { host, services, drains }
     }
 }
 
 impl From<DeniedHost> for Fields {
     fn from(denied: DeniedHost) -> Self {
-        (denied.host, denied.services, denied.drains, denied.index)
+        (denied.host, denied.services, denied.drains)
     }
 }
 
@@ -55,14 +52,14 @@ impl DeniedHost {
 
     /// Returns `None` for a host that has never had the certificate of a service or gateway.
     pub fn of(denial: &Denial) -> Option<Self> {
-        let Denial { host, services, drains, index, .. } = denial;
+        let Denial { host, services, drains, .. } = denial;
         if !services.any && services.names.is_empty() {
             return None;
         }
         let is_listed = !services.any && services.names.len() <= Self::MAX_SERVICES;
         let names = services.iter().filter(|_| is_listed);
         let services = names.map(|(namespace, name)| ServiceHash::of(namespace, name)).collect();
-        Some(Self { host: *host, services, drains: *drains, index: *index })
+        Some(Self { host: *host, services, drains: *drains })
     }
 
     pub fn covers(&self, namespace: &str, service: &str) -> bool {
@@ -92,7 +89,7 @@ pub enum PeerDelivery {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Timestamp, join::CertifiedServices};
+    use crate::{Timestamp, host_id::HostId, join::CertifiedServices};
 
     fn denied(names: &[&str], any: bool) -> Option<DeniedHost> {
         DeniedHost::of(&Denial {

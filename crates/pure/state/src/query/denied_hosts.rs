@@ -21,7 +21,7 @@ pub struct DomainDenials {
 }
 
 /// Query for the denied hosts of this cluster, followed by those of a partition's peers. It needs
-/// no permission, like the CA roots: the result has no names besides those of peers.
+/// no permission, because every proxy needs it. It reveals the names of peers, and service hashes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct DeniedHosts {
     pub partition: Str,
@@ -77,6 +77,5 @@ pub fn denials_for_peers(store: &Store, partition: &str) -> Vec<DeniedHost> {
     // Only a token of the default partition can have permissions in another one.
     denials
         .retain(|it| &*it.partition == partition || (it.services.any && &*it.partition == DEFAULT));
-    let hosts = denials.iter().filter_map(DeniedHost::of);
-    hosts.map(|host| DeniedHost { index: 0, ..host }).collect()
+    denials.iter().filter_map(DeniedHost::of).collect()
 }
