@@ -19,12 +19,7 @@ fn removed_hosts(table: &Value, drains: bool) -> Update {
         let services = names.map(|name| ServiceHash::of("default", name.as_str().unwrap()));
         let host = row["host"].as_str().unwrap().parse().unwrap();
         let hosts = removed.by_peer.entry(row["peer"].as_str().unwrap().into()).or_default();
-        Arc::make_mut(hosts).push(DeniedHost {
-            host,
-            services: services.collect(),
-            drains,
-            index: 1,
-        });
+        Arc::make_mut(hosts).push(DeniedHost { host, services: services.collect(), drains });
     }
     Update { removed_hosts: Some(Arc::new(removed)), ..Update::default() }
 }
@@ -45,12 +40,7 @@ fn removed_hosts_of_the_call_table_are_refused_among_thousands() {
         let mut removed = removed_hosts(&table, true).removed_hosts.unwrap();
         let local = Arc::make_mut(Arc::make_mut(&mut removed).by_peer.get_mut("").unwrap());
         let more = (0..3_000).map(|number| HostId::derive(&number.to_string()));
-        local.extend(more.map(|host| DeniedHost {
-            host,
-            services: vec![],
-            drains: true,
-            index: 1,
-        }));
+        local.extend(more.map(|host| DeniedHost { host, services: vec![], drains: true }));
         local.sort_by_key(|it| it.host);
         let last = format!("CN={}", local.last().unwrap().host.common_name());
         mesh.envoy

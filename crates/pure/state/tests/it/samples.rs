@@ -360,7 +360,7 @@ fn version_8_samples() -> Vec<Value> {
         json!({"HostService": {
             "partition": "default", "node": "joined", "change": {"Drop": "db"},
         }}),
-        json!({"PeerRemovalsPut": {"id": ID, "epoch": EPOCH, "hosts": [[7, [8], true, 0]]}}),
+        json!({"PeerRemovalsPut": {"id": ID, "epoch": EPOCH, "hosts": [[7, [8], true]]}}),
         json!({"HostTokensRotate": {
             "partition": "default", "node": "joined", "created": "2023-02-01T00:00:00Z", "retired": [],
             "successors": [{"Purpose": {"Service": "web"}, "AccessorID": "next", "SecretID": format!("{SECRET}-next")}],

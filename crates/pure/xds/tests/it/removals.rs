@@ -19,7 +19,6 @@ fn removal(peer: &str, services: &[&str], drains: bool) -> Update {
         host: HostId(number),
         services: vec![ServiceHash::of("default", name)],
         drains,
-        index: 0,
     });
     let by_peer = [(peer.into(), Arc::new(hosts.collect()))].into();
     Update {

@@ -40,12 +40,7 @@ fn removed_hosts(table: &Value, drains: bool) -> Update {
         let services = names.map(|name| ServiceHash::of("default", name.as_str().unwrap()));
         let host = row["host"].as_str().unwrap().parse().unwrap();
         let hosts = removed.by_peer.entry(row["peer"].as_str().unwrap().into()).or_default();
-        Arc::make_mut(hosts).push(DeniedHost {
-            host,
-            services: services.collect(),
-            drains,
-            index: 1,
-        });
+        Arc::make_mut(hosts).push(DeniedHost { host, services: services.collect(), drains });
     }
     Update { removed_hosts: Some(Arc::new(removed)), ..Update::default() }
 }
