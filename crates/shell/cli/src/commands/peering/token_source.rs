@@ -40,7 +40,7 @@ impl PeeringTokenInput {
         if text.trim().is_empty() {
             let source = arg
                 .strip_prefix('@')
-                .map_or("standard input".to_owned(), |path| format!("{path:?}"));
+                .map_or_else(|| "standard input".to_owned(), |path| format!("{path:?}"));
             return Err(Failure::new(format!(
                 "Error reading the peering token: {source} is empty; write the output of `consul \
                  peering generate-token` to it"
