@@ -12,7 +12,7 @@ pub fn run(port: u16) -> io::Result<()> {
     serve(&TcpListener::bind((Ipv4Addr::LOCALHOST, port))?)
 }
 
-pub(crate) fn serve(listener: &TcpListener) -> io::Result<()> {
+pub fn serve(listener: &TcpListener) -> io::Result<()> {
     let port = listener.local_addr()?.port();
     let healthy = Arc::new(AtomicBool::new(true));
     for stream in listener.incoming() {
