@@ -27,7 +27,8 @@ pub(crate) struct KeyServers {
 impl KeyServers {
     /// Returns `None` for an agent that does not fetch its keys.
     pub(crate) fn path(config: &AgentConfig) -> Option<PathBuf> {
-        config.agent_ca.as_ref().and(config.state_dir()).map(|it| it.join("serf/managed.json"))
+        let directory = config.state_dir().filter(|_| config.agent_ca.is_some())?;
+        Some(directory.join("serf/managed.json"))
     }
 
     /// Reads the file. A damaged one counts as missing, and the next response replaces it.

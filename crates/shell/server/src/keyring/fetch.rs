@@ -94,7 +94,8 @@ impl KeySource<'_> {
         let (keyring, _, watch) = replica.read_and_watch(gossip_keyring::read);
         if self.authorize(&replica.store(), request, peer).is_ok() {
             if keyring.is_managed() {
-                let name = peer.map_or(&replica.options().node_name, |it| &it.hello.node_name);
+                let own = &replica.options().node_name;
+                let name = peer.map_or(own, |it| &it.hello.node_name);
                 let confirmation = Confirmation { revision: request.revision, is_fetched: true };
                 let agent = (request.partition.clone(), name.clone());
                 replica.options().links.key_confirmations.record(agent, confirmation);
