@@ -96,8 +96,7 @@ async fn path_denial_warns_unless_normalization_is_strict() {
     let warns = async |method: &str, path: &str, body: serde_json::Value| {
         let response = cluster.call(method, path, &body.to_string()).await;
         assert_eq!(response.status, 200, "{response:?}");
-        let mut warnings = response.headers.get_all("x-consul-warning").iter();
-        warnings.any(|it| it.to_str().unwrap().contains("MergeSlashes"))
+        response.headers.get("x-consul-warning").is_some_and(|it| it.contains("MergeSlashes"))
     };
     let deny = |path: &str| json!([{"Action": "deny", "HTTP": {"PathPrefix": path}}]);
     let entry = |path: &str| {
