@@ -24,10 +24,14 @@ fn viewer_sees_the_cluster_but_no_secret() {
             ("intention list", "api"),
             ("operator raft list-peers", "leader"),
             ("peering list", ""),
-            ("doctor", "s1"),
         ] {
             host.eventually(&format!("consul {command} -token {viewer}"), text);
         }
+        let diagnosis = host.run(&format!("consul doctor -token {viewer}")).stdout;
+        assert!(
+            diagnosis.contains("leader") && diagnosis.contains("needs acl:read"),
+            "{diagnosis}"
+        );
         for path in [
             "/v1/kv/password",
             "/v1/acl/tokens",
