@@ -7,7 +7,7 @@ use model::{
     acl::{Policy, Token},
     agent_ca::AgentCaChange,
     catalog::{Deregistration, Registration},
-    join::{HostRemoval, MAX_JOIN_TOKENS},
+    join::{HostRemoval, MAX_JOIN_TOKENS, Unrecorded},
     member::{IMPLEMENTATION, Member, SERVER_ROLE, tag},
     tenancy::DEFAULT,
 };
@@ -260,7 +260,8 @@ async fn name_is_in_use_until_its_host_is_removed() {
             .all(|old| store.acl_token(old.secret_id.expose(), it.replica.now()).is_none())
     );
     assert_eq!(policies(), builtin);
-    assert_eq!(it.remove("unknown").await, HostRemoval::default());
+    let unknown = HostRemoval { unrecorded: Some(Unrecorded::UnknownName), ..Default::default() };
+    assert_eq!(it.remove("unknown").await, unknown);
     assert_eq!(it.remove("shared").await.name_held_by, Some(NameOwner::NodeIdentity));
     it.server.shutdown().await;
 }

@@ -243,7 +243,7 @@ fn removed_member_returns_only_through_its_own_registration() {
 fn check_that_a_member_reports_as_failed_becomes_critical() {
     let mut leader = Leader::default();
     let check =
-        |id: &str| json!({"CheckID": id, "Name": id, "ServiceID": "web", "Status": "passing"});
+        |id: &str| json!({"Node": "c", "CheckID": id, "ServiceID": "web", "Status": "passing"});
     let node = json!({"Node": "c", "Address": "10.0.0.7", "ID": node_id(7)});
     leader.register(node, json!([check("a"), check("b")]));
     let digests = format!("x,{:08x},{:08x}", check_digest("b"), check_digest(SERF_HEALTH));

@@ -1,6 +1,7 @@
 //! Tests that a host's ACL tokens write only to its own node.
 
 use super::*;
+use crate::Consistency;
 
 #[tokio::test]
 async fn service_token_writes_only_to_the_node_of_its_host() {
@@ -16,11 +17,15 @@ async fn service_token_writes_only_to_the_node_of_its_host() {
             "skip_node_update": true, "checks": [],
         }});
         it.apply(register.clone()).await;
-        let txn = json!({"Txn": [{"Service": ["set", node, service]}]});
+        let txn = serde_json::from_value(json!([{"Service": ["set", node, service]}])).unwrap();
+        let outcome = it.server.cluster().transact(&caller, txn, Consistency::Default).await;
+        let errors = outcome.unwrap().err().unwrap_or_default();
+        let is_confined = errors.first().map(|error| error.what.contains("another host"));
+        assert_eq!(is_confined, (!is_allowed).then_some(true), "{node}: {errors:?}");
         let deregister = json!({"Deregister": {
             "scope": scope, "node": node, "namespace": "default", "service_id": "web", "check_id": "",
         }});
-        for command in [register, txn, deregister] {
+        for command in [register, deregister] {
             let command: Command = serde_json::from_value(command).unwrap();
             let error = it.server.cluster().command(&caller, command).await.err();
             let is_confined = error.as_ref().map(|it| it.to_string().contains("another host"));
