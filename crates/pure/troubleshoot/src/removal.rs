@@ -158,7 +158,7 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
                  entry of the service mesh, and read the private keys of inline certificates"
             ),
             "when you have reviewed those entries and replaced those keys",
-            "If the host may be compromised, start with proxy-defaults and exported-services:",
+            "If the host may be compromised, start with proxy-defaults and exported-services.",
         );
         findings.push(finding.command("consul config list -kind proxy-defaults"));
     }
@@ -167,7 +167,7 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
             "removal.open-connections",
             format!("The open connections of {node} to and from services are not closed"),
             "when either end closes them",
-            "To close them, which also ends other callers' connections through Envoy, run:",
+            "Closing them also ends other callers' connections through Envoy.",
         );
         findings.push(finding.command(repeat_command(removal)));
     }
@@ -227,7 +227,7 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
             "removal.join-token",
             format!("{node} can join again with its join token, which has uses left"),
             "when the token expires",
-            "Revoke it:",
+            "Revoking it does not affect the other hosts that have used it.",
         );
         let id = quoted(id);
         let command = match &*removal.partition {
@@ -284,7 +284,7 @@ fn proxy_findings(removal: &Removal, facts: &Facts) -> Vec<Finding> {
             "removal.proxies",
             format!("These proxies have not confirmed the removal, and may admit {node}: {names}"),
             &format!("when they reach a server, or {expiry}"),
-            "A proxy that is not running admits no calls. Find the cause for the others with:",
+            "A proxy that is not running admits no calls. Find the cause for the others.",
         );
         let finding = Finding { status: Status::Unknown, ..finding };
         findings.push(finding.command("consul troubleshoot proxies"));

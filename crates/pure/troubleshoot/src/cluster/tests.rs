@@ -338,6 +338,7 @@ fn expiring_tokens_exclude_logins_and_reveal_no_secret() {
         token("distant", Some(10 + 7 * 24), ""),
         token("expired", Some(9), ""),
         token("login", Some(11), "jwt"),
+        Token { local: true, create_time: hour(1), ..token("cluster login", Some(13), "") },
     ];
     assert_eq!(tokens::finding(&exempt, hour(10)), None);
     let due = [token("later", Some(20), ""), token("sooner", Some(13), "")];

@@ -1,6 +1,6 @@
 //! Finds ACL tokens that are about to expire.
 
-use model::{Timestamp, acl::Token};
+use model::{Timestamp, acl::Token, server_login::LOGIN_TTL};
 
 use super::{MAX_LISTED, format_span, seconds_between};
 use crate::report::Finding;
@@ -19,7 +19,10 @@ pub fn is_near(expiration: Timestamp, now: Timestamp) -> bool {
 /// login is exempt, because its holder logs in again.
 pub fn expires_soon(token: &Token, now: Timestamp) -> Option<u64> {
     let expiration = token.expiration_time?;
-    let is_due = token.auth_method.is_empty() && is_near(expiration, now);
+    // The token of `cluster login` has no auth method, and is recognized by its lifetime.
+    let is_login = !token.auth_method.is_empty()
+        || (token.local && expiration.0.saturating_sub(token.create_time.0) == LOGIN_TTL.0);
+    let is_due = !is_login && is_near(expiration, now);
     (is_due && !token.is_expired(now)).then(|| seconds_between(now, expiration))
 }
 

@@ -167,6 +167,10 @@ async fn await_confirmations(
 
 fn report_next_step(node: &str, removal: &HostRemoval, outcome: &mut Outcome) {
     match removal.name_held_by {
+        Some(NameOwner::Gossip) if !keeps_node(removal) => outcome.next(
+            "To stop the host's proxies and delete its secrets, run there",
+            "sudo consul cluster leave",
+        ),
         Some(NameOwner::Gossip) => outcome.next(
             "The agent is still a member. Stop it, and run",
             format!("consul cluster remove {node}"),
