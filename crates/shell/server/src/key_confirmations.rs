@@ -20,7 +20,8 @@ pub(crate) type AgentName = (Str, Str);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Confirmation {
     pub(crate) revision: u64,
-    /// `true` if the agent fetches its keys, and `false` if the leader has sent them by gossip.
+    /// `true` if the agent fetches its keys. `false` if the leader has sent them by gossip, or if
+    /// the agent has disconnected, after which another program may run in its place.
     pub(crate) is_fetched: bool,
 }
 
@@ -28,7 +29,35 @@ pub(crate) struct Confirmation {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyConfirmations(Arc<Mutex<BTreeMap<AgentName, (Confirmation, Instant)>>>);
 
+/// An agent's wait for the next revision. Dropping it records that the agent has disconnected.
+pub(crate) struct OpenFetch<'a> {
+    confirmations: &'a KeyConfirmations,
+    /// `None` once the wait has ended normally.
+    agent: Option<AgentName>,
+}
+
+impl OpenFetch<'_> {
+    pub(crate) fn finish(mut self) {
+        self.agent = None;
+    }
+}
+
+impl Drop for OpenFetch<'_> {
+    fn drop(&mut self) {
+        let Some(agent) = &self.agent else { return };
+        if let Some((confirmation, _)) = self.confirmations.0.lock().get_mut(agent) {
+            confirmation.is_fetched = false;
+        }
+    }
+}
+
 impl KeyConfirmations {
+    /// Records that an agent has `revision`, and waits for the next.
+    pub(crate) fn open_fetch(&self, agent: AgentName, revision: u64) -> OpenFetch<'_> {
+        self.record(agent.clone(), Confirmation { revision, is_fetched: true });
+        OpenFetch { confirmations: self, agent: Some(agent) }
+    }
+
     /// Records a confirmation. At the size limit, a new agent stays unconfirmed.
     pub(crate) fn record(&self, agent: AgentName, confirmation: Confirmation) {
         let now = rt::now();

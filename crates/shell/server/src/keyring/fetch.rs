@@ -22,7 +22,6 @@ use crate::{
     ClusterLinks, Consistency, RpcError,
     acl::AclResolver,
     forward::{Failure, Forwarder},
-    key_confirmations::Confirmation,
     read::barrier::ReadBarrier,
     replica::Replica,
 };
@@ -93,13 +92,13 @@ impl KeySource<'_> {
         let leader_changed = replica.leader_changed();
         let (keyring, _, watch) = replica.read_and_watch(gossip_keyring::read);
         if self.authorize(&replica.store(), request, peer).is_ok() {
-            if keyring.is_managed() {
-                let own = &replica.options().node_name;
-                let name = peer.map_or(own, |it| &it.hello.node_name);
-                let confirmation = Confirmation { revision: request.revision, is_fetched: true };
-                let agent = (request.partition.clone(), name.clone());
-                replica.options().links.key_confirmations.record(agent, confirmation);
-            }
+            let options = replica.options();
+            let own = &options.node_name;
+            let agent =
+                (request.partition.clone(), peer.map_or(own, |it| &it.hello.node_name).clone());
+            let confirmations = &options.links.key_confirmations;
+            let fetch =
+                keyring.is_managed().then(|| confirmations.open_fetch(agent, request.revision));
             if keyring.revision <= request.revision && replica.consensus().has_leader() {
                 tokio::select! {
                     biased;
@@ -107,6 +106,9 @@ impl KeySource<'_> {
                     () = leader_changed => {}
                     () = rt::sleep(MAX_WAIT) => {}
                 }
+            }
+            if let Some(fetch) = fetch {
+                fetch.finish();
             }
         }
         let passed = self.barrier.pass(Consistency::Default);
