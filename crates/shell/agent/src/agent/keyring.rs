@@ -173,7 +173,11 @@ impl Follower<'_> {
         let targets = if addresses.is_empty() { pool.last_targets() } else { Vec::new() };
         let guessed = targets.into_iter().map(|target| SocketAddr::new(target.ip(), port));
         let own = pool.local_member().and_then(|member| member.server_address());
-        for address in self.known.servers.iter().copied().chain(guessed) {
+        // A server's Raft configuration has the servers that joined since its last response.
+        let peers = self.agent.server().map(|server| server.local_status().cluster.servers);
+        let peers =
+            peers.into_iter().flatten().filter_map(|it| it.address.parse::<SocketAddr>().ok());
+        for address in self.known.servers.iter().copied().chain(peers).chain(guessed) {
             if !addresses.contains(&address) && Some(address) != own {
                 addresses.push(address);
             }
