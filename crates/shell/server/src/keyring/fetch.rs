@@ -30,6 +30,7 @@ use crate::{
 const MAX_WAIT: Duration = Duration::from_secs(20);
 /// Maximum wait for a leader. It is short, so that an agent soon tries another server.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
+const SERVER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const CALL_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// An agent's request for the keys. Its handshake names its node.
@@ -81,7 +82,7 @@ pub(crate) struct KeySource<'a> {
 }
 
 impl KeySource<'_> {
-    /// Responds once there is a later revision, the leader changes, or [`MAX_WAIT`] has passed.
+    /// Responds once there is a later revision, the servers change, or [`MAX_WAIT`] has passed.
     /// `peer` is `None` for this server's own agent.
     pub(crate) async fn serve(
         &self,
@@ -104,6 +105,7 @@ impl KeySource<'_> {
                     biased;
                     () = watch.changed() => {}
                     () = leader_changed => {}
+                    () = servers_changed(replica) => {}
                     () = rt::sleep(MAX_WAIT) => {}
                 }
             }
@@ -190,6 +192,16 @@ impl KeySource<'_> {
              with keyring:read"
                 .to_owned()
         }))
+    }
+}
+
+/// Resolves when the Raft configuration has other servers, whose addresses the agent must save.
+async fn servers_changed(replica: &Replica) {
+    let raft_ids =
+        || Vec::from_iter(replica.consensus().configuration().iter().map(|it| it.0.raft_id));
+    let before = raft_ids();
+    while raft_ids() == before {
+        rt::sleep(SERVER_CHECK_INTERVAL).await;
     }
 }
 
