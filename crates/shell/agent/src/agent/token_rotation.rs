@@ -34,6 +34,11 @@ pub(super) async fn run(agent: &Agent) {
     let Some(data_dir) = config.data_dir.as_deref().filter(|_| config.agent_ca.is_some()) else {
         return;
     };
+    // Give a client agent time to find a server, because resolving a token without one logs a
+    // warning.
+    if agent.server().is_none() {
+        sleep(RETRY_DELAY).await;
+    }
     let mut min_index = 0;
     let mut failure = None;
     loop {
