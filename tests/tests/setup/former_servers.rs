@@ -74,10 +74,10 @@ fn any_server_can_be_administered_after_the_first_is_gone() {
         let token = s1.ok(&format!("cat {TOKENS}/management.token"));
         s1.kill();
         let list = "consul cluster token list";
-        s2.eventually(&format!("{list} || true"), "`consul cluster login`");
+        s2.eventually(&format!("{list} 2>&1 || true"), "`consul cluster login`");
 
         s2.write(format!("{TOKENS}/management.token"), &token);
-        s2.ok(list);
+        s2.eventually(list, "server");
         let ignored = s2.fails(&format!("{list} -token="));
         assert!(ignored.contains("management.token was ignored"), "{ignored}");
 
