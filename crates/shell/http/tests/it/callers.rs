@@ -149,7 +149,7 @@ async fn subject_of_a_removed_host_is_denied_in_its_own_trust_domain() {
     create_peering(&cluster, "east").await;
     let begun = apply_command(&cluster, &json!({"ImportBegin": {"id": "east"}})).await;
     let Accepted::Index(epoch) = begun else { panic!("{begun:?}") };
-    let hosts = json!([["00000000000000e1", [], true, 0]]);
+    let hosts = json!([["00000000000000e1", [], true]]);
     let put = json!({"PeerRemovalsPut": {"id": "east", "epoch": epoch, "hosts": hosts}});
     apply_command(&cluster, &put).await;
     let export = json!({"Kind": "exported-services", "Name": "default",
