@@ -92,6 +92,7 @@ fn rotate_with_an_agent_that_needs_queries(program: &Path) {
             "sed -i '/^agent_ca/,/^}}/d' {}/cluster.hcl",
             older.config_dir().display()
         ));
+        older.extra_hcl("disable_update_check = true");
         start_agent(&older, program);
         older.eventually(&format!("consul kv put -token {token} key value"), "Success");
         s1.eventually("consul members -detailed | grep older | grep -vc fetches_keys", "1");
