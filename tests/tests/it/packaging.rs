@@ -89,8 +89,8 @@ fn unit_fails_the_reload_of_an_invalid_configuration() {
     }
 }
 
-#[test]
-fn reinstallation_over_server_data_reports_the_lost_configuration() {
+/// Runs the package's `postinst` with `files` in place, and returns its root and its messages.
+fn run_postinst(files: &[&str]) -> (Scratch, String) {
     // The script runs on paths in the scratch directory, and changes no user or package.
     const STUBS: &str = r#"
 alias getent=: chown=: dpkg-divert=: systemctl=:
@@ -100,7 +100,9 @@ install() { if [ "$1" = -d ]; then mkdir -p "$2"; else cp "$7" "$8"; fi; }
     for directory in ["etc/consul.d", "opt/consul/raft", "usr/share"] {
         std::fs::create_dir_all(scratch.path(directory)).unwrap();
     }
-    scratch.write("opt/consul/raft/raft.db", "").unwrap();
+    for file in files {
+        scratch.write(file, "").unwrap();
+    }
     let samples = project::path("packaging/linux");
     std::os::unix::fs::symlink(&samples, scratch.path("usr/share/proconsul")).unwrap();
     let script = std::fs::read_to_string(project::path("packaging/debian/postinst")).unwrap();
@@ -108,8 +110,30 @@ install() { if [ "$1" = -d ]; then mkdir -p "$2"; else cp "$7" "$8"; fi; }
     let file = scratch.write("postinst", &format!("{STUBS}{script}")).unwrap();
     let mut shell = Command::new("sh");
     let output = shell.arg(file).arg("configure").current_dir(scratch.dir()).output().unwrap();
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && stderr.contains("configuration was lost"), "{stderr}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success(), "{stderr}");
+    (scratch, stderr)
+}
+
+#[test]
+fn sandbox_spares_only_an_agent_that_was_configured_by_hand() {
+    for (files, is_spared) in [
+        (&[][..], false),
+        (&["etc/consul.d/own.json"][..], true),
+        (&["etc/consul.d/own.json", "etc/consul.d/cluster.hcl"][..], false),
+    ] {
+        let (scratch, stderr) = run_postinst(files);
+        let mask = scratch.path("etc/systemd/system/consul.service.d/hardening.conf");
+        assert_eq!(mask.is_symlink(), is_spared, "{files:?}");
+        assert_eq!(stderr.contains("without the sandbox"), is_spared, "{stderr}");
+    }
+}
+
+#[test]
+fn reinstallation_over_server_data_reports_the_lost_configuration() {
+    let (scratch, stderr) = run_postinst(&["opt/consul/raft/raft.db"]);
+    assert!(stderr.contains("configuration was lost"), "{stderr}");
+    let samples = project::path("packaging/linux");
     let installed = std::fs::read_to_string(scratch.path("etc/consul.d/consul.hcl")).unwrap();
     assert_eq!(installed, std::fs::read_to_string(samples.join("consul.hcl")).unwrap());
 }
