@@ -412,7 +412,7 @@ impl AdsStream {
         }
     }
 
-    /// Records the removals once Envoy has accepted the filters and the listeners that enforce them.
+    /// Records the removals once Envoy has accepted the filters and listeners that enforce them.
     /// It must follow [`Self::report_drain`], so that no status shows them without their drain.
     fn report_removals(&mut self) {
         let index = self.renderer.removals_index();

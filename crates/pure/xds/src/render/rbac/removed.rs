@@ -1,7 +1,7 @@
 //! The removed hosts that a filter chain must refuse, as an RBAC principal.
 //!
-//! A principal's name also matches a certificate's subject. With 3,000 hosts, one principal for each
-//! would make a connection four times as costly, so one expression lists them all.
+//! A principal's name also matches a certificate's subject. With 3,000 hosts, one principal for
+//! each would make a connection four times as costly, so one expression lists them all.
 
 use mesh::{
     Trust,
@@ -26,8 +26,8 @@ const NOT_ONE_PASS: &str = "(?:x?x)?";
 pub(in crate::render) struct Removed<'a>(Vec<(Issuer<'a>, Vec<&'a DeniedHost>)>);
 
 impl<'a> Removed<'a> {
-    /// Selects the hosts for a chain that accepts the certificates in `trust`. Without `grants`, the
-    /// chain admits every service.
+    /// Selects the hosts for a chain that accepts the certificates in `trust`. Without `grants`,
+    /// the chain admits every service.
     pub(in crate::render) fn new(
         all: &'a RemovedHosts,
         trust: &'a Trust,
