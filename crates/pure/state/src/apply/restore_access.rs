@@ -8,7 +8,7 @@
 use model::{
     Scope, Secret, Str, Tenancy, Timestamp,
     acl::{Grants, Policy, Role, Token},
-    join::{JoinTokenStatus, JoinedHost, Removal, RemovalKind},
+    join::{JoinTokenStatus, JoinedHost, Removal, RemovalKind, RemovedServer},
 };
 
 use super::{
@@ -98,7 +98,7 @@ fn record_other_hosts(tx: &mut Transaction<'_>, running: &Store) -> Option<Strin
             kind: RemovalKind::Omitted,
             other_services: Default::default(),
             services: host.services.clone(),
-            server: None,
+            server: join::is_server(tx.store, &host.node).then(RemovedServer::default),
             removed_at: now,
             denied_until: until,
             is_denied: false,

@@ -332,6 +332,8 @@ fn hosts_of_a_lost_cluster_are_denied_only_when_they_are_removed() {
     let mut lost = cluster(9);
     join_host(&mut lost, "s", 1);
     apply(&mut lost, register("s", "consul", "consul", "passing"));
+    set_agent_ca(&mut lost, 1);
+    apply(&mut lost, Command::AgentCa(AgentCaChange::AddServer("s".into())));
     let id = marks(&lost, 1)[0];
     let mut store = cluster(9);
     set_agent_ca(&mut store, 1);
@@ -342,6 +344,8 @@ fn hosts_of_a_lost_cluster_are_denied_only_when_they_are_removed() {
     assert!(removals::of_member(&store, "s", &node_id(1)).is_none());
     assert_eq!(remove(&mut store, "s", RemovalKind::Removed), Reply::Bool(true));
     assert_eq!(denials(&store).first().map(|denial| denial.host), id);
+    let record = removals::latest(&store, "default", "s").unwrap();
+    assert!(record.server.is_some() && !removals::has_trusted_key(&store, record));
 }
 
 #[test]
