@@ -176,7 +176,12 @@ fn withdraw(clusters: &Clusters, scenario: Scenario, rows: &[Row<'_>]) -> String
         Withdrawal::RemoveClient | Withdrawal::RemoveGateway | Withdrawal::RemoveServer => {
             remove(clusters, scenario.condition, rows)
         }
-        Withdrawal::Leave => command(withdrawn, "cluster leave"),
+        Withdrawal::Leave => {
+            let report = command(withdrawn, "cluster leave");
+            // These hosts have no systemd, through which the command would stop the sidecar.
+            withdrawn.kill();
+            report
+        }
         Withdrawal::Uninstall => command(withdrawn, "connect uninstall web"),
         Withdrawal::Rotate => command(east, "cluster rotate-tokens withdrawn"),
         Withdrawal::DeleteToken => {
