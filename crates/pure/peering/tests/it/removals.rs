@@ -56,11 +56,7 @@ fn removals_reach_the_peer_at_most_every_five_seconds() {
     assert_eq!(delivery(&pair, &first), PeerDelivery::Pending);
     pair.run();
     assert_eq!(delivery(&pair, &first), PeerDelivery::Stored);
-    let expected = DomainDenials {
-        peer: "east".into(),
-        trust_domain: "e.consul".into(),
-        denials: vec![first].into(),
-    };
+    let expected = DomainDenials { peer: "east".into(), denials: vec![first].into() };
     assert_eq!(stored(&pair.importer.store), [expected]);
 
     let later = ["b", "c"].map(|node| remove(&mut pair.exporter, node));

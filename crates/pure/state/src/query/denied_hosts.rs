@@ -14,8 +14,6 @@ use crate::{Key, Reader, Store};
 pub struct DomainDenials {
     /// Local name of the peer; empty for this cluster.
     pub peer: PeerName,
-    /// The cluster's trust domain in lowercase. A peer's is that of its stored trust bundle.
-    pub trust_domain: Str,
     /// Sorted by host ID, and never empty.
     pub denials: Arc<Vec<DeniedHost>>,
 }
@@ -36,24 +34,13 @@ impl StoreQuery for DeniedHosts {
         let mut rows = Vec::new();
         // Include the hosts of all partitions, because a service can admit callers from any.
         let local: Vec<_> = live_denials(reader).iter().filter_map(DeniedHost::of).collect();
-        if !local.is_empty()
-            && let Some(ca) = reader.ca()
-        {
-            let trust_domain = ca.trust_domain().to_ascii_lowercase().into();
-            rows.push(DomainDenials {
-                peer: PeerName::local(),
-                trust_domain,
-                denials: local.into(),
-            });
+        if !local.is_empty() && reader.ca().is_some() {
+            rows.push(DomainDenials { peer: PeerName::local(), denials: local.into() });
         }
         for (key, hosts) in reader.range(&reader.store.peer_removals, &Key::of(&[&self.partition]))
         {
             let Some(bundle) = reader.get(&reader.store.trust_bundles, key) else { continue };
-            rows.push(DomainDenials {
-                peer: bundle.peer_name.clone(),
-                trust_domain: bundle.trust_domain.to_ascii_lowercase().into(),
-                denials: Arc::clone(hosts),
-            });
+            rows.push(DomainDenials { peer: bundle.peer_name.clone(), denials: Arc::clone(hosts) });
         }
         rows
     }
