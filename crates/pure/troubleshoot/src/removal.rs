@@ -18,6 +18,9 @@ use crate::report::{Finding, Status};
 const DENY: &str = "To close it sooner, deny the host's services with intentions, which also stops \
                     their other instances, or block the host in the network.";
 
+const UNSEEN: &str = "Not checked: proxies whose node has left the catalog, peers' own proxies, and \
+                      former dialers unaware that their peering was deleted.";
+
 /// The leader's observations about one removal.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
@@ -185,7 +188,8 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
     let limit = "Tokens that were created by hand or copied to the host are not tracked. They and \
                  their certificates stay valid.";
     let writes = "The config entries that it has written remain.";
-    let mut findings = vec![Finding::ok("removal.tokens", summary).detail(limit).detail(writes)];
+    let mut findings =
+        vec![Finding::ok("removal.tokens", summary).detail(limit).detail(writes).detail(UNSEEN)];
     let mut settled = facts.keyring.is_settled();
     if has_certificates(removal) {
         findings.extend(proxy_findings(removal, facts));

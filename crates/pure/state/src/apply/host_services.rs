@@ -9,7 +9,7 @@ use model::{
 };
 
 use super::{acl, hosts, join, transaction::Transaction};
-use crate::{ApplyError, Key, Reply, Store, command::HostServiceChange, keys::acl_key};
+use crate::{ApplyError, Reply, Store, command::HostServiceChange, keys::acl_key};
 
 /// Lists the host's ACL tokens for `purpose` that were not deleted, the current one first.
 pub fn valid_tokens<'h>(
@@ -75,10 +75,7 @@ pub(super) fn apply(
             }
             check_join_token(tx.store, partition, join_token, secret_hash, purpose, tx.now())?;
             join::update_token(tx, partition, join_token, |token| token.used += 1);
-            // Drop the IDs of deleted join tokens, which bounds the list.
-            let is_stored = |id: &Str| tx.store.join_tokens.get(&Key::of(&[id])).is_some();
-            host.service_join_tokens.retain(|id| id != join_token && is_stored(id));
-            host.service_join_tokens.push(join_token.clone());
+            hosts::record_join_token(tx.store, &mut host, join_token);
             let node = host.node.clone();
             hosts::put(tx, join::host_key(partition, &node), host);
             join::add_host(tx, partition, &node, None, std::slice::from_ref(&**token))

@@ -1,7 +1,7 @@
 //! Assigns host IDs, and records the services for which a host may have certificates.
 
 use model::{
-    NodeService, Scope, Str, Tenancy,
+    NodeName, NodeService, Scope, Str, Tenancy,
     acl::Token,
     catalog::SERF_HEALTH,
     join::{CertifiedServices, HostId, JoinedHost, RemovalChange, TokenPurpose},
@@ -44,23 +44,39 @@ pub fn certify(store: &Store, id: HostId, service: Option<(&Tenancy, &str)>) -> 
 /// agent. Nothing else would deregister those if the host's tokens registered them.
 pub fn strays(store: &Store, partition: &str, node: &str, is_confined: bool) -> Vec<Str> {
     let scope = Scope::local(partition);
-    let Some(host) = store.joined_hosts.get(&node_key(&scope, node)) else { return Vec::new() };
+    let key = node_key(&scope, node);
     // A host from before the upgrade has had tokens that were not confined to its node.
-    if is_confined && host.id.is_some() && host.unmarked_until.is_none() {
+    let host = store.joined_hosts.get(&key);
+    let host = host.filter(|it| !is_confined || it.id.is_none() || it.unmarked_until.is_some());
+    // Include the records, because a removal deletes the host but not these instances.
+    let records = store.removals.range(&key).map(|(_, row)| &row.value);
+    let records = records.filter(|it| !is_confined || it.unmarked_until.is_some());
+    let mut services: Vec<&CertifiedServices> = records.map(|it| &it.services).collect();
+    services.extend(host.map(|it| &it.services));
+    if services.is_empty() {
         return Vec::new();
     }
     let is_own = |service: &NodeService| {
         let name = service.service.strip_suffix("-sidecar-proxy").unwrap_or(&service.service);
-        host.services.iter().any(|it| it == (&*service.namespace, name))
+        services.iter().any(|own| own.iter().any(|it| it == (&*service.namespace, name)))
     };
+    let own_node = NodeName::of(node);
     let describe = |(key, row): (&Key, &Row<NodeService>)| {
         let [_, _, node, ..] = key.parts_exact::<5>().filter(|_| is_own(&row.value))?;
         let serf_health = check_key(&scope, &node, DEFAULT, SERF_HEALTH);
-        let is_managed = store.checks.get(&serf_health).is_some() || host.node.matches(&node);
+        let is_managed = store.checks.get(&serf_health).is_some() || own_node.matches(&node);
         (!is_managed).then(|| Str::from(format!("{node}/{}", row.value.id)))
     };
     let prefix = scope_prefix(&scope);
     store.services.range(&prefix).filter_map(describe).take(MAX_STRAYS).collect()
+}
+
+/// Records a further join token that `host` has used, so that its removal can report that token.
+pub(super) fn record_join_token(store: &Store, host: &mut JoinedHost, token_id: &Str) {
+    // Drop the IDs of deleted join tokens, which bounds the list.
+    let is_stored = |id: &Str| store.join_tokens.get(&Key::of(&[id])).is_some();
+    host.service_join_tokens.retain(|id| id != token_id && is_stored(id));
+    host.service_join_tokens.push(token_id.clone());
 }
 
 pub(super) fn certify_any(tx: &mut Transaction<'_>, id: HostId) -> Reply {

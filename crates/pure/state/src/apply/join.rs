@@ -289,9 +289,12 @@ pub(super) fn add_host(
         }
         if let Some(earlier) = row.claim.replace(claim.clone())
             && row.id.is_some()
-            && row.first_join_token.is_empty()
         {
-            row.first_join_token = earlier.token_id;
+            if row.first_join_token.is_empty() {
+                row.first_join_token = earlier.token_id;
+            } else if earlier.token_id != claim.token_id {
+                hosts::record_join_token(tx.store, &mut row, &earlier.token_id);
+            }
         }
     } else if row.node != *node {
         return Err(invalid(format!("the host joined as {}; use that spelling", row.node)));

@@ -158,7 +158,7 @@ pub fn plan(store: &Store, order: &RemovalOrder, now: Timestamp) -> Option<Remov
         removed_at: now,
         denied_until: leaf_horizon::at(store, now),
         is_denied: id.is_some(),
-        unmarked_until: host.and_then(|host| host.unmarked_until).filter(|until| *until > now),
+        unmarked_until: host.and_then(|host| host.unmarked_until),
         index: store.index,
         log_time: store.now,
     })

@@ -102,7 +102,7 @@ fn record_other_hosts(tx: &mut Transaction<'_>, running: &Store) -> Option<Strin
             removed_at: now,
             denied_until: until,
             is_denied: false,
-            unmarked_until: host.unmarked_until.filter(|until| *until > now),
+            unmarked_until: host.unmarked_until,
             index: tx.index(),
             log_time: 0,
         };

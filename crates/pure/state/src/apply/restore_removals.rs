@@ -42,11 +42,35 @@ pub(super) fn unite(tx: &mut Transaction<'_>, running: &Store) {
         if is_later && has_trace {
             remove_again(tx, running, removal, &node);
         }
-        tx.put(|store| &mut store.removals, key.clone(), removal.clone());
+        let united = united_record(tx, key, removal);
+        tx.put(|store| &mut store.removals, key.clone(), united);
     }
     removals::trim(tx);
     reserved_names::release_oldest(tx);
     hosts::assign_ids(tx);
+}
+
+/// Returns the running record, widened to deny all that the snapshot's record of the host denies.
+/// After `init -restore` of an older backup, the snapshot can know more than the running cluster.
+fn united_record(tx: &Transaction<'_>, key: &Key, running: &Removal) -> Removal {
+    let archived = tx.store.removals.get(key).filter(|it| it.kind != RemovalKind::Omitted);
+    let Some(archived) = archived else { return running.clone() };
+    let mut united = running.clone();
+    united.kind = running.kind.max(archived.kind);
+    united.denied_until = running.denied_until.max(archived.denied_until);
+    let is_due = archived.is_denied || running.kind == RemovalKind::Omitted;
+    united.is_denied |= is_due && united.denied_until > tx.now();
+    united.unmarked_until = running.unmarked_until.max(archived.unmarked_until);
+    united.services.any |= archived.services.any;
+    united.services.names.extend(archived.services.names.iter().cloned());
+    if united.other_services.is_empty() {
+        united.other_services.clone_from(&archived.other_services);
+    }
+    // Proxies must confirm the wider denial anew.
+    if united != *running {
+        united.index = tx.index();
+    }
+    united
 }
 
 /// Clears the CA generation of the servers that only the snapshot records. The running agent CA

@@ -94,6 +94,15 @@ fn every_party_that_has_not_confirmed_is_a_gap() {
 }
 
 #[test]
+fn report_names_what_it_cannot_see_without_a_gap() {
+    for facts in [confirmed(), Facts { proxies: Vec::new(), peers: Vec::new(), ..confirmed() }] {
+        let findings = evaluate(&removal(), &facts).findings;
+        assert!(gaps(&findings).is_empty(), "{findings:?}");
+        assert!(format!("{findings:?}").contains("Not checked: proxies"), "{findings:?}");
+    }
+}
+
+#[test]
 fn nothing_is_claimed_of_proxies_without_a_denial() {
     let pending = Facts { proxies: vec![("n/db".into(), Enforcement::Pending)], ..confirmed() };
     let without_services = Removal { services: CertifiedServices::default(), ..removal() };

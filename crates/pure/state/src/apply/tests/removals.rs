@@ -349,6 +349,79 @@ fn hosts_of_a_lost_cluster_are_denied_only_when_they_are_removed() {
 }
 
 #[test]
+fn restore_of_a_newer_snapshot_denies_a_host_that_was_only_omitted() {
+    let mut lost = cluster(9);
+    join_host(&mut lost, "s", 1);
+    apply(&mut lost, register("s", "consul", "consul", "passing"));
+    set_agent_ca(&mut lost, 1);
+    apply(&mut lost, Command::AgentCa(AgentCaChange::AddServer("s".into())));
+    let id = marks(&lost, 1)[0].unwrap();
+    let older = lost.clone();
+    apply(&mut lost, Command::Removal(RemovalChange::CertifyAny(id)));
+    remove(&mut lost, "s", RemovalKind::Removed);
+
+    let mut store = cluster(9);
+    set_agent_ca(&mut store, 1);
+    for (mut archive, is_denied) in [(older.clone(), false), (lost, true), (older, true)] {
+        restore_access::keep(&mut archive, &store, None);
+        restore(&mut store, &archive);
+        let record = removals::latest(&store, "default", "s").unwrap();
+        let kind = if is_denied { RemovalKind::Removed } else { RemovalKind::Omitted };
+        assert_eq!((record.host, record.kind), (id, kind));
+        assert_eq!((record.is_denied, record.services.any), (is_denied, is_denied));
+    }
+}
+
+#[test]
+fn strays_are_still_found_after_the_removal() {
+    for (version, is_confined, expected) in [(8, true, 1), (9, false, 1), (9, true, 0)] {
+        let mut store = cluster(version);
+        join_host(&mut store, "a", 1);
+        apply(&mut store, Command::RaiseApplyVersion { version: 9 });
+        apply(&mut store, register("external", "web", "web", "passing"));
+        // The certificates from before the upgrade expire, but the instance stays.
+        expire_at(&mut store, 100 * HOUR);
+        let strays = |store: &Store| hosts::strays(store, "default", "a", is_confined).len();
+        assert_eq!(strays(&store), expected);
+        remove(&mut store, "a", RemovalKind::Left);
+        assert_eq!(strays(&store), expected, "version {version}");
+        deregister(&mut store, "external");
+        assert_eq!(strays(&store), 0);
+    }
+}
+
+#[test]
+fn record_has_each_join_token_of_the_host_once() {
+    let mut store = cluster(9);
+    for id in ["t1", "t2", "t3", "t4"] {
+        let put = json!({"JoinTokenPut": {"secret_hash": "h", "info": {
+            "ID": id, "Role": "client", "Partition": "default", "Description": "", "Uses": 9,
+            "Services": [], "Gateway": false, "Used": 0, "Revoked": false,
+            "CreateTime": "1970-01-01T00:00:00Z", "ExpirationTime": "2036-01-01T00:00:00Z",
+        }}});
+        assert_eq!(apply(&mut store, serde_json::from_value(put).unwrap()).reply, Reply::Done);
+    }
+    let identity = NodeIdentity { node_name: "a".into(), datacenter: "dc1".into() };
+    for id in ["t1", "t2", "t3", "t2", "t2", "t4"] {
+        let claim =
+            json!({"token_id": id, "secret_hash": "h", "attempt_hash": "a", "role": "client"});
+        let purpose = TokenPurpose::Agent;
+        let token = HostToken { purpose, accessor_id: "agent".into(), secret_id: secret("1-0") };
+        let join = Command::HostJoin {
+            partition: "default".into(),
+            node: "a".into(),
+            claim: serde_json::from_value(claim).unwrap(),
+            tokens: vec![token.propose(&identity, &"default".into(), Timestamp(0))],
+        };
+        assert_eq!(apply(&mut store, join).reply, Reply::Done);
+    }
+    remove(&mut store, "a", RemovalKind::Removed);
+    let record = removals::latest(&store, "default", "a").unwrap();
+    let ids: Vec<&str> = record.join_tokens().map(|id| &**id).collect();
+    assert_eq!(ids, ["t1", "t4", "t3", "t2"]);
+}
+
+#[test]
 fn oldest_reserved_names_are_released_at_the_limit() {
     let mut store = cluster(9);
     set_agent_ca(&mut store, 1);
