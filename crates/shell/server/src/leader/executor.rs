@@ -2,7 +2,7 @@
 //! the required permissions depend.
 
 mod config_trial;
-mod confinement;
+pub(crate) mod confinement;
 mod gateway_certificate;
 mod running;
 mod transact;

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use model::{
     Secret, Str,
     connect::CaRoots,
+    join::RemovalKind,
     member::{Member, MemberStatus},
     tenancy::DEFAULT,
 };
 use pki::LeafCsr;
 use serde::{Deserialize, Serialize};
-use state::{RequestId, query::CaRootsGet};
+use state::{RequestId, Store, query::CaRootsGet};
 
 use crate::{
     RpcError,
@@ -67,6 +68,7 @@ pub(super) async fn auto_configure(
     let claims = logins.verify_jwt(&auto_config.rules.jwt, &intro_token).await;
     let claims = claims.map_err(|cause| denied(format!("Failed JWT authorization: {cause}")))?;
     auto_config.rules.check(&claims, &node, &partition).map_err(denied)?;
+    check_not_removed(&replica.store(), &partition, &node).map_err(denied)?;
     match LeafCsr::from_pem(&csr_pem).map_err(invalid_request)? {
         LeafCsr::Agent(csr) if csr.id.node == node && csr.id.partition == partition => {}
         _ => return Err(denied(format!("the CSR does not identify the client agent {node:?}"))),
@@ -88,6 +90,25 @@ pub(super) async fn auto_configure(
         roots_index,
         leaf,
     }))
+}
+
+/// Rejects a name that an operator has removed, because the removed node's intro token may still be
+/// valid. Without an agent CA, a removal does not withdraw a node's access.
+pub(super) fn check_not_removed(store: &Store, partition: &str, node: &str) -> Result<(), String> {
+    // The assertions compare the partition in lower case.
+    let partition = partition.to_ascii_lowercase();
+    let is_removed = state::removals::latest(store, &partition, node)
+        .is_some_and(|removal| removal.kind > RemovalKind::Left);
+    // A successor that has joined with a token never presents an intro token.
+    let has_successor = store.agent_node(&partition, node).is_some()
+        && state::join::host(store, &partition, node).is_none();
+    if !is_removed || has_successor || state::query::agent_ca(store).is_none() {
+        return Ok(());
+    }
+    Err(format!(
+        "the node {node:?} was removed from the cluster; use another node name, or register this \
+         one with PUT /v1/catalog/register once the removed node's intro token has expired"
+    ))
 }
 
 /// Returns the members that are in the Raft configuration. Tags alone would not do, because any
