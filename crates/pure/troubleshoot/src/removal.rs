@@ -36,6 +36,8 @@ pub struct Facts {
     pub active_join_tokens: Vec<Str>,
     /// `true` with `acl.default_policy = "allow"`.
     pub allows_by_default: bool,
+    /// `true` with `auto_config.authorization.enabled`.
+    pub has_auto_config: bool,
 }
 
 /// The response of `/v1/cluster/removal/NODE`.
@@ -224,6 +226,18 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
             format!("ACLs allow by default, so {node} can get new certificates and keys"),
             "when ACLs deny by default",
             "Set acl.default_policy to deny on all agents, or block the host in the network.",
+        ));
+    }
+    if facts.has_auto_config {
+        findings.push(gap(
+            "removal.auto-config",
+            format!(
+                "auto_config is enabled, so with an intro token {node} may get a new agent token, \
+                 a certificate and the gossip key"
+            ),
+            "when its intro tokens have expired, and it can get no new one",
+            "Stop issuing them to it. To close it sooner, replace the issuer's key, or block the \
+             host in the network.",
         ));
     }
     for id in &facts.active_join_tokens {

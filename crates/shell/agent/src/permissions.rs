@@ -111,16 +111,13 @@ impl RegistrationAcl<'_> {
         let destination = &row.proxy.destination_service_name;
         for name in [&row.service].into_iter().chain(existing).chain([destination]) {
             if !name.is_empty() {
-                self.agent.authorize(caller, AgentAction::WriteService(&row.namespace, name))?;
+                self.authorize_name(caller, &row.namespace, name)?;
             }
         }
         // Check for replacement of the `consul` instance separately, because it exists only in the
         // catalog and not in the local registry.
         if has_server_id(&row, &local.node().partition) {
-            self.agent.authorize(
-                caller,
-                AgentAction::WriteService(&row.namespace, CONSUL_SERVICE_NAME),
-            )?;
+            self.authorize_name(caller, &row.namespace, CONSUL_SERVICE_NAME)?;
         }
         let checks = definition.planned_checks(&local.node().node, &row);
         let mut ids = checks.iter().map(|check| ScopedId::from_check(&check.row));
@@ -158,13 +155,10 @@ impl RegistrationAcl<'_> {
     /// Authorizes a change to a check. Requires write access to its service, or to the node if it
     /// has none.
     pub fn authorize_check(&self, caller: &Caller, check: &HealthCheck) -> Result<(), RpcError> {
-        self.agent.authorize(
-            caller,
-            match &*check.service_id {
-                "" => AgentAction::WriteNode,
-                _ => AgentAction::WriteService(&check.namespace, &check.service_name),
-            },
-        )
+        match &*check.service_id {
+            "" => self.agent.authorize(caller, AgentAction::WriteNode),
+            _ => self.authorize_name(caller, &check.namespace, &check.service_name),
+        }
     }
 
     /// Authorizes a change to a service instance, or to the node if `service_id` is empty.
@@ -175,13 +169,21 @@ impl RegistrationAcl<'_> {
         service_id: &str,
     ) -> Result<(), RpcError> {
         match self.agent.local().service(namespace, service_id) {
-            Some(service) => {
-                self.agent.authorize(caller, AgentAction::WriteService(namespace, &service.service))
-            }
+            Some(service) => self.authorize_name(caller, namespace, &service.service),
             None if service_id.is_empty() => self.agent.authorize(caller, AgentAction::WriteNode),
             // An unknown service needs no permission; the calling handler reports it as not found.
             None => Ok(()),
         }
+    }
+
+    /// Authorizes a change to this node's instances of a service.
+    fn authorize_name(&self, caller: &Caller, namespace: &str, name: &str) -> Result<(), RpcError> {
+        self.agent.authorize(caller, AgentAction::WriteService(namespace, name))?;
+        // A server syncs with its own identity, so the leader never sees the caller's token. A
+        // client agent registers with that token, which the leader then confines.
+        let Some(server) = self.agent.server() else { return Ok(()) };
+        let node = self.agent.local().node();
+        server.confine(caller, &node.partition, &node.node)
     }
 }
 

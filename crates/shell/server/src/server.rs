@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use model::Node;
+use model::{Caller, Node, NodeName, Str};
 use pki::PeeringCertificate;
 use raft::{OpenError, rt::PlantedBug};
 use state::{Store, query::Query};
@@ -17,7 +17,10 @@ use crate::{
     exclusions,
     forward::Forwarder,
     initial_state::InitialState,
-    leader::{executor::Executor, tasks::LeaderTasks},
+    leader::{
+        executor::{Executor, confinement},
+        tasks::LeaderTasks,
+    },
     local_backend::LocalBackend,
     membership::{
         admission::ServerAdmission, autopilot::Autopilot, bootstrap, departure::Departure,
@@ -253,6 +256,20 @@ impl Server {
         self.self_registration.local_node()
     }
 
+    /// Checks that the caller may write to `node`, if it has the ACL token of a joined host.
+    ///
+    /// # Errors
+    /// [`RpcError::PermissionDenied`] if the token belongs to another host.
+    pub fn confine(
+        &self,
+        caller: &Caller,
+        partition: &Str,
+        node: &NodeName,
+    ) -> Result<(), RpcError> {
+        let identity = self.client.identify(caller)?;
+        confinement::check_node(&self.replica, &identity, partition, node)
+    }
+
     /// Returns the latest published version of the store.
     pub fn store(&self) -> Arc<Store> {
         self.replica.store()
@@ -371,7 +388,7 @@ impl Server {
 async fn forward_planted_expiries(sessions: Arc<SessionManager>, client: ClusterClient) {
     loop {
         for command in sessions.planted_expiries().await {
-            drop(client.command(&model::Caller::Server, command).await);
+            drop(client.command(&Caller::Server, command).await);
         }
     }
 }

@@ -69,6 +69,7 @@ impl InspectRemoval {
         let active_join_tokens = active.map(|token| token.id).collect();
         let mut facts = Facts { keyring, servers_behind, active_join_tokens, ..Facts::default() };
         facts.allows_by_default = replica.options().acl.default_policy == DefaultPolicy::Allow;
+        facts.has_auto_config = replica.options().auto_config.is_some();
         if has_certificates(removal) {
             for partition in store.query(&PartitionList) {
                 let partition = &partition.name;

@@ -1,6 +1,7 @@
 //! Tests of join tokens on a cluster in one process.
 
 mod confinement;
+mod intro_token;
 
 use model::{
     Caller, Timestamp,

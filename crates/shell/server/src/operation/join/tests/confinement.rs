@@ -17,6 +17,11 @@ async fn service_token_writes_only_to_the_node_of_its_host() {
             "skip_node_update": true, "checks": [],
         }});
         it.apply(register.clone()).await;
+        // The agent of a server asks this before it changes its own services and checks.
+        let (partition, name) = (Str::from(DEFAULT), NodeName::from(node));
+        let error = it.server.confine(&caller, &partition, &name).err();
+        let is_confined = error.as_ref().map(|it| it.to_string().contains("another host"));
+        assert_eq!(is_confined, (!is_allowed).then_some(true), "{node}: {error:?}");
         let txn = serde_json::from_value(json!([{"Service": ["set", node, service]}])).unwrap();
         let outcome = it.server.cluster().transact(&caller, txn, Consistency::Default).await;
         let errors = outcome.unwrap().err().unwrap_or_default();
