@@ -389,7 +389,7 @@ mod tests {
             ("/var/log/web.log", Sink::File("/var/log/web.log".into()), 0),
             ("/dev/stderr", Sink::Stderr, 0),
             ("/dev/stdout", Sink::Stdout, 0),
-            ("/home/web/.profile", Sink::Stdout, 1),
+            ("/etc/profile", Sink::Stdout, 1),
         ] {
             let logger = logger(json!({"Type": "file", "Path": path}));
             assert_eq!((logger.sink, logger.ignored.len()), (sink, warnings), "{path}");

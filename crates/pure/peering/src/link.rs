@@ -155,8 +155,8 @@ impl Link {
         }
     }
 
-    /// Omits the ability `Removals` from the unsent subscriptions, for a store that cannot hold them
-    /// until an upgrade is complete.
+    /// Omits the ability `Removals` from the unsent subscriptions, for a store that cannot hold
+    /// them until an upgrade is complete.
     pub fn withhold_removals(&mut self) {
         for frame in &mut self.control {
             if let Some(Payload::Request(Request { abilities: Some(own), .. })) = &mut frame.payload

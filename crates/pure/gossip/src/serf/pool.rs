@@ -174,7 +174,7 @@ impl Pool {
         let deadlines = [
             queries,
             self.memberlist.next_deadline(),
-            self.has_gossip().then_some(self.next_gossip),
+            has_gossip(self).then_some(self.next_gossip),
             self.leaving.map(|(_, deadline)| deadline),
             self.next_reap,
             self.next_reconnect,
@@ -195,7 +195,7 @@ impl Pool {
         if self.next_reconnect.take_if(|at| *at <= now).is_some() {
             self.reconnect();
         }
-        if self.has_gossip() && self.next_gossip <= now {
+        if has_gossip(self) && self.next_gossip <= now {
             self.next_gossip = now + self.config.timing.gossip_interval;
             for target in self.memberlist.gossip_targets(now) {
                 self.send_with_broadcasts(target, Vec::new());
@@ -519,12 +519,6 @@ impl Pool {
         }
     }
 
-    fn has_gossip(&self) -> bool {
-        let queues =
-            [&self.memberlist.broadcasts, &self.intent_queue, &self.query_queue, &self.event_queue];
-        self.memberlist.len() > 1 && queues.iter().any(|queue| queue.len() > 0)
-    }
-
     /// Sends `parts` and fills the rest of the packet with broadcasts.
     fn send_with_broadcasts(&mut self, to: SocketAddr, mut parts: Vec<Vec<u8>>) {
         let used: usize = parts.iter().map(|part| part.len() + PART_OVERHEAD).sum();
@@ -538,4 +532,10 @@ impl Pool {
             self.send(to, Message::join(&parts));
         }
     }
+}
+
+fn has_gossip(pool: &Pool) -> bool {
+    let queues =
+        [&pool.memberlist.broadcasts, &pool.intent_queue, &pool.query_queue, &pool.event_queue];
+    pool.memberlist.len() > 1 && queues.iter().any(|queue| queue.len() > 0)
 }

@@ -15,8 +15,8 @@ use crate::{
     keys::{acl_key, node_key},
 };
 
-/// Query for the tokens of a host, with their secrets. No permission grants it: the result is `None`
-/// unless `agent_token` is the host's own agent token, or its predecessor.
+/// Query for the tokens of a host, with their secrets. No permission grants it: the result is
+/// `None` unless `agent_token` is the host's own agent token, or its predecessor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnHostTokens {
     pub partition: Str,
