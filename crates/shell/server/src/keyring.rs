@@ -95,7 +95,7 @@ async fn advance(
         return Ok(REPAIR_INTERVAL);
     }
 
-    let deadline = progress.since + STEP_TIMEOUT;
+    let deadline = progress.since + keyring.step_timeout();
     let is_awaited = !progress.is_confirmed && rt::now() < deadline;
     if is_awaited {
         let survey = rt::timeout_at(deadline, Survey::take(replica)).await;

@@ -74,7 +74,7 @@ impl KeyringStatus {
                 "when every removed server has left the Raft configuration",
                 "Check consul operator raft list-peers.",
             )),
-            RotationState::Rotating => Some(has_key("within 40 seconds", repeat)),
+            RotationState::Rotating => Some(has_key("within a minute", repeat)),
             RotationState::Retired => None,
         });
         let behind = [&self.pending[..], &self.offline[..]].concat();

@@ -16,6 +16,9 @@ use crate::{NodeName, Str, Timestamp, tenancy::DEFAULT};
 
 /// Maximum wait for the members to confirm a step.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(8);
+/// Maximum wait for a new key to be installed if a member cannot fetch it later. A Consul agent
+/// handles no gossip for 8 s after the prune of a member that it takes for alive, as in a removal.
+const QUERIED_INSTALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Minimum time from one rotation to the next that only voluntary leaves ask for, in nanoseconds.
 const LEAVE_INTERVAL: u64 = 3_600 * 1_000_000_000;
 /// Time for which a member stays excluded after it has lost the key, in nanoseconds. Agents that do
@@ -103,6 +106,12 @@ impl StoredKeyring {
         self.new_key.is_some()
     }
 
+    /// Returns the maximum wait for the members to confirm the current keys.
+    pub fn step_timeout(&self) -> Duration {
+        let is_installing = self.is_rotating() && self.new_key.as_ref() != self.keys.keys().first();
+        if is_installing && self.was_exposed { QUERIED_INSTALL_TIMEOUT } else { STEP_TIMEOUT }
+    }
+
     /// Returns `true` if no step can become due before the next removal.
     pub fn is_idle(&self) -> bool {
         !self.is_managed() || (!self.is_rotating() && self.due.is_none() && self.removed.is_empty())
@@ -177,7 +186,7 @@ impl StoredKeyring {
         generate: impl FnOnce() -> GossipKey,
     ) -> Option<Self> {
         let Some(key) = &self.new_key else { return self.begin(seen, generate) };
-        if !seen.is_confirmed && seen.waited < STEP_TIMEOUT {
+        if !seen.is_confirmed && seen.waited < self.step_timeout() {
             return None;
         }
         let mut next = self.successor();
@@ -196,7 +205,8 @@ impl StoredKeyring {
 
     /// Returns `true` if removing the host `name` a second time calls for a rotation at once.
     pub fn needs_rotation_for(&self, name: &NodeName) -> bool {
-        self.was_exposed || self.state_of(name, &[]) == RotationState::Scheduled
+        let state = self.state_of(name, &[]);
+        state == RotationState::Scheduled || (self.was_exposed && state == RotationState::Retired)
     }
 
     /// Tells whether the removed host `name` has lost the key.

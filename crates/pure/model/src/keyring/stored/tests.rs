@@ -86,6 +86,16 @@ fn repeated_removal_needs_a_rotation_only_if_the_host_may_have_the_key() {
 }
 
 #[test]
+fn member_that_needs_queries_gets_longer_to_install_the_key() {
+    let seen = Observation { is_confirmed: false, is_exposed: true, waited: STEP_TIMEOUT, ..at(0) };
+    let installed = step(&remove(&managed(), "a", false), seen).unwrap();
+    assert_eq!(step(&installed, seen), None);
+    assert!(!installed.needs_rotation_for(&"a".into()), "its rotation is under way");
+    let used = step(&installed, Observation { waited: QUERIED_INSTALL_TIMEOUT, ..seen }).unwrap();
+    assert_eq!(state(&step(&used, seen).unwrap(), "a"), RotationState::Retired);
+}
+
+#[test]
 fn exclusions_are_bounded_and_end() {
     let removed = remove(&managed(), "a", false);
     assert_eq!(removed.readmit(at(9_999).now, |_| false), None, "it still has the key");
