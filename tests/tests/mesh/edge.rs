@@ -213,7 +213,9 @@ fn ingress_gateway_serves_tcp_hosts_wildcards_and_tls() {
     assert_eq!(request.send(hosts).unwrap().headers["x-served-by"], "edge");
     let headers = api.find(&text).unwrap().headers;
     assert_eq!((headers["x-via"].as_str(), headers.get("x-internal")), ("edge", None));
-    assert_eq!(headers["x-forwarded-for"], "192.0.2.7,127.0.0.1");
+    // For a client on loopback, Envoy appends an address of its own machine.
+    let appended = headers["x-forwarded-for"].strip_prefix("192.0.2.7,");
+    assert!(appended.is_some_and(|it| it.parse::<std::net::IpAddr>().is_ok()), "{headers:?}");
     assert_eq!(headers["x-forwarded-proto"], "http");
     assert!(!api.has_received("forged"));
     assert!(edge.admin("/clusters").unwrap().contains("default_priority::max_connections::77"));
