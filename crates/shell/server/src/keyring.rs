@@ -18,6 +18,7 @@ use model::{
     GossipKey, Keyring, NodeName, Str,
     keyring::{KeyringStatus, Observation, RotationState, STEP_TIMEOUT, StoredKeyring},
     member::MemberStatus,
+    tenancy::DEFAULT,
 };
 use raft::rt::{self, Instant};
 use state::{Command, gossip_keyring};
@@ -145,7 +146,7 @@ fn generate_key() -> GossipKey {
 /// Returns the names of the removed hosts that are in the Raft configuration.
 fn removed_servers(replica: &Replica, keyring: &StoredKeyring) -> Vec<Str> {
     let servers = replica.consensus().configuration().into_iter().map(|(server, _)| server);
-    servers.filter(|it| keyring.lists(&it.name, &it.node_id)).map(|it| it.name).collect()
+    servers.filter(|it| keyring.lists(DEFAULT, &it.name, &it.node_id)).map(|it| it.name).collect()
 }
 
 /// Reports whether the removed host `node` has lost the gossip key. Takes a few seconds if a server

@@ -117,10 +117,16 @@ impl StoredKeyring {
         !self.is_managed() || (!self.is_rotating() && self.due.is_none() && self.removed.is_empty())
     }
 
-    /// Returns `true` if the agent with this name and node ID was removed recently.
-    pub fn lists(&self, name: &str, node_id: &str) -> bool {
-        let mut named = self.removed.iter().filter(|it| it.name.matches(name));
-        named.any(|it| it.node_id.is_empty() || it.node_id.eq_ignore_ascii_case(node_id))
+    /// Returns `true` if the agent with this name and node ID was removed recently. A removal
+    /// without an ID covers only its partition, because another can have a node of the same name.
+    pub fn lists(&self, partition: &str, name: &str, node_id: &str) -> bool {
+        self.removed.iter().filter(|it| it.name.matches(name)).any(|it| {
+            if it.node_id.is_empty() {
+                &*it.partition == partition
+            } else {
+                it.node_id.eq_ignore_ascii_case(node_id)
+            }
+        })
     }
 
     /// Replaces the keys, which abandons a rotation. An empty keyring ends their management.

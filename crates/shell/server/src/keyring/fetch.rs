@@ -168,7 +168,7 @@ impl KeySource<'_> {
         let has_joined = host.is_some();
         // A partition's administrator can create node identities there, but may not read the keys.
         let is_vouched_for = &**partition == DEFAULT || host.is_some_and(|it| it.claim.is_some());
-        let is_removed = keyring.lists(name, &peer.hello.node_id) && !has_joined;
+        let is_removed = keyring.lists(partition, name, &peer.hello.node_id) && !has_joined;
         let is_own_token = is_vouched_for
             && token.flatten().is_some_and(|token| identifies(&token, name))
             && (has_joined || state::removals::latest(store, partition, name).is_none());

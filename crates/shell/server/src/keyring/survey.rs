@@ -103,7 +103,11 @@ fn members(replica: &Replica, keyring: &StoredKeyring) -> Vec<Arc<Member>> {
     let members = replica.options().links.gossip.members().borrow().clone();
     let is_current = |member: &&Arc<Member>| {
         member.status != MemberStatus::Left
-            && !keyring.lists(&member.name, member.node_id().unwrap_or_default())
+            && !keyring.lists(
+                member.partition(),
+                &member.name,
+                member.node_id().unwrap_or_default(),
+            )
     };
     members.values().filter(is_current).cloned().collect()
 }

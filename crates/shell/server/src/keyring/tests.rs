@@ -228,6 +228,24 @@ async fn rotation_sends_keys_only_to_registered_members_and_names_the_others() {
     it.cluster.shutdown().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn removal_of_its_name_in_another_partition_keeps_no_key_from_a_member() {
+    let it = Fixture::start().await;
+    let create = json!({"PartitionPut": {"partition": {"Name": "team"}, "create": true}});
+    it.cluster.replica(0).command(serde_json::from_value(create).unwrap()).await.unwrap();
+    it.host_tokens("team", 2).await;
+    it.add_member(2, true).await;
+    let node = TestCluster::name(2).into();
+    let request = RemoveHost { partition: "team".into(), node, ..RemoveHost::default() };
+    it.server().cluster().operate(&Caller::Server, request).await.unwrap();
+    it.pool.recipients.lock().clear();
+    wait_for("the retirement", || (it.stored().retired_revision > 0).then_some(())).await;
+    let status = it.status(2).await;
+    assert_eq!(*it.pool.recipients.lock(), BTreeSet::from([TestCluster::name(2)]));
+    assert_eq!(status.exposed, [TestCluster::name(2)]);
+    it.cluster.shutdown().await;
+}
+
 #[test]
 fn messages_can_keep_their_released_format() {
     fn check<T: Serialize + DeserializeOwned>(method: &str, part: &str) {
