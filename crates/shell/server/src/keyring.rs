@@ -173,6 +173,11 @@ pub(crate) fn status<'a>(replica: &'a Replica, node: &'a NodeName) -> BoxFuture<
                 (true, _) => status.offline.push(name()),
             }
         }
+        // The host keeps a key that it has read, even if the agent that revealed it is gone.
+        let was_exposed = state == RotationState::Retired && keyring.needs_rotation_for(node);
+        if was_exposed && status.exposed.is_empty() {
+            status.exposed.push("one that has since left or been upgraded".into());
+        }
         status
     })
 }

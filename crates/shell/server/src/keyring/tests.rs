@@ -246,6 +246,26 @@ async fn removal_of_its_name_in_another_partition_keeps_no_key_from_a_member() {
     it.cluster.shutdown().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn exposed_rotation_is_a_gap_until_the_next_one_even_if_the_agent_is_gone() {
+    let it = Fixture::start().await;
+    it.add_member(1, true).await;
+    it.add_member(2, true).await;
+    it.remove(1).await;
+    wait_for("the retirement", || (it.stored().retired_revision > 0).then_some(())).await;
+    let first = it.stored().retired_revision;
+    it.pool.members.send_modify(|members| {
+        Arc::make_mut(members).remove(&TestCluster::name(2));
+    });
+    assert_eq!(it.status(1).await.exposed.len(), 1);
+
+    it.remove(1).await;
+    wait_for("the next one", || (it.stored().retired_revision > first).then_some(())).await;
+    let expected = KeyringStatus { state: RotationState::Retired, ..KeyringStatus::default() };
+    assert_eq!(it.status(1).await, expected);
+    it.cluster.shutdown().await;
+}
+
 #[test]
 fn messages_can_keep_their_released_format() {
     fn check<T: Serialize + DeserializeOwned>(method: &str, part: &str) {
