@@ -203,7 +203,9 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
     }
     let keyring_gaps = facts.keyring.gaps(node);
     if keyring_gaps.is_empty() {
-        findings.push(Finding::ok("removal.gossip-key", "The gossip key has been replaced"));
+        let replaced = Finding::ok("removal.gossip-key", "The gossip key has been replaced");
+        let limit = "A former server can fetch the new key with the ACL tokens on its disk.";
+        findings.push(if removal.server.is_some() { replaced.detail(limit) } else { replaced });
     }
     let keyring_gaps = keyring_gaps.into_iter();
     findings

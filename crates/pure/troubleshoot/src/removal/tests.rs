@@ -104,6 +104,15 @@ fn report_names_what_it_cannot_see_without_a_gap() {
 }
 
 #[test]
+fn report_says_that_only_a_server_can_fetch_the_new_gossip_key() {
+    for server in [None, Some(RemovedServer::default())] {
+        let removal = Removal { server, ..removal() };
+        let report = format!("{:?}", evaluate(&removal, &confirmed()));
+        assert_eq!(report.contains("can fetch the new key"), removal.server.is_some(), "{report}");
+    }
+}
+
+#[test]
 fn nothing_is_claimed_of_proxies_without_a_denial() {
     let pending = Facts { proxies: vec![("n/db".into(), Enforcement::Pending)], ..confirmed() };
     let without_services = Removal { services: CertifiedServices::default(), ..removal() };
