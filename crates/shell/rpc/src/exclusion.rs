@@ -1,11 +1,11 @@
 //! The agents with which a server has no dealings, although their certificates are valid.
 //!
-//! A removed host is recognized by the host ID in its certificate, or else by its node ID. A
-//! removed server has the agent CA's key and can change both. Until that CA is no longer trusted,
+//! A removed host is recognized by the host ID in its certificate, or else by its node ID and name.
+//! A removed server has the agent CA's key and can change them. Until that CA is no longer trusted,
 //! it therefore authenticates only the servers that the cluster knows, at their recorded addresses.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
 };
 
@@ -16,8 +16,9 @@ use rustls::pki_types::CertificateDer;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Exclusions {
     pub hosts: BTreeSet<HostId>,
-    /// Lowercase IDs of removed nodes. They apply to agents whose certificate has no host ID.
-    pub node_ids: BTreeSet<Str>,
+    /// Names of removed nodes by lowercase node ID, for agents whose certificate has no host ID.
+    /// Both must match, because a removed host may have taken the node ID of another agent.
+    pub nodes: BTreeMap<Str, Vec<NodeName>>,
     /// Set while a removed server may have the key of a trusted CA.
     pub servers: Option<KnownServers>,
 }
@@ -91,7 +92,10 @@ impl Exclusions {
     pub(crate) fn check(&self, party: &Party) -> Result<(), Excluded> {
         let is_removed = match party.host {
             Some(host) => self.hosts.contains(&host),
-            None => self.node_ids.contains(party.node_id.as_str()),
+            None => self
+                .nodes
+                .get(party.node_id.as_str())
+                .is_some_and(|names| names.iter().any(|name| name.matches(&party.node_name))),
         };
         if is_removed {
             return Err(Excluded::Removed);

@@ -3,9 +3,13 @@
 //! A server that lags applies them late. It serves no read before it has caught up, unless it finds
 //! no leader, and it relays nothing for another server.
 
-use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    time::Duration,
+};
 
-use model::{Str, agent_ca::AgentCa, join::Removal};
+use model::{NodeName, Str, agent_ca::AgentCa, join::Removal};
 use raft::{ServerInfo, rt};
 use rpc::{Exclusions, KnownServers};
 use state::{Store, TableId, removals};
@@ -46,7 +50,7 @@ fn update(replica: &Replica) -> bool {
     let is_deferred = exposed.is_some() && consensus.has_new_log() && !consensus.is_caught_up();
     links.rpc.trust().exclude(Exclusions {
         hosts: removals::all(&store).map(|removal| removal.host).collect(),
-        node_ids: removed_node_ids(&store, |removal| {
+        nodes: removed_nodes(&store, |removal| {
             // A server that joins again has a host ID in its first certificate, so its node ID can
             // stay refused until it is back in the catalog.
             removal.server.is_some()
@@ -82,21 +86,27 @@ fn known_servers(replica: &Replica, ca: &AgentCa) -> KnownServers {
     }
 }
 
-/// Lists the node IDs that are refused. There are none without an agent CA, where an operator
+/// Lists the refused names by node ID. There are none without an agent CA, where an operator
 /// admits a former host again with a new ACL token alone.
 ///
 /// A machine that joins again may have kept its node ID, so an ID is omitted once a host has joined
 /// under the name, unless `outlasts_join` selects it.
-fn removed_node_ids(store: &Store, outlasts_join: impl Fn(&Removal) -> bool) -> BTreeSet<Str> {
+fn removed_nodes(
+    store: &Store,
+    outlasts_join: impl Fn(&Removal) -> bool,
+) -> BTreeMap<Str, Vec<NodeName>> {
+    let mut nodes: BTreeMap<Str, Vec<NodeName>> = BTreeMap::new();
     if state::query::agent_ca(store).is_none() {
-        return BTreeSet::new();
+        return nodes;
     }
     let is_refused = |removal: &&Removal| {
         state::join::host(store, &removal.partition, &removal.node).is_none()
             || outlasts_join(removal)
     };
-    let node_ids = removals::all(store).filter(is_refused).map(|removal| removal.node_id.clone());
-    node_ids.filter(|id| !id.is_empty()).collect()
+    for removal in removals::all(store).filter(is_refused).filter(|it| !it.node_id.is_empty()) {
+        nodes.entry(removal.node_id.clone()).or_default().push(removal.node.clone());
+    }
+    nodes
 }
 
 /// Lists the Raft IDs of the removed servers.
@@ -109,10 +119,11 @@ pub(crate) fn removed_raft_ids(store: &Store) -> BTreeSet<u64> {
 pub(crate) fn removed_member(replica: &Replica) -> Option<ServerInfo> {
     let store = replica.store();
     let raft_ids = removed_raft_ids(&store);
-    let node_ids = removed_node_ids(&store, |_| false);
+    let nodes = removed_nodes(&store, |_| false);
     let mut servers = replica.consensus().configuration().into_iter().map(|(server, _)| server);
     servers.find(|server| {
+        let names = nodes.get(server.node_id.to_ascii_lowercase().as_str());
         raft_ids.contains(&server.raft_id)
-            || node_ids.contains(server.node_id.to_ascii_lowercase().as_str())
+            || names.is_some_and(|names| names.iter().any(|name| name.matches(&server.name)))
     })
 }

@@ -134,12 +134,13 @@ impl Removal {
         [&self.join_token].into_iter().filter(|id| !id.is_empty()).chain(&self.later_join_tokens)
     }
 
-    /// Returns `true` if the record describes the agent with this name and node ID.
+    /// Returns `true` if the record describes the agent with this name and node ID. The ID alone is
+    /// not enough, because a host chooses its own, and may have taken that of another agent.
     pub fn is_agent(&self, name: &str, node_id: &str) -> bool {
         if self.node_id.is_empty() {
             self.kind != RemovalKind::Omitted && self.node.matches(name)
         } else {
-            self.node_id.eq_ignore_ascii_case(node_id)
+            self.node_id.eq_ignore_ascii_case(node_id) && self.node.matches(name)
         }
     }
 

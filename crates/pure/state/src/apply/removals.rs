@@ -57,22 +57,17 @@ pub fn of_member<'s>(store: &'s Store, name: &str, node_id: &str) -> Option<&'s 
     records.filter(|removal| !has_returned(store, removal)).max_by_key(|it| it.removed_at)
 }
 
-/// Returns `true` if the removed machine was admitted again with its old node ID.
+/// Returns `true` if the removed machine was admitted again with its old name and node ID.
 ///
 /// Its node is then back in the catalog, which takes a valid ACL token, because the leader does not
 /// register a removed member. A client that has joined again may not have registered yet.
 pub(crate) fn has_returned(store: &Store, removal: &Removal) -> bool {
-    let scope = Scope::local(&removal.partition);
-    let by_id = Key::of(&[&scope.partition, &scope.peer, &removal.node_id]);
-    let node = store.nodes.get(&node_key(&scope, &removal.node));
-    // Any host can give its own node that ID, so a server must also have its name back.
-    let may_have_returned = removal.server.is_none()
-        || node.is_some_and(|node| node.id.eq_ignore_ascii_case(&removal.node_id));
-    if may_have_returned && store.nodes_by_id.range(&by_id).next().is_some() {
-        return true;
-    }
     if removal.node_id.is_empty() {
         return is_name_in_use(store, &removal.node);
+    }
+    let node = store.nodes.get(&node_key(&Scope::local(&removal.partition), &removal.node));
+    if node.is_some_and(|node| node.id.eq_ignore_ascii_case(&removal.node_id)) {
+        return true;
     }
     let has_successor = join::host(store, &removal.partition, &removal.node).is_some();
     has_successor && node.is_none() && removal.server.is_none()
@@ -91,8 +86,16 @@ fn is_name_in_use(store: &Store, node: &str) -> bool {
 /// which a record with that ID would lock out.
 ///
 /// The same name in another partition counts as another node, except for the operators of the
-/// default partition: a server can have a second node there.
+/// default partition: a server can have a second node there. A joined client has no such exception.
 pub fn is_own_node_id(store: &Store, partition: &str, node: &NodeName, id: &str) -> bool {
+    let is_joined_client = join::host(store, partition, node).is_some_and(|it| it.id.is_some())
+        && !join::is_server(store, node);
+    // The ID of a deregistered namesake is unknown, and the client may have taken it. The host ID
+    // still refuses the client.
+    if is_joined_client && is_reserved_elsewhere(store, partition, node) {
+        return false;
+    }
+    let may_have_second_node = partition == DEFAULT && !is_joined_client;
     let nodes = store.nodes.rows.values().map(|row| &row.value);
     let nodes = nodes.filter(|it| it.peer_name.is_local());
     let nodes = nodes.map(|it| (&it.partition, &it.node, &it.id));
@@ -101,8 +104,15 @@ pub fn is_own_node_id(store: &Store, partition: &str, node: &NodeName, id: &str)
     let mut holders = nodes.chain(hosts).filter(|(_, _, other)| other.eq_ignore_ascii_case(id));
     id.len() == 36
         && holders.all(|(its_partition, name, _)| {
-            node.matches(name) && (partition == DEFAULT || **its_partition == *partition)
+            node.matches(name) && (may_have_second_node || **its_partition == *partition)
         })
+}
+
+/// Returns `true` if a deregistered node of another partition had the name.
+fn is_reserved_elsewhere(store: &Store, partition: &str, node: &str) -> bool {
+    let partitions = store.partitions.rows.values().map(|row| &*row.value.name);
+    let mut others = partitions.chain([DEFAULT]).filter(|other| *other != partition);
+    others.any(|other| store.reserved_names.get(&join::host_key(other, node)).is_some())
 }
 
 /// Lists services that have a proxy or a native instance on a host's node, and for which the host

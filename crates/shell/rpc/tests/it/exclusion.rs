@@ -63,7 +63,8 @@ fn server(tls: Tls) -> (Arc<Server>, Trust) {
 }
 
 fn removed_host() -> Exclusions {
-    Exclusions { hosts: [REMOVED].into(), node_ids: ["id".into()].into(), servers: None }
+    let nodes = [("id".into(), vec!["N".into()])].into();
+    Exclusions { hosts: [REMOVED].into(), nodes, servers: None }
 }
 
 #[tokio::test(start_paused = true)]
@@ -101,6 +102,18 @@ async fn node_id_is_refused_unless_the_certificate_names_another_host() {
         let notice = client.trust().removal_notices().borrow().clone();
         let believed = notice.map(|it| [&old, &ca].map(|ca| it.is_vouched_for_by(&ca.certificate)));
         assert_eq!(believed, (!is_admitted).then_some([true, false]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn removed_node_id_is_admitted_under_another_name() {
+    let (_, ca) = rotation();
+    let (server, trust) = server(tls(&ca, None));
+    trust.exclude(removed_host());
+    for (name, is_admitted) in [("n", false), ("other", true)] {
+        let greeting = rpc::Hello { node_name: name.into(), ..hello(false) };
+        let client = Client::new(greeting, server.clone(), tls(&ca, None));
+        assert_eq!(call(&client, "echo", "x").await.is_ok(), is_admitted, "{name}");
     }
 }
 

@@ -173,12 +173,38 @@ fn host_that_left_the_catalog_is_recognized_until_it_joins_again() {
     join_host(&mut store, "a", 1);
     deregister(&mut store, "a");
     remove(&mut store, "a", RemovalKind::Removed);
-    let record = removals::of_member(&store, "renamed", &node_id(1)).unwrap();
+    let record = removals::of_member(&store, "A", &node_id(1)).unwrap();
     assert_eq!(&*record.address, "10.0.0.1");
     assert_eq!(store.query(&query::ExcludedHosts).len(), 1);
     join_host(&mut store, "a", 1);
     assert!(removals::of_member(&store, "a", &node_id(1)).is_none());
     assert_eq!(store.query(&query::ExcludedHosts).len(), 0);
+}
+
+#[test]
+fn removal_spares_the_agent_whose_node_id_the_host_took() {
+    let mut store = cluster(9);
+    register_agent(&mut store, "manual", 1);
+    deregister(&mut store, "manual");
+    join_host(&mut store, "hostile", 1);
+    remove(&mut store, "hostile", RemovalKind::Removed);
+    assert!(removals::of_member(&store, "manual", &node_id(1)).is_none());
+    assert_eq!(register_agent(&mut store, "manual", 1), Reply::Bool(true));
+    assert!(removals::of_member(&store, "hostile", &node_id(1)).is_some());
+}
+
+#[test]
+fn removal_omits_a_node_id_that_may_belong_to_a_namesake_in_another_partition() {
+    let mut store = cluster(9);
+    let partition = json!({"PartitionPut": {"partition": {"Name": "team"}}});
+    apply(&mut store, serde_json::from_value(partition).unwrap()).reply.into_result().unwrap();
+    store.reserved_names.put(1, crate::keys::node_key(&Scope::local("team"), "a"), ());
+    for (name, number, expected) in [("a", 1, String::new()), ("b", 2, node_id(2))] {
+        join_host(&mut store, name, number);
+        remove(&mut store, name, RemovalKind::Removed);
+        let record = removals::latest(&store, "default", name).unwrap();
+        assert_eq!((&*record.node_id, record.is_denied), (expected.as_str(), true));
+    }
 }
 
 #[test]
