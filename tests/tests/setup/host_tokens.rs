@@ -1,4 +1,4 @@
-//! The rotation of a host's ACL tokens, and the host ID that they put in certificates.
+//! A host's ACL tokens: their rotation, their confinement, and the host ID in their certificates.
 
 use std::fs;
 
@@ -11,6 +11,26 @@ fn sidecar_token(host: &Host) -> String {
 fn restart(host: &Host) {
     host.start(&format!("consul agent -config-dir {}", host.config_dir().display()));
     host.eventually("curl -sf http://127.0.0.1:8500/v1/status/leader", ":8300");
+}
+
+/// Checks that another host's token for `web` changes no instance at the agent of `host`.
+fn assert_confined(host: &Host, token: &str, management: &str) {
+    let put = |token: &str, path: &str, body: &str| {
+        host.api(Some(token), "PUT", &format!("/v1/agent/{path}"), body).unwrap()
+    };
+    let instance = r#"{"ID": "copy", "Name": "web", "Check": {"TTL": "1h"}}"#;
+    assert_eq!(put(management, "service/register", instance).status, 200);
+    for (path, body) in [
+        ("service/register", instance),
+        ("service/maintenance/copy?enable=true", ""),
+        ("check/pass/service:copy", ""),
+        ("service/deregister/copy", ""),
+    ] {
+        let reply = put(token, path, body);
+        assert_eq!(reply.status, 403, "{path}");
+        assert!(reply.body.contains("belongs to another host"), "{path}: {}", reply.body);
+    }
+    assert_eq!(put(management, "service/deregister/copy", "").status, 200);
 }
 
 #[test]
@@ -35,6 +55,13 @@ fn rotation_waits_for_a_stopped_host_and_interrupts_no_call() {
         assert_eq!(host(management.trim()), None);
         let id = host(&old);
         assert!(id.is_some());
+
+        let workloads = r#"{"Services": ["web"]}"#;
+        let other = first.api(Some(management.trim()), "PUT", "/v1/cluster/host/other", workloads);
+        let other = other.unwrap().json();
+        for agent in [&first, &client] {
+            assert_confined(agent, other[2]["SecretID"].as_str().unwrap(), management.trim());
+        }
 
         for node in ["client", "first"] {
             let rotation = first.start(&format!("consul cluster rotate-tokens {node}"));

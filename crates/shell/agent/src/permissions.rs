@@ -179,11 +179,9 @@ impl RegistrationAcl<'_> {
     /// Authorizes a change to this node's instances of a service.
     fn authorize_name(&self, caller: &Caller, namespace: &str, name: &str) -> Result<(), RpcError> {
         self.agent.authorize(caller, AgentAction::WriteService(namespace, name))?;
-        // A server syncs with its own identity, so the leader never sees the caller's token. A
-        // client agent registers with that token, which the leader then confines.
-        let Some(server) = self.agent.server() else { return Ok(()) };
+        // The leader cannot confine the caller, because the agent may sync with another token.
         let node = self.agent.local().node();
-        server.confine(caller, &node.partition, &node.node)
+        self.agent.cluster().identify(caller)?.confine(&node.partition, &node.node)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use model::{Caller, Node, NodeName, Str};
+use model::{Caller, Node};
 use pki::PeeringCertificate;
 use raft::{OpenError, rt::PlantedBug};
 use state::{Store, query::Query};
@@ -17,10 +17,7 @@ use crate::{
     exclusions,
     forward::Forwarder,
     initial_state::InitialState,
-    leader::{
-        executor::{Executor, confinement},
-        tasks::LeaderTasks,
-    },
+    leader::{executor::Executor, tasks::LeaderTasks},
     local_backend::LocalBackend,
     membership::{
         admission::ServerAdmission, autopilot::Autopilot, bootstrap, departure::Departure,
@@ -254,20 +251,6 @@ impl Server {
     /// Returns this server's catalog node.
     pub fn local_node(&self) -> Node {
         self.self_registration.local_node()
-    }
-
-    /// Checks that the caller may write to `node`, if it has the ACL token of a joined host.
-    ///
-    /// # Errors
-    /// [`RpcError::PermissionDenied`] if the token belongs to another host.
-    pub fn confine(
-        &self,
-        caller: &Caller,
-        partition: &Str,
-        node: &NodeName,
-    ) -> Result<(), RpcError> {
-        let identity = self.client.identify(caller)?;
-        confinement::check_node(&self.replica, &identity, partition, node)
     }
 
     /// Returns the latest published version of the store.

@@ -3,15 +3,19 @@
 use std::sync::{Arc, Weak};
 
 use model::{
-    Caller, NodeName, Scope, ServiceName, Str, Timestamp,
-    acl::{ANONYMOUS, Authorizer, MissingPermission, Permission, Required, Token},
+    Caller, NodeName, Scope, ServiceName, Str, Tenancy, Timestamp,
+    acl::{
+        ANONYMOUS, Access, Authorizer, MissingPermission, Permission, Required, Resource, Token,
+    },
     join::HostId,
+    tenancy::DEFAULT,
 };
 use parking_lot::Mutex;
 use raft::{
     rt::{self, Instant},
     watch::Registration,
 };
+use serde::{Deserialize, Serialize};
 
 use crate::RpcError;
 
@@ -20,6 +24,13 @@ const MAX_UNFILTERED_RESULTS: usize = 8;
 
 /// The accessor ID that Consul reports for a token that it could not resolve.
 const UNRESOLVED_ACCESSOR: &str = "primary-dc-down";
+
+/// The node to which a joined host's ACL token is confined. The default matches no node.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct HostNode {
+    pub(crate) partition: Str,
+    pub(crate) node: NodeName,
+}
 
 /// A caller's permissions, valid until its token changes or expires.
 #[derive(Debug)]
@@ -31,6 +42,7 @@ pub struct Identity {
     /// The caller's stored token; `None` if the caller is anonymous or is not identified by a
     /// stored token.
     token: Option<Arc<Token>>,
+    host_node: Option<HostNode>,
     /// Index of the last change to these permissions.
     index: u64,
     /// Expiry of the token on the monotonic clock.
@@ -50,6 +62,7 @@ impl Identity {
             accessor: "".into(),
             authorizer: None,
             token: None,
+            host_node: None,
             index: 0,
             expires_at: None,
             registration: None,
@@ -70,6 +83,10 @@ impl Identity {
     /// Creates an identity without a token, whose permissions never change.
     pub(crate) fn with_authorizer(authorizer: &Arc<Authorizer>) -> Self {
         Self { authorizer: Some(Arc::clone(authorizer)), ..Self::unrestricted() }
+    }
+
+    pub(crate) fn confined_to(self, host_node: Option<HostNode>) -> Self {
+        Self { host_node, ..self }
     }
 
     pub(crate) fn into_unresolved(self) -> Self {
@@ -102,6 +119,7 @@ impl Identity {
                 .map_or_else(|| ANONYMOUS.into(), |one| one.accessor_id.clone()),
             authorizer: Some(authorizer),
             token,
+            host_node: None,
             index,
             expires_at,
             registration: Some(registration),
@@ -123,6 +141,27 @@ impl Identity {
     /// Returns the joined host for which the caller's token was issued.
     pub fn host(&self) -> Option<HostId> {
         self.token.as_ref()?.host
+    }
+
+    /// Rejects a host's token on another node, unless an operator has given it `node:write` there.
+    ///
+    /// # Errors
+    /// [`RpcError::PermissionDenied`] if the token belongs to another host.
+    pub fn confine(&self, partition: &str, node: &NodeName) -> Result<(), RpcError> {
+        let Some(own) = &self.host_node else { return Ok(()) };
+        let partition = if partition.is_empty() { DEFAULT } else { partition };
+        let is_own = &*own.partition == partition && own.node.matches(node);
+        let tenancy = Tenancy::of_partition(partition);
+        let write = Permission::named(Resource::Node, Access::Write, &tenancy, node.as_shared());
+        if is_own || write.check(&Caller::ANONYMOUS, &|it| self.allows(it)).is_ok() {
+            return Ok(());
+        }
+        Err(RpcError::PermissionDenied(format!(
+            "Permission denied: token with AccessorID '{}' belongs to another host than {:?}; \
+             use a token of that host, or one from `consul acl token create`",
+            self.accessor,
+            node.as_str()
+        )))
     }
 
     pub fn allows(&self, permission: &Permission) -> bool {

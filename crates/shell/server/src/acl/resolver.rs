@@ -23,7 +23,7 @@ use state::{Reader, query};
 
 use super::{
     identities::IdentityCache,
-    identity::{Identity, token_deadline},
+    identity::{HostNode, Identity, token_deadline},
 };
 use crate::{RpcError, replica::Replica};
 
@@ -39,6 +39,9 @@ pub(crate) struct TokenRules {
     pub(crate) policies: Vec<Arc<Policy>>,
     /// Index of the last change to any of them.
     pub(crate) index: u64,
+    /// Set for a joined host's token, unless `acl.enforce_host_node` is off. 0.4.0 never sends it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) host_node: Option<HostNode>,
 }
 
 /// Resolves callers to their permissions, through a cache.
@@ -111,11 +114,12 @@ impl AclResolver {
     }
 
     fn load_identity(&self, secret_fingerprint: &Str) -> Result<Identity, RpcError> {
-        let (TokenRules { token, policies, index }, registration) =
+        let (TokenRules { token, policies, index, host_node }, registration) =
             self.read_rules(secret_fingerprint)?;
         let authorizer = self.identities.rules.authorizer(&policies)?;
         let expires_at = token.as_ref().and_then(|token| token_deadline(token, self.replica.now()));
-        Ok(Identity::from_token(token, authorizer, index, expires_at, registration))
+        Ok(Identity::from_token(token, authorizer, index, expires_at, registration)
+            .confined_to(host_node))
     }
 
     /// Reads the token whose secret has the given fingerprint, along with its roles and policies,
@@ -135,7 +139,20 @@ impl AclResolver {
         }
         let (policies, found) = found.unzip();
         let (token, policies) = (found.filter(|_| !is_anonymous), policies.unwrap_or_default());
-        Ok((TokenRules { token, policies, index }, registration))
+        let host_node = token.as_deref().and_then(|token| self.host_node(token));
+        Ok((TokenRules { token, policies, index, host_node }, registration))
+    }
+
+    /// Finds the node to which a token is confined. It needs no watch, because a host keeps its
+    /// name for as long as its tokens exist.
+    fn host_node(&self, token: &Token) -> Option<HostNode> {
+        let id = token.host.filter(|_| self.replica.options().acl.enforces_host_node)?;
+        let store = self.replica.store();
+        let host = state::hosts::by_id(&store, id);
+        Some(host.map_or_else(HostNode::default, |host| HostNode {
+            partition: host.partition.clone(),
+            node: host.node.clone(),
+        }))
     }
 }
 

@@ -2,7 +2,7 @@
 //! the required permissions depend.
 
 mod config_trial;
-pub(crate) mod confinement;
+mod confinement;
 mod gateway_certificate;
 mod running;
 mod transact;
@@ -124,7 +124,7 @@ impl Executor {
             };
             let identity = self.acl.resolve(caller)?;
             self.acl.authorize_spellings(caller, &identity, &required, extent)?;
-            self.confine(&identity, command)?;
+            confinement::check_command(&identity, command)?;
             self.authorize_export(caller, command)?;
         } else {
             // With ACLs disabled, only the agent-only and server-only restrictions apply. They do

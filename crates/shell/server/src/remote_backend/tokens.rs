@@ -275,7 +275,7 @@ impl Tokens {
     }
 
     fn compile(&self, rules: Option<TokenRules>) -> Result<Arc<Identity>, RpcError> {
-        let Some(TokenRules { token, policies, index }) = rules else {
+        let Some(TokenRules { token, policies, index, host_node }) = rules else {
             // With ACLs disabled on the servers, no token can be verified.
             return Err(RpcError::PermissionDenied(
                 "ACL support disabled: ACLs are enabled on this agent but not on the servers; use \
@@ -287,7 +287,8 @@ impl Tokens {
         let expires_at =
             token.as_ref().and_then(|token| token_deadline(token, self.upstream.now()));
         let registration = self.watchers.register(&[]);
-        Ok(Arc::new(Identity::from_token(token, authorizer, index, expires_at, registration)))
+        let identity = Identity::from_token(token, authorizer, index, expires_at, registration);
+        Ok(Arc::new(identity.confined_to(host_node)))
     }
 }
 

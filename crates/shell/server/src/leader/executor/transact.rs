@@ -90,7 +90,7 @@ impl Executor {
                 let error = self
                     .acl
                     .authorize_spellings(caller, &identity, &required, Extent::Instance)
-                    .and_then(|()| self.confine_operation(&identity, operation))
+                    .and_then(|()| super::confinement::check_operation(&identity, operation))
                     .err()?;
                 Some(TxnError::new(position, error))
             })
