@@ -60,8 +60,11 @@ async fn restore(server: &Server, archive: &[u8]) {
 
 impl Fixture {
     async fn start() -> Self {
+        Self::start_with(crate::tests::options(None)).await
+    }
+
+    async fn start_with(mut options: crate::ServerOptions) -> Self {
         let gossip = std::sync::Arc::new(FakeGossip::default());
-        let mut options = crate::tests::options(None);
         options.links.gossip = gossip.clone();
         let server = Server::open(options).await.unwrap();
         server.initialized().await;
