@@ -111,15 +111,13 @@ impl Directory {
             // `remove_dir_all` follows none below it.
             let path = format!("/proc/self/fd/{}/{}", directory.as_raw_fd(), entry_name(name)?);
             if std::fs::symlink_metadata(&path)?.is_dir() {
-                std::fs::remove_dir_all(&path)?;
+                std::fs::remove_dir_all(&path).or_else(|error| allow_emptied(&path, error))?;
             } else {
                 std::fs::remove_file(&path)?;
             }
             directory.sync_all()
         };
-        let is_gone = |it: &io::Error| {
-            matches!(it.kind(), io::ErrorKind::NotFound | io::ErrorKind::ResourceBusy)
-        };
+        let is_gone = |it: &io::Error| it.kind() == io::ErrorKind::NotFound;
         match remove() {
             Err(error) if !is_gone(&error) => Err(self.failure("deleting", name, &error)),
             _ => Ok(()),
@@ -220,12 +218,22 @@ impl Directory {
     fn failure(&self, action: &str, name: &str, error: &io::Error) -> Failure {
         let remedy = match error.kind() {
             io::ErrorKind::PermissionDenied => "; run the command as the owner of the directory",
+            io::ErrorKind::ResourceBusy => "; unmount what is mounted there and repeat the command",
             io::ErrorKind::StorageFull => "; free some disk space and repeat the command",
             _ => "",
         };
         let path = self.path().join(name);
         Failure::new(format!("Error {action} {}: {error}{remedy}", path.display()))
     }
+}
+
+/// Accepts the failure to delete a mount point, if it is empty. A mount further down ends the
+/// deletion with the same error, and leaves files.
+fn allow_emptied(path: &str, error: io::Error) -> io::Result<()> {
+    if error.kind() == io::ErrorKind::ResourceBusy && std::fs::read_dir(path)?.next().is_none() {
+        return Ok(());
+    }
+    Err(error)
 }
 
 fn entry_name(name: &str) -> io::Result<&str> {
@@ -256,6 +264,16 @@ mod tests {
         assert_eq!(directory.path().join("file").metadata().unwrap().mode() & 0o777, 0o600);
         assert_eq!(directory.path().read_dir().unwrap().count(), 1);
         assert!(directory.create("../file", "one", 0o600).is_err());
+    }
+
+    #[test]
+    fn busy_directory_counts_as_deleted_only_if_it_is_empty() {
+        let base = tempfile::tempdir().unwrap();
+        let path = base.path().to_str().unwrap();
+        assert!(allow_emptied(path, io::ErrorKind::ResourceBusy.into()).is_ok());
+        assert!(allow_emptied(path, io::ErrorKind::PermissionDenied.into()).is_err());
+        std::fs::write(base.path().join("token"), "secret").unwrap();
+        assert!(allow_emptied(path, io::ErrorKind::ResourceBusy.into()).is_err());
     }
 
     #[test]
