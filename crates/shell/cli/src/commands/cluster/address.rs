@@ -70,6 +70,10 @@ impl Setup {
         }
         if let Some(identity) = self.record.identity.as_mut().filter(|_| recorded != new) {
             identity.address = new;
+            // Peers can go on using an address that the host still has.
+            if (environment.list_interfaces)().iter().all(|interface| interface.ip != recorded) {
+                self.record.gateway = move_gateway(&self.record.gateway, recorded, new);
+            }
             self.save()?;
         }
         Ok(())
@@ -93,9 +97,31 @@ fn replace_address(hcl: &str, old: IpAddr, new: IpAddr) -> String {
     hcl.replace(&format!("= \"{old}\""), &format!("= \"{new}\""))
 }
 
+/// Replaces `old` in a value of `-gateway`, which peers would otherwise keep dialing.
+fn move_gateway(gateway: &str, old: IpAddr, new: IpAddr) -> String {
+    match gateway.parse::<SocketAddr>() {
+        Ok(address) if address.ip() == old => SocketAddr::new(new, address.port()).to_string(),
+        _ if gateway.parse::<IpAddr>() == Ok(old) => new.to_string(),
+        _ => gateway.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::replace_address;
+    use super::{move_gateway, replace_address};
+
+    #[test]
+    fn gateway_moves_only_from_the_hosts_own_address() {
+        for (before, after) in [
+            ("10.0.0.1", "10.0.0.9"),
+            ("10.0.0.1:443", "10.0.0.9:443"),
+            ("10.0.0.11:443", "10.0.0.11:443"),
+            ("gateway.example:443", "gateway.example:443"),
+            ("", ""),
+        ] {
+            assert_eq!(move_gateway(before, [10, 0, 0, 1].into(), [10, 0, 0, 9].into()), after);
+        }
+    }
 
     #[test]
     fn changes_only_the_hosts_own_address() {
