@@ -1,5 +1,7 @@
 //! The files and the systemd unit of a sidecar that `consul connect install` sets up.
 
+use std::collections::BTreeSet;
+
 use model::Secret;
 use model::join::{SIDECARS_DIRECTORY, sidecar_directory};
 
@@ -24,6 +26,16 @@ pub(crate) struct InstalledSidecar {
 impl InstalledSidecar {
     pub(crate) fn new(host: &Host, service: &str) -> Self {
         Self { host: host.clone(), name: sidecar_directory(service) }
+    }
+
+    /// Lists the services that have an installed sidecar, or a token for [`Self::manual_unit`].
+    pub(crate) fn services(host: &Host) -> BTreeSet<String> {
+        let mut names = host.data.subdirectory(SIDECARS_DIRECTORY).names();
+        if host.uses_systemd() {
+            let files = manual_directory().names();
+            names.extend(files.iter().filter_map(|it| it.strip_suffix(".token")).map(String::from));
+        }
+        names.iter().map(|name| name.replace('.', "/")).collect()
     }
 
     fn parent(&self) -> Directory {

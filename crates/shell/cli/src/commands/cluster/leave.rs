@@ -6,18 +6,21 @@
 
 use std::time::Duration;
 
+use model::Secret;
 use model::agent_ca::REMOVED_FILE;
-use model::join::TokenPurpose;
+use model::join::{JoinRole, TokenPurpose};
+use serde_json::Value;
 use troubleshoot::report::Finding;
 
 use super::local_agent::LocalAgent;
 use super::setup::{Setup, SetupFlags, failpoint};
 use crate::client::flags::ClientFlags;
 use crate::client::{Client, ClientError};
+use crate::commands::connect::warn_of_kept_token;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
-use crate::host::Host;
 use crate::host::record::Record;
+use crate::host::{Host, InstalledSidecar};
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
@@ -35,8 +38,8 @@ pub(crate) struct Leave {
 /// The reason why the cluster still has this host.
 enum NotRemoved {
     Failed(Failure),
-    /// A running server lacks an operator's token, or the others would have no quorum without it.
-    ServerNeeded(Failure),
+    /// No other server votes, so that deleting this one's files deletes the cluster.
+    OnlyVoter,
 }
 
 impl From<Failure> for NotRemoved {
@@ -92,6 +95,9 @@ impl Subcommand for Leave {
         let result = if was_removed {
             Ok(())
         } else {
+            if let Ok(agent) = &agent {
+                Box::pin(warn_of_kept_tokens(&mut setup, call, agent)).await?;
+            }
             Box::pin(self.remove(&setup, call, agent.as_ref())).await
         };
         match result {
@@ -99,23 +105,7 @@ impl Subcommand for Leave {
                 setup.record.has_left = true;
                 setup.save()?;
             }
-            Err(NotRemoved::Failed(failure)) if self.force => {
-                setup.outcome.retract_step();
-                let summary = format!("{node} may still be a member, with valid tokens: {failure}");
-                setup.outcome.finding(Finding::warning("setup.not-removed", summary));
-            }
-            Err(NotRemoved::Failed(failure)) => {
-                return Err(failure.append(&format!(
-                    "\nNothing was deleted. Fix the cause and repeat the command, or run `consul \
-                     cluster remove {node}` on a server and add -force here."
-                )));
-            }
-            Err(NotRemoved::ServerNeeded(failure)) => {
-                return Err(failure.append(
-                    "\nNothing was deleted. The cluster may depend on this server, so -force \
-                     applies only once its agent is stopped.",
-                ));
-            }
+            Err(reason) => self.override_refusal(reason, &mut setup, &node)?,
         }
         let what =
             if host.uses_systemd() { "and disable the agent and its proxies" } else { "the agent" };
@@ -142,16 +132,54 @@ impl Subcommand for Leave {
             setup.outcome.finding(Finding::warning("setup.files-kept", summary));
         }
         setup.outcome.field("Kept", kept);
-        setup.outcome.next(
+        let summary = if setup.record.has_left {
             "Open connections of the host's sidecars stay, and the gossip key is replaced within \
-             an hour. To end both now, and to list any access that remains, run on a server",
-            format!("consul cluster remove -force {node}"),
-        );
+             an hour. To end both now, and to list any access that remains, run on a server"
+        } else {
+            "If the cluster still runs, the host's tokens, certificates and gossip key stay valid \
+             until you run on a server"
+        };
+        setup.outcome.next(summary, format!("consul cluster remove -force {node}"));
         Ok(setup.outcome.report())
     }
 }
 
 impl Leave {
+    /// Fails unless `-force` allows deleting the files of a host that was not removed.
+    fn override_refusal(
+        &self,
+        reason: NotRemoved,
+        setup: &mut Setup,
+        node: &str,
+    ) -> Result<(), Failure> {
+        let is_server =
+            setup.record.identity.as_ref().is_some_and(|it| it.role == JoinRole::Server);
+        let failure = match reason {
+            NotRemoved::OnlyVoter => Failure::new(
+                "This server is the cluster's only voter; add another server first, or use -force \
+                 to delete the cluster",
+            ),
+            // Any failure counts: a server without a leader may have the only copy of the data.
+            NotRemoved::Failed(failure) if is_server && setup.host.agent_is_running() => {
+                return Err(failure.append(
+                    "\nNothing was deleted. The cluster may depend on this server, so -force \
+                     applies only once its agent is stopped.",
+                ));
+            }
+            NotRemoved::Failed(failure) => failure,
+        };
+        if !self.force {
+            return Err(failure.append(&format!(
+                "\nNothing was deleted. Fix the cause and repeat the command, or run `consul \
+                 cluster remove {node}` on a server and add -force here."
+            )));
+        }
+        setup.outcome.retract_step();
+        let summary = format!("{node} may still be a member, with valid tokens: {failure}");
+        setup.outcome.finding(Finding::warning("setup.not-removed", summary));
+        Ok(())
+    }
+
     fn without_record(&self, host: &Host) -> Result<Report, Failure> {
         if host.data.path().join("node-id").exists() {
             return Err(Failure::new(
@@ -185,11 +213,7 @@ impl Leave {
         }
         let client = call.client(&flags)?;
         let path = "/v1/cluster/own-host/leave";
-        let plan = client.put(path).query("dry-run", "true").send_ok().await;
-        if agent.is_server && matches!(plan, Err(ClientError::Status { code: 403 | 409, .. })) {
-            return plan.map(drop).context(CONTEXT).map_err(NotRemoved::ServerNeeded);
-        }
-        plan.context(CONTEXT)?;
+        client.put(path).query("dry-run", "true").send_ok().await.context(CONTEXT)?;
         if agent.is_server {
             hand_over(&client, agent, setup.outcome.is_dry_run()).await?;
         }
@@ -208,22 +232,64 @@ impl Leave {
     }
 }
 
+/// Reports the valid service tokens in this host's files that its removal will not delete.
+async fn warn_of_kept_tokens(
+    setup: &mut Setup,
+    call: &Invocation<'_>,
+    agent: &LocalAgent,
+) -> Result<(), Failure> {
+    if !setup.host.agent_listens_on(agent.http.port()) {
+        return Ok(());
+    }
+    let mut services = InstalledSidecar::services(&setup.host);
+    services.extend(setup.saved_tokens.services());
+    services.extend(setup.record.services.iter().cloned());
+    let agent_token = setup.record.acl_token(&TokenPurpose::Agent).unwrap_or_default();
+    let as_agent = call.client(&agent.flags(&agent_token))?;
+    let mut known: Vec<Secret<String>> = Vec::new();
+    let mut held: Vec<(&String, Secret<String>)> = Vec::new();
+    for service in &services {
+        let sidecar = InstalledSidecar::new(&setup.host, service);
+        // Skip an unreadable file, which must not keep the host from leaving.
+        let files = [sidecar.token(), sidecar.manual_token(), setup.saved_tokens.service(service)];
+        held.extend(files.into_iter().flatten().flatten().map(|token| (service, token)));
+        let path = format!("/v1/cluster/own-host/service/{service}");
+        let own = match as_agent.put(&path).fetch::<Value>().await {
+            Ok(own) => own,
+            // A unit that was made by hand may be named after an instance, and not a service.
+            Err(ClientError::Status { code: 400, .. }) => continue,
+            // The removal fails too, and reports the cause.
+            Err(_) => return Ok(()),
+        };
+        known.extend(own["SecretID"].as_str().map(|secret| Secret::new(secret.to_owned())));
+    }
+    for (service, token) in held {
+        if !known.contains(&token) {
+            let client = call.client(&agent.flags(&token))?;
+            warn_of_kept_token(&client, service, &mut setup.outcome).await;
+            known.push(token);
+        }
+    }
+    Ok(())
+}
+
 fn is_marked_removed(host: &Host) -> bool {
     host.data.path().join(REMOVED_FILE).exists()
 }
 
 /// Transfers leadership if this server leads, because a leader does not remove itself.
-async fn hand_over(client: &Client, agent: &LocalAgent, is_dry_run: bool) -> Result<(), Failure> {
+async fn hand_over(
+    client: &Client,
+    agent: &LocalAgent,
+    is_dry_run: bool,
+) -> Result<(), NotRemoved> {
     let leader: String = client.get("/v1/status/leader").fetch().await.context(CONTEXT)?;
     if leader != agent.rpc.to_string() {
         return Ok(());
     }
     let voters: Vec<String> = client.get("/v1/status/peers").fetch().await.context(CONTEXT)?;
     if voters.len() < 2 {
-        return Err(Failure::new(
-            "This server is the cluster's only voter; add another server first, or use -force to \
-             delete the cluster",
-        ));
+        return Err(NotRemoved::OnlyVoter);
     }
     if !is_dry_run {
         let request = client.post("/v1/operator/raft/transfer-leader");

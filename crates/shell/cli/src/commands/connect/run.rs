@@ -14,7 +14,7 @@ mod uninstall;
 use model::join::split_service;
 
 pub(crate) use self::install::Install;
-pub(crate) use self::uninstall::Uninstall;
+pub(crate) use self::uninstall::{Uninstall, warn_of_kept_token};
 
 use self::flags::{ServiceFlags, service_argument};
 use self::foreground::Foreground;

@@ -77,10 +77,10 @@ impl Subcommand for Uninstall {
             host_token = token["SecretID"].as_str().map(|secret| Secret::new(secret.to_owned()));
         }
         let files = [sidecar.token()?, sidecar.manual_token()?, saved_tokens.service(&service)?];
-        let mut valid = Vec::new();
+        let mut valid: Vec<&Secret<String>> = Vec::new();
         for token in host_token.iter().chain(files.iter().flatten()) {
             let client = call.client(&with_token(&self.http, Some(token)))?;
-            if Access::of(&client, name).await? == Access::Service {
+            if !valid.contains(&token) && Access::of(&client, name).await? == Access::Service {
                 valid.push(token);
             }
         }
@@ -112,7 +112,7 @@ impl Subcommand for Uninstall {
                     .context("Error deleting the service's token")?;
             }
         }
-        if let Some(token) = valid.iter().copied().find(|&it| Some(it) != host_token.as_ref()) {
+        for token in valid.iter().copied().filter(|&it| Some(it) != host_token.as_ref()) {
             let client = call.client(&with_token(&self.http, Some(token)))?;
             warn_of_kept_token(&client, name, &mut outcome).await;
         }
@@ -164,7 +164,7 @@ async fn deregister(
 
 /// Reports a token of the service that the servers do not track for this host. Other hosts may use
 /// it too, so only an operator deletes it.
-async fn warn_of_kept_token(client: &Client, name: &str, outcome: &mut Outcome) {
+pub(crate) async fn warn_of_kept_token(client: &Client, name: &str, outcome: &mut Outcome) {
     let token: Value = client.get("/v1/acl/token/self").fetch().await.unwrap_or_default();
     let Some(accessor) = token["AccessorID"].as_str() else { return };
     let summary = format!("a token of {name} stays valid, because this host may not delete it");
