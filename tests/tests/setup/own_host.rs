@@ -35,7 +35,7 @@ fn host_changes_itself_without_the_management_token() {
         );
         assert_contains(
             &server.ok("consul cluster leave -force"),
-            &["management.token", "backups"],
+            &["management.token", "backups", "If the cluster still runs"],
         );
         server.fails("grep -r 'PRIVATE KEY' --exclude-dir=backups .config .local");
     });
@@ -134,7 +134,12 @@ fn leaves_and_joins_again(server: &Host, client: &Host, token: &str) {
     client.write(".local/share/consul/notes.txt", "the operator's");
     client.ok("consul cluster leave -dry-run");
     assert_contains(&server.ok("consul acl token list"), &["on node client"]);
-    assert_contains(&client.ok("consul cluster leave"), &["done       Remove client", "notes.txt"]);
+    let own = server.run("consul acl token create -service-identity db -format=json").json();
+    client.write(".config/consul/tokens/service-db.token", own["SecretID"].as_str().unwrap());
+    let report = client.ok("consul cluster leave");
+    let accessor = own["AccessorID"].as_str().unwrap();
+    assert_contains(&report, &["done       Remove client", "notes.txt", accessor]);
+    assert_eq!(report.matches("consul acl token delete").count(), 1, "{report}");
     assert!(!server.ok("consul acl token list; consul catalog nodes").contains("client"));
     // The removal also denies the certificates of the uninstalled service.
     assert_contains(&server.ok("consul cluster hosts"), &["api,web"]);
@@ -156,5 +161,19 @@ fn leader_leaves_its_cluster() {
         assert_contains(&first.ok("consul cluster leave"), &["done       Remove s1"]);
         second.eventually("consul kv put -token-file token key value", "Success");
         assert!(!second.ok("consul operator raft list-peers -token-file token").contains("s1"));
+    });
+}
+
+#[test]
+fn force_keeps_the_data_of_a_running_server_without_a_leader() {
+    hosts::test(|network| {
+        let [first, second] = network.hosts(["s1", "s2"]);
+        first.extra_hcl("autopilot { server_stabilization_time = \"1s\" }");
+        second.join(&first.init("-servers 2").join_tokens()[0]);
+        first.eventually("consul operator raft list-peers | grep -c true", "2");
+        second.kill();
+        first.eventually("consul kv put key value 2>&1 || true", "No cluster leader");
+        assert_contains(&first.fails("consul cluster leave -force"), &["Nothing was deleted"]);
+        first.ok("test -e .local/share/consul/raft/raft.db");
     });
 }
