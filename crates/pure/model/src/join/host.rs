@@ -155,6 +155,9 @@ pub struct HostRemoval {
     /// tokens may have registered them before they were confined to its node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub strays: Vec<Str>,
+    /// `true` if an earlier record had a weaker kind, such as `left`, which this removal raises.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub raised: bool,
 }
 
 /// The reason why a removal left no record, so that the host's certificates stay valid.

@@ -145,6 +145,7 @@ async fn remove(call: &Call, mut request: RemoveHost) -> Result<Reply, HttpError
     }
     let mut removal = call.operate(RemoveHost { is_running, ..request }).await?;
     removal.found |= plan.found;
+    removal.raised |= plan.raised;
     removal.has_ca_key |= plan.has_ca_key;
     removal.deleted_tokens.extend(first.deleted_tokens);
     removal.strays = plan.strays;

@@ -65,6 +65,8 @@ impl RemoveHost {
         removal.found |= !servers.is_empty() || removal.has_ca_key;
         let is_confined = replica.options().acl.enforces_host_node;
         removal.strays = state::hosts::strays(&store, partition, node, is_confined);
+        removal.raised =
+            removals::latest(&store, partition, node).is_some_and(|it| it.kind < self.kind);
         let planned = removals::plan(&store, &order, replica.now()).filter(|_| has_records);
         if removal.found && !has_records {
             removal.unrecorded = Some(Unrecorded::ApplyVersion);

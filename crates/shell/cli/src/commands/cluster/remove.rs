@@ -121,7 +121,8 @@ fn report_steps(node: &str, removal: &HostRemoval, outcome: &mut Outcome) {
             "" => String::new(),
             id => format!(", which joined with the token {id},"),
         };
-        outcome.step(*found, format!("Record {node}{origin} as removed at {}", record.removed_at));
+        let summary = format!("Record {node}{origin} as removed at {}", record.removed_at);
+        outcome.step(*found || removal.raised, summary);
     }
     outcome.field("Found", *found);
     outcome.field("DeletedTokens", json!(deleted_tokens));
@@ -253,4 +254,23 @@ async fn report_rotation(
     out.finding(Finding::broken("agent-ca.rotation", summary).detail(risk));
     status.servers.iter().filter_map(waiting).for_each(|finding| out.finding(finding));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn running_agent_is_called_a_member_only_if_its_node_stays() {
+        let advice = |unrecorded| {
+            let name_held_by = Some(NameOwner::Gossip);
+            let removal =
+                HostRemoval { found: true, name_held_by, unrecorded, ..HostRemoval::default() };
+            let mut outcome = Outcome::new(false, false);
+            report_next_step("s1", &removal, &mut outcome);
+            outcome.text()
+        };
+        assert!(advice(Some(Unrecorded::ApplyVersion)).contains("still a member"));
+        assert!(!advice(Some(Unrecorded::TableFull)).contains("still a member"));
+    }
 }

@@ -2,6 +2,7 @@
 
 mod confinement;
 mod intro_token;
+mod repeated_removal;
 
 use model::{
     Caller, Timestamp,
