@@ -29,13 +29,14 @@ fn removed_server_exits_and_its_copy_is_refused_while_the_rotation_waits() {
         let [s1, s2, s3] = network.hosts(["s1", "s2", "s3"]);
         set_up([&s1, &s2, &s3]);
         let token = s1.ok(&format!("cat {TOKENS}/management.token"));
+        s3.ok("consul cluster login");
         for host in [&s2, &s3] {
             host.ok(&format!("consul leave -token {}", token.trim()));
             host.jobs().first().unwrap().wait();
         }
         // The rotation waits for s2.
         let report = s1.fails("consul cluster remove -wait 0s s3");
-        for text in ["waits for s2", "every secret", "not confirmed the removal"] {
+        for text in ["waits for s2", "every secret", "not confirmed the removal", "token delete"] {
             assert!(report.contains(text), "{report}");
         }
         s1.ok("consul cluster remove -wait 0s unknown");

@@ -6,7 +6,10 @@
 use serde::{Deserialize, Serialize};
 use syntax::duration::GoDuration;
 
-use crate::{Secret, Str, Timestamp, acl::hmac};
+use crate::{
+    Secret, Str, Timestamp,
+    acl::{Token, hmac},
+};
 
 /// Lifetime of the token: 12 hours.
 pub const LOGIN_TTL: GoDuration = GoDuration(12 * 3_600 * 1_000_000_000);
@@ -34,6 +37,11 @@ impl ServerLogin {
         login
     }
 
+    /// Returns the token's description, by which [`is_login_on`] recognizes it.
+    pub fn description(&self, server: &str) -> Str {
+        format!("Login of {} on server {server}", self.user).into()
+    }
+
     fn digest(&self, key: &Secret<String>, purpose: &str) -> [u8; 32] {
         let message = format!("proconsul login {purpose}\0{}\0{}", self.time.0, self.user);
         hmac(key.expose().as_bytes(), message.as_bytes())
@@ -59,9 +67,27 @@ impl ServerLogin {
     }
 }
 
+/// Returns `true` if `token` has the description of a login on `server`, and expires like one.
+pub fn is_login_on(token: &Token, server: &str) -> bool {
+    let login = token.description.strip_prefix("Login of ");
+    let parts = login.and_then(|it| it.rsplit_once(" on server "));
+    token.expiration_time.is_some() && parts.is_some_and(|(_, it)| it.eq_ignore_ascii_case(server))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn token_is_attributed_only_to_its_server() {
+        let login = ServerLogin::new(&Secret::default(), "ann", Timestamp(0));
+        let mut token = Token::new(&crate::Tenancy::default(), "".into(), Secret::default());
+        token.description = login.description("s11");
+        assert!(!is_login_on(&token, "s11"));
+        token.expiration_time = Some(Timestamp(1));
+        assert!(is_login_on(&token, "S11"));
+        assert!(!is_login_on(&token, "s1"));
+    }
 
     #[test]
     fn proof_is_bound_to_the_key_the_user_and_the_minute() {

@@ -33,7 +33,7 @@ pub(super) async fn log_in(call: Call) -> Result<Reply, HttpError> {
     let mut token = Token::new(&Tenancy::default(), accessor, Secret::default());
     let [management, _] = builtin_policies();
     token.grants.policies = vec![Link { id: management.id, name: "".into() }];
-    token.description = format!("Login of {} on server {}", login.user, config.node.name).into();
+    token.description = login.description(&config.node.name);
     token.local = true;
     // The leader grants this only to a server whose certificate it accepts.
     let request = SetToken::Create { token, ttl: LOGIN_TTL.0 };

@@ -3,18 +3,21 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use model::{
-    CheckServiceNode, NodeName, Scope, ServiceKind, Str, Tenancy,
+    CheckServiceNode, NodeName, Scope, ServiceKind, Str, Tenancy, Timestamp,
     acl::{Access::Write, DefaultPolicy, Permission, Required, Resource},
     agent_ca::server_key,
     join::{JoinTokenStatus, Removal},
     mesh::proxy_status::Enforcement,
+    server_login::is_login_on,
     tenancy::DEFAULT,
 };
 use raft::rt;
 use serde::{Deserialize, Serialize};
 use state::{
     Store,
-    query::{InstancesOfKind, JoinTokenList, PartitionList, native_instances},
+    query::{
+        InstancesOfKind, JoinTokenList, PartitionList, TokenFilter, TokenList, native_instances,
+    },
 };
 use troubleshoot::removal::{Facts, RemovalReport, evaluate, has_certificates};
 
@@ -70,6 +73,9 @@ impl InspectRemoval {
         let mut facts = Facts { keyring, servers_behind, active_join_tokens, ..Facts::default() };
         facts.allows_by_default = replica.options().acl.default_policy == DefaultPolicy::Allow;
         facts.has_auto_config = replica.options().auto_config.is_some();
+        if removal.server.is_some() {
+            facts.logins = logins(&store, &removal.node, replica.now());
+        }
         if has_certificates(removal) {
             for partition in store.query(&PartitionList) {
                 let partition = &partition.name;
@@ -87,6 +93,15 @@ impl InspectRemoval {
         replica.wait_ready().await?;
         Ok(Some(evaluate(removal, &facts)))
     }
+}
+
+/// Lists the valid tokens from `cluster login` on `server`. A removal does not delete them, because
+/// the operator may be using one to follow that removal.
+fn logins(store: &Store, server: &str, now: Timestamp) -> Vec<(Str, Timestamp)> {
+    let query = TokenList { tenancy: Tenancy::default(), filter: TokenFilter::default() };
+    let tokens = store.query(&query);
+    let valid = tokens.iter().filter(|it| is_login_on(it, server) && !it.is_expired(now));
+    valid.filter_map(|it| Some((it.accessor_id.clone(), it.expiration_time?))).collect()
 }
 
 /// Returns the name under which something in `partition` is reported. Only the default partition's
