@@ -16,10 +16,14 @@ fn viewer_sees_the_cluster_but_no_secret() {
         host.init("");
         host.ok("consul kv put password hunter2 && consul services register -name web");
         host.ok("consul intention create -allow web api");
+        host.ok("consul namespace create -name shop");
+        host.ok("consul services register -namespace shop -name cart");
+        host.ok("consul kv put -namespace shop password hunter2");
         let viewer = role_token(&host, "viewer");
         let get = |path: &str| host.api(Some(&viewer), "GET", path, "").unwrap();
         for (command, text) in [
             ("catalog services", "web"),
+            ("catalog services -namespace shop", "cart"),
             ("members", "s1"),
             ("intention list", "api"),
             ("operator raft list-peers", "leader"),
@@ -34,6 +38,7 @@ fn viewer_sees_the_cluster_but_no_secret() {
         );
         for path in [
             "/v1/kv/password",
+            "/v1/kv/password?ns=shop",
             "/v1/acl/tokens",
             "/v1/cluster/join-tokens",
             "/v1/operator/keyring",

@@ -23,7 +23,7 @@ pub use denied_host::{DeniedHost, PeerDelivery, ServiceHash};
 pub use error::{JoinError, NameOwner};
 pub use host::{
     HostRemoval, HostToken, JoinClaim, JoinedHost, ProposedToken, TokenPurpose, Unrecorded,
-    validate_node_name,
+    VIEWER_RULES, validate_node_name,
 };
 pub use listing::HostInfo;
 pub use removal::{

@@ -92,9 +92,11 @@ fn write_policy(writer: &mut Writer<'_>, policy: &Policy) -> Effect {
     let mut exported = policy.clone();
     if let Some(rewritten) = rewritten {
         exported.rules = rewritten.text.into();
-        // Do not report the namespace block of a generated gateway policy. It only repeats a rule
-        // for the other namespaces, whose omission is reported separately.
-        if rewritten.had_blocks && !ProposedToken::is_gateway_policy(policy) {
+        // Do not report the namespace block of a generated policy. It only repeats a rule for the
+        // other namespaces, whose omission is reported separately.
+        let is_generated =
+            ProposedToken::is_gateway_policy(policy) || &*policy.rules == model::join::VIEWER_RULES;
+        if rewritten.had_blocks && !is_generated {
             writer.omit(format!(
                 "the namespace and partition blocks of {name} (its rules for \"default\" remain)"
             ));

@@ -291,6 +291,16 @@ fn denials_that_consul_would_ignore_are_rewritten() {
 }
 
 #[test]
+fn viewer_policy_is_exported_without_an_omission() {
+    let mut cluster = Cluster::new();
+    cluster.create_token(&[model::join::VIEWER_RULES], Vec::new());
+    let export = cluster.export("1.22", false).unwrap();
+    let policies = records(&export, kinds::ACL_POLICY);
+    let rules = policies[0].text("Rules");
+    assert!(rules.contains("service_prefix") && !rules.contains("namespace"), "{rules}");
+}
+
+#[test]
 fn token_whose_policies_would_combine_differently_is_refused() {
     for rules in [
         [

@@ -30,6 +30,19 @@ const ALL_NAMESPACES_RULES: &str = r#"namespace_prefix "" {
 }
 "#;
 
+/// Rules of the policy `viewer`, which `cluster init` creates.
+pub const VIEWER_RULES: &str = r#"agent_prefix "" { policy = "read" }
+node_prefix "" { policy = "read" }
+service_prefix "" { policy = "read" }
+namespace_prefix "" {
+  service_prefix "" { policy = "read" }
+}
+operator = "read"
+peering = "read"
+# The operator rule implies mesh:read, which reveals the keys of inline certificates.
+mesh = "deny"
+"#;
+
 /// The program that uses one of a host's ACL tokens.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TokenPurpose {

@@ -3,6 +3,7 @@
 //! They are ordinary objects. Each is created only if it is missing, and only until the set-up is
 //! complete, so a restart never undoes the operator's changes.
 
+use model::join::VIEWER_RULES;
 use serde_json::{Value, json};
 
 use super::setup::Setup;
@@ -14,14 +15,7 @@ const ROLES: [(&str, &str, &str); 2] = [
     (
         "viewer",
         "Reads the catalog, intentions, peerings and diagnoses, but no secrets",
-        r#"agent_prefix "" { policy = "read" }
-node_prefix "" { policy = "read" }
-service_prefix "" { policy = "read" }
-operator = "read"
-peering = "read"
-# The operator rule implies mesh:read, which reveals the keys of inline certificates.
-mesh = "deny"
-"#,
+        VIEWER_RULES,
     ),
     ("metrics", "Scrapes the metrics of every agent", "agent_prefix \"\" { policy = \"read\" }\n"),
 ];
