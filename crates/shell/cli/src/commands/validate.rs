@@ -95,8 +95,8 @@ impl Subcommand for Validate {
         };
         let report =
             problems.iter().map(|it| format!("Warning: {it}")).fold(report, Report::notice);
-        let notices = agent.mesh_access_notices().into_iter().filter(|_| !self.quiet);
-        let report = notices.fold(report, Report::notice);
+        let notices = agent.mesh_access_notices().into_iter().chain(acl_notices(&agent));
+        let report = notices.filter(|_| !self.quiet).fold(report, Report::notice);
         let only_joins = agent.server
             && agent.raft.mode == config::BootstrapMode::Join
             && !agent.raft.read_replica;
@@ -115,6 +115,23 @@ const JOIN_NOTICE: &str = "retry_join is set without bootstrap_expect: without d
     the number of its servers.";
 const NO_ROLE_NOTICE: &str = "This configures a client agent without servers: set retry_join, or \
     set server = true.";
+
+const EXPORT_NOTICE: &str = "Writing or deleting a v2 ExportedServices resource also needs \
+    mesh:write: grant it to the tokens that do so, or set acl.enforce_export_permission = false.";
+const HOST_NODE_NOTICE: &str = "The ACL tokens of a joined host write only to its own node: give \
+    each host its own tokens, or set acl.enforce_host_node = false.";
+
+/// Names the writes that this server refuses, and that release 0.4.0 accepted.
+fn acl_notices(agent: &AgentConfig) -> Vec<&'static str> {
+    if !agent.server || !agent.acl.enabled {
+        return Vec::new();
+    }
+    let notices = [
+        (agent.acl.enforces_export_permission, EXPORT_NOTICE),
+        (agent.acl.enforces_host_node && agent.agent_ca.is_some(), HOST_NODE_NOTICE),
+    ];
+    notices.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text).collect()
+}
 
 fn check_data_dir(agent: &AgentConfig, environment: &Environment) -> Result<(), ConfigError> {
     let Some(path) = agent.data_dir.as_ref().and_then(|path| path.to_str()) else { return Ok(()) };

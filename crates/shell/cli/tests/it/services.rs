@@ -291,6 +291,24 @@ fn validates_config_arguments() {
 }
 
 #[test]
+fn validate_names_the_export_guard_where_it_applies() {
+    let scratch = ScratchDir::new("export-guard");
+    let run = CliRunner::default().directory(scratch.path());
+    for (server, acl, is_named) in [
+        (true, "enabled = true", true),
+        (true, "enabled = true\nenforce_export_permission = false", false),
+        (true, "enabled = false", false),
+        (false, "enabled = true", false),
+    ] {
+        let text = format!("data_dir = \"data\"\nserver = {server}\nacl {{\n{acl}\n}}\n");
+        std::fs::write(scratch.path().join("agent.hcl"), &text).unwrap();
+        let outcome = run.consul(&["validate", "agent.hcl"]);
+        assert_eq!(outcome.exit, 0, "{}", outcome.stderr);
+        assert_eq!(outcome.stderr.contains("also needs mesh:write"), is_named, "{text}");
+    }
+}
+
+#[test]
 fn validate_checks_files_without_an_agent() {
     let scratch = ScratchDir::new("validate");
     scratch.write("good.hcl", "data_dir = \"data\"\ndatacenter = \"dc1\"\n");
