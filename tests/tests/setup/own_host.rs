@@ -82,6 +82,7 @@ fn adds_a_service_with_a_join_token(server: &Host, client: &Host, first_token: &
 fn changes_one_upstream(client: &Host) {
     let added = client.ok("consul connect install web -upstream db:9101");
     assert_contains(&added, &["upstream api at 127.0.0.1:9100, upstream db at 127.0.0.1:9101)"]);
+    assert_contains(&added, &["The sidecar runs, but web cannot call db."]);
     let removed = client.ok("consul connect install web -remove-upstream db");
     assert_contains(
         &removed,

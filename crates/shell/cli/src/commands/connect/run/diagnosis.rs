@@ -51,9 +51,14 @@ pub(super) async fn diagnose(
     }
     let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
     let mut reported = Vec::new();
+    let mut failing = Vec::new();
     for upstream in ports.upstreams.iter().filter(|upstream| upstream.local_bind_port != 0) {
         if upstream.is_service() {
-            for finding in trace(client, name, upstream, deadline).await {
+            let findings = trace(client, name, upstream, deadline).await;
+            if findings.iter().any(Finding::is_broken) {
+                failing.push(upstream.destination());
+            }
+            for finding in findings {
                 // Skip duplicates, because each upstream's trace repeats the findings about the
                 // sidecar.
                 if !reported.contains(&finding) {
@@ -74,6 +79,13 @@ pub(super) async fn diagnose(
         outcome.next(
             "Or allow a caller in a new peer",
             format!("consul peering generate-token -name PEER -export {name} -allow CALLER"),
+        );
+    }
+    // Print these last, because `connect install` exits with 0 despite them.
+    for destination in failing {
+        outcome.next(
+            format!("The sidecar runs, but {name} cannot call {destination}. After the fix, check"),
+            format!("consul troubleshoot call {name} {}", quoted(&destination)),
         );
     }
     Ok(())
