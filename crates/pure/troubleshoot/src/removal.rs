@@ -34,6 +34,8 @@ pub struct Facts {
     pub keyring: KeyringStatus,
     /// IDs of the host's join tokens that can still be used.
     pub active_join_tokens: Vec<Str>,
+    /// Accessor ID and expiration of each valid token from `cluster login` on the host.
+    pub logins: Vec<(Str, Timestamp)>,
     /// `true` with `acl.default_policy = "allow"`.
     pub allows_by_default: bool,
     /// `true` with `auto_config.authorization.enabled`.
@@ -254,6 +256,16 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
             model::tenancy::DEFAULT => format!("consul cluster token revoke {id}"),
             other => format!("consul cluster token revoke -partition {} {id}", quoted(other)),
         };
+        findings.push(finding.command(command));
+    }
+    for (accessor, expiration) in &facts.logins {
+        let finding = gap(
+            "removal.login",
+            format!("{node} may still have a management token from `consul cluster login`"),
+            &format!("at {expiration}, when the token expires"),
+            "To close it sooner, delete the token.",
+        );
+        let command = format!("consul acl token delete -accessor-id {}", quoted(accessor));
         findings.push(finding.command(command));
     }
     RemovalReport { settled, findings }

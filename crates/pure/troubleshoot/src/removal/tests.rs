@@ -76,6 +76,7 @@ fn every_party_that_has_not_confirmed_is_a_gap() {
         (keyring(RotationState::Unmanaged), "gossip-key", "still has", true),
         (Facts { allows_by_default: true, ..confirmed() }, "default-allow", "web-1", true),
         (Facts { has_auto_config: true, ..confirmed() }, "auto-config", "intro token web-1", true),
+        (Facts { logins: vec![("ab".into(), LATER)], ..confirmed() }, "login", "-id ab", true),
         (Facts { servers_behind: names(), ..confirmed() }, "servers", "n/db", true),
         (
             Facts { active_join_tokens: vec!["0123456789ab".into()], ..confirmed() },
