@@ -17,6 +17,9 @@ use crate::proto::{
 /// Maximum length of a server name, in bytes.
 const MAX_SNI_BYTES: usize = 255;
 const OPERATOR_SDS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for which a caller can resume a TLS 1.2 session. It must be shorter than the hour by which
+/// the denial of a removed host outlasts the host's certificates.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Cipher suites by their IANA names, which config entries use, and by Envoy's.
 const CIPHER_SUITES: [(&str, &str); 14] = [
@@ -121,6 +124,10 @@ pub(super) fn downstream(
             ..Default::default()
         }),
         require_client_certificate: Some(callers.is_some()),
+        // Envoy does not verify the certificate of a resumed session, so a ticket would admit its
+        // holder for days after the certificate has expired.
+        disable_stateless_session_resumption: callers.is_some(),
+        session_timeout: callers.map(|_| proto::duration(SESSION_TIMEOUT)),
     };
     socket(Any::pack("envoy.extensions.transport_sockets.tls.v3.DownstreamTlsContext", &context))
 }

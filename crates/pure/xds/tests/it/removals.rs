@@ -9,7 +9,7 @@ use mesh::{
 };
 use model::join::{DeniedHost, HostId, ServiceHash};
 use serde_json::json;
-use xds::{Release, Renderer, ResourceType};
+use xds::{Release, Renderer, ResourceType, proto};
 
 use crate::fixture::*;
 
@@ -89,4 +89,16 @@ fn envoy_without_discovered_filters_drains_for_a_removed_callee() {
     let mut renderer = Renderer::default().for_release(Release::OLDEST);
     renderer.apply(&Update { leaves: vec![leaf("key")], ..with_plan(&web_to_db()) });
     assert_eq!(effects(&mut renderer, &removal("", &["db"], true)), (false, true));
+}
+
+#[test]
+fn no_tls_session_of_a_caller_outlasts_a_denial() {
+    let plan = web_to_db();
+    let listener: proto::Listener =
+        decode(&render(&plan), ResourceType::Listener, &plan.listeners[0].name);
+    let chain = listener.filter_chains.iter().chain(&listener.default_filter_chain).next().unwrap();
+    let socket = chain.transport_socket.as_ref().unwrap();
+    let tls: proto::DownstreamTlsContext = unpack(socket.typed_config.as_ref());
+    assert!(tls.disable_stateless_session_resumption);
+    assert!(tls.session_timeout.is_some_and(|it| (1..3_600).contains(&it.seconds)));
 }
