@@ -53,7 +53,7 @@ impl DeniedHost {
     /// Returns `None` for a host that has never had the certificate of a service or gateway.
     pub fn of(denial: &Denial) -> Option<Self> {
         let Denial { host, services, drains, .. } = denial;
-        if !services.any && services.names.is_empty() {
+        if services.is_empty() {
             return None;
         }
         let is_listed = !services.any && services.names.len() <= Self::MAX_SERVICES;
