@@ -18,7 +18,7 @@ use crate::report::{Finding, Status};
 const DENY: &str = "To close it sooner, deny the host's services with intentions, which also stops \
                     their other instances, or block the host in the network.";
 
-const UNSEEN: &str = "Not checked: proxies whose node has left the catalog, peers' own proxies, and \
+const UNSEEN: &str = "Not checked: proxies that are not in the catalog, peers' own proxies, and \
                       former dialers unaware that their peering was deleted.";
 
 /// The leader's observations about one removal.
@@ -56,7 +56,10 @@ fn gap(code: &str, summary: String, ends: &str, remedy: &str) -> Finding {
 }
 
 fn at_expiry(time: Timestamp) -> String {
-    format!("by {time}, when the certificates have expired")
+    format!(
+        "by {time}, when the certificates have expired, except for earlier connections \
+         and their TLS sessions"
+    )
 }
 
 fn repeat_command(removal: &Removal) -> String {
@@ -169,7 +172,7 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
         );
         findings.push(finding.command("consul config list -kind proxy-defaults"));
     }
-    if removal.kind != RemovalKind::Removed && has_certificates(removal) {
+    if removal.kind != RemovalKind::Removed && !removal.services.is_empty() {
         let finding = gap(
             "removal.open-connections",
             format!("The open connections of {node} to and from services are not closed"),
@@ -183,7 +186,7 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
 
 /// Returns `true` if proxies and peers have anything to refuse.
 pub fn has_certificates(removal: &Removal) -> bool {
-    removal.is_denied && (removal.services.any || !removal.services.names.is_empty())
+    removal.is_denied && !removal.services.is_empty()
 }
 
 pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {

@@ -9,6 +9,8 @@ use crate::{NodeName, Str, Timestamp, host_id::HostId};
 
 /// Maximum number of records of removed hosts.
 pub const MAX_REMOVALS: usize = 10_000;
+/// Minimum time for which proxies and peers are told to end a host's connections: one hour.
+const MIN_DRAIN_NANOS: i64 = 3_600 * 1_000_000_000;
 
 /// The way in which a host was removed. A repeated removal can only raise it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -48,6 +50,10 @@ pub struct CertifiedServices {
 }
 
 impl CertifiedServices {
+    pub fn is_empty(&self) -> bool {
+        !self.any && self.names.is_empty()
+    }
+
     pub fn covers(&self, namespace: &str, name: &str) -> bool {
         self.any || self.iter().any(|service| service == (namespace, name))
     }
@@ -149,7 +155,15 @@ impl Removal {
     pub fn raised_to(&self, kind: RemovalKind, now: Timestamp) -> Self {
         let begins =
             self.kind == RemovalKind::Omitted && kind > self.kind && self.denied_until > now;
-        Self { kind: kind.max(self.kind), is_denied: self.is_denied || begins, ..self.clone() }
+        let is_denied = self.is_denied || begins;
+        let mut raised = Self { kind: kind.max(self.kind), is_denied, ..self.clone() };
+        // A connection outlasts its certificate, and only a denial makes proxies end it.
+        if kind == RemovalKind::Removed && self.kind < kind && !self.services.is_empty() {
+            raised.is_denied = true;
+            raised.denied_until =
+                self.denied_until.max(Timestamp(now.0.saturating_add(MIN_DRAIN_NANOS)));
+        }
+        raised
     }
 
     pub fn denial(&self) -> Option<Denial> {

@@ -165,3 +165,14 @@ fn service_with_a_token_made_by_hand_is_a_gap() {
     assert_eq!(gaps(&findings), ["removal.not-denied"]);
     assert!(findings.iter().any(|finding| finding.summary.contains("ran db with")));
 }
+
+#[test]
+fn open_connections_remain_a_gap_after_the_certificates_have_expired() {
+    let left = Removal { kind: RemovalKind::Left, is_denied: false, ..removal() };
+    assert_eq!(gaps(&recorded_gaps(&left, LATER)), ["removal.open-connections"]);
+
+    let older = Facts { proxies: vec![("n/db".into(), Enforcement::Unsupported)], ..confirmed() };
+    let report = format!("{:?}", evaluate(&removal(), &older));
+    assert!(report.contains("except for earlier connections"), "{report}");
+    assert!(report.contains("proxies that are not in the catalog"), "{report}");
+}

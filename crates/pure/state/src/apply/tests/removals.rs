@@ -289,6 +289,22 @@ fn denial_outlasts_the_longest_leaf_lifetime_and_its_record_thirty_days_more() {
 }
 
 #[test]
+fn removal_ends_the_connections_of_a_host_whose_certificates_have_expired_since_it_left() {
+    let mut store = cluster(9);
+    join_host(&mut store, "a", 1);
+    remove(&mut store, "a", RemovalKind::Left);
+    expire_at(&mut store, 100 * HOUR);
+    remove(&mut store, "a", RemovalKind::KeepConnections);
+    assert!(denials(&store).is_empty());
+    remove(&mut store, "a", RemovalKind::Removed);
+    expire_at(&mut store, 100 * HOUR + HOUR / 2);
+    assert!(denials(&store).first().is_some_and(|denial| denial.drains));
+    expire_at(&mut store, 102 * HOUR);
+    remove(&mut store, "a", RemovalKind::Removed);
+    assert!(denials(&store).is_empty());
+}
+
+#[test]
 fn record_of_a_server_lasts_until_its_agent_ca_is_no_longer_trusted() {
     let mut store = cluster(9);
     set_agent_ca(&mut store, 1);
