@@ -18,8 +18,9 @@ use crate::report::{Finding, Status};
 const DENY: &str = "To close it sooner, deny the host's services with intentions, which also stops \
                     their other instances, or block the host in the network.";
 
-const UNSEEN: &str = "Not checked: proxies that are not in the catalog, peers' own proxies, and \
-                      former dialers unaware that their peering was deleted.";
+const UNSEEN: &str = "Not checked: proxies that are not in the catalog, peers' own proxies, \
+                      former dialers unaware that their peering was deleted, and Envoy's open \
+                      connections to the host on a former route or at a peer.";
 
 /// The leader's observations about one removal.
 #[derive(Clone, Debug, Default)]
