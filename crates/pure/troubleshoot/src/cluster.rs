@@ -35,7 +35,7 @@ use std::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 
 use self::agents::Probe;
-pub use self::quorum::{NO_TOLERANCE, is_electing};
+pub use self::quorum::is_electing;
 use crate::report::{Finding, Status};
 
 /// Maximum number of members or tokens that are named for one condition.

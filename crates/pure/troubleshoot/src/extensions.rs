@@ -13,7 +13,7 @@ use model::{
 };
 use state::Reader;
 
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 pub(crate) const ADVICE: &str = "Its verdict is not checked. If calls fail, see the logs of Envoy \
                                  and of the extension's server.";
@@ -72,7 +72,7 @@ pub(crate) fn of_listener(
     });
     let names = joined(filters.map(|it| &*it.name))?;
     let summary = format!("the proxy of {source} runs {names}, which can refuse calls");
-    Some(Finding::unknown("extension.outbound", summary).detail(ADVICE))
+    Some(Finding::new(Code::ExtensionOutbound, summary).detail(ADVICE))
 }
 
 fn joined<'n>(names: impl Iterator<Item = &'n str>) -> Option<String> {

@@ -8,6 +8,7 @@
 mod access;
 mod addresses;
 mod calls;
+mod codes;
 mod delivery;
 mod intentions;
 mod mesh;
@@ -28,6 +29,7 @@ use syntax::spelling::closest;
 pub use access::{AccessReport, AccessSubject};
 pub use addresses::{DialOutcome, ImportedEndpoint, imported_endpoints};
 pub use calls::inquiries;
+pub use codes::code;
 pub use report::{DNS_TOKEN_FLAGS, NO_GATEWAY_WARNING, agent_token_command, peering_command};
 pub use status::{effect_on_calls, label, status};
 

@@ -13,7 +13,7 @@ use model::{
 use state::{Store, imports::total_usage};
 use syntax::shell::quoted;
 
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 /// Returns the findings about both quotas of a peering.
 pub(crate) fn peering_findings(store: &Store, live: &LiveStatus) -> Vec<peering::Finding> {
@@ -84,20 +84,20 @@ fn hop(
         Some(rejected) if is_named(rejected, service) => {
             let summary = format!("{subject} rejects instances of {name}");
             Some(match has_instances {
-                Some(true) => Finding::warning("peering.quota-partial", summary)
+                Some(true) => Finding::new(Code::PeeringQuotaPartial, summary)
                     .detail("Calls reach only the instances that were imported."),
-                Some(false) => Finding::broken("peering.quota-exceeded", summary),
-                None => Finding::unknown("peering.quota-unknown", summary)
+                Some(false) => Finding::new(Code::PeeringQuotaExceeded, summary),
+                None => Finding::new(Code::PeeringQuotaUnknown, summary)
                     .detail("Calls fail unless the peer has imported other instances of it."),
             })
         }
         Some(rejected) if rejected.is_truncated() => {
             let summary = format!("{subject} rejects instances, possibly of {name}");
-            Some(Finding::unknown("peering.quota-unknown", summary))
+            Some(Finding::new(Code::PeeringQuotaUnknown, summary))
         }
         _ => quota.throttled.then(|| {
             let summary = format!("{subject} delays updates, so {name} may be out of date");
-            Finding::warning("peering.throttled", summary)
+            Finding::new(Code::PeeringThrottled, summary)
         }),
     }
 }

@@ -13,7 +13,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 use syntax::shell::quoted;
 
-use crate::report::{Finding, Status};
+use crate::report::{Code, Finding, Status};
 
 const DENY: &str = "To close it sooner, deny the host's services with intentions, which also stops \
                     their other instances, or block the host in the network.";
@@ -52,8 +52,8 @@ pub struct RemovalReport {
     pub findings: Vec<Finding>,
 }
 
-fn gap(code: &str, summary: String, ends: &str, remedy: &str) -> Finding {
-    Finding::warning(code, summary).detail(format!("This ends {ends}.")).detail(remedy)
+fn gap(code: Code, summary: String, ends: &str, remedy: &str) -> Finding {
+    Finding::new(code, summary).detail(format!("This ends {ends}.")).detail(remedy)
 }
 
 fn at_expiry(time: Timestamp) -> String {
@@ -79,12 +79,12 @@ pub fn known_gaps(node: &str, result: &HostRemoval, now: Timestamp) -> Vec<Findi
         None if result.found => vec![unrecorded(node, result.unrecorded)],
         None => {
             let summary = format!("The cluster has no record of {node}, so nothing was withdrawn");
-            vec![Finding::warning("removal.unknown-host", summary)]
+            vec![Finding::new(Code::RemovalUnknownHost, summary)]
         }
     };
     if result.has_ca_key || record.is_some_and(|removal| removal.server.is_some()) {
         findings.push(gap(
-            "removal.server",
+            Code::RemovalServer,
             format!(
                 "{node} was a server, so its disk has every secret of the cluster, including all ACL \
                  tokens and the service mesh's CA key"
@@ -95,7 +95,7 @@ pub fn known_gaps(node: &str, result: &HostRemoval, now: Timestamp) -> Vec<Findi
     }
     if !result.strays.is_empty() {
         findings.push(gap(
-            "removal.strays",
+            Code::RemovalStrays,
             format!("{node} may have registered these instances: {}", list(&result.strays)),
             "when you deregister them",
             "Check each, and delete a false one with PUT /v1/catalog/deregister.",
@@ -118,7 +118,7 @@ fn unrecorded(node: &str, cause: Option<Unrecorded>) -> Finding {
         }
     };
     gap(
-        "removal.not-denied",
+        Code::RemovalNotDenied,
         format!("{node} {summary} its certificates and the gossip key, so its sidecars can call"),
         "for calls when the certificates expire, after 72 hours by default, and for gossip when \
          you replace the key with `consul keyring`",
@@ -132,7 +132,7 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
     let mut findings = Vec::new();
     if !removal.is_denied && now < removal.denied_until {
         findings.push(gap(
-            "removal.not-denied",
+            Code::RemovalNotDenied,
             format!(
                 "{node} did not join with a token, so its services' ACL tokens and certificates \
                  are unknown, and stay valid"
@@ -144,7 +144,7 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
     if !removal.other_services.is_empty() && now < removal.denied_until {
         let names: Vec<Str> = removal.other_services.iter().cloned().collect();
         findings.push(gap(
-            "removal.not-denied",
+            Code::RemovalNotDenied,
             format!(
                 "{node} ran {} with tokens that were made by hand, which stay valid",
                 list(&names)
@@ -155,7 +155,7 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
     }
     if let Some(until) = removal.unmarked_until.filter(|until| now < *until) {
         findings.push(gap(
-            "removal.older-certificates",
+            Code::RemovalOlderCertificates,
             format!("The certificates that {node} got before the upgrade are not refused"),
             &at_expiry(until),
             DENY,
@@ -163,7 +163,7 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
     }
     if removal.services.any {
         let finding = gap(
-            "removal.gateway",
+            Code::RemovalGateway,
             format!(
                 "{node} had a gateway's token or a wider one, so it may have changed any config \
                  entry of the service mesh, and read the private keys of inline certificates"
@@ -175,7 +175,7 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
     }
     if removal.kind != RemovalKind::Removed && !removal.services.is_empty() {
         let finding = gap(
-            "removal.open-connections",
+            Code::RemovalOpenConnections,
             format!("The open connections of {node} to and from services are not closed"),
             "when either end closes them",
             "Closing them also ends other callers' connections through Envoy.",
@@ -196,8 +196,9 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
     let limit = "Tokens that were created by hand or copied to the host are not tracked. They and \
                  their certificates stay valid.";
     let writes = "The config entries that it has written remain.";
-    let mut findings =
-        vec![Finding::ok("removal.tokens", summary).detail(limit).detail(writes).detail(UNSEEN)];
+    let mut findings = vec![
+        Finding::new(Code::RemovalTokens, summary).detail(limit).detail(writes).detail(UNSEEN),
+    ];
     let mut settled = facts.keyring.is_settled();
     if has_certificates(removal) {
         findings.extend(proxy_findings(removal, facts));
@@ -209,16 +210,18 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
     }
     let keyring_gaps = facts.keyring.gaps(node);
     if keyring_gaps.is_empty() {
-        let replaced = Finding::ok("removal.gossip-key", "The gossip key has been replaced");
+        let replaced = Finding::new(Code::RemovalGossipKey, "The gossip key has been replaced")
+            .with_status(Status::Ok);
         let limit = "A former server can fetch the new key with the ACL tokens on its disk.";
         findings.push(if removal.server.is_some() { replaced.detail(limit) } else { replaced });
     }
     let keyring_gaps = keyring_gaps.into_iter();
-    findings
-        .extend(keyring_gaps.map(|it| gap("removal.gossip-key", it.summary, &it.ends, &it.remedy)));
+    findings.extend(
+        keyring_gaps.map(|it| gap(Code::RemovalGossipKey, it.summary, &it.ends, &it.remedy)),
+    );
     if !facts.servers_behind.is_empty() {
         findings.push(gap(
-            "removal.servers",
+            Code::RemovalServers,
             format!(
                 "These servers have not confirmed the removal, and may serve their old data to \
                  {node} while they find no leader: {}",
@@ -230,7 +233,7 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
     }
     if facts.allows_by_default {
         findings.push(gap(
-            "removal.default-allow",
+            Code::RemovalDefaultAllow,
             format!("ACLs allow by default, so {node} can get new certificates and keys"),
             "when ACLs deny by default",
             "Set acl.default_policy to deny on all agents, or block the host in the network.",
@@ -238,7 +241,7 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
     }
     if facts.has_auto_config {
         findings.push(gap(
-            "removal.auto-config",
+            Code::RemovalAutoConfig,
             format!(
                 "auto_config is enabled, so with an intro token {node} may get a new agent token, \
                  a certificate and the gossip key"
@@ -250,7 +253,7 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
     }
     for id in &facts.active_join_tokens {
         let finding = gap(
-            "removal.join-token",
+            Code::RemovalJoinToken,
             format!("{node} can join again with its join token, which has uses left"),
             "when the token expires",
             "Revoking it does not affect the other hosts that have used it.",
@@ -264,7 +267,7 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
     }
     for (accessor, expiration) in &facts.logins {
         let finding = gap(
-            "removal.login",
+            Code::RemovalLogin,
             format!("{node} may still have a management token from `consul cluster login`"),
             &format!("at {expiration}, when the token expires"),
             "To close it sooner, delete the token.",
@@ -297,7 +300,9 @@ fn proxy_findings(removal: &Removal, facts: &Facts) -> Vec<Finding> {
             proxies.len()
         );
         let limit = "Envoy still accepts them from a host that takes over an instance's address.";
-        findings.push(Finding::ok("removal.proxies", summary).detail(limit));
+        findings.push(
+            Finding::new(Code::RemovalProxies, summary).with_status(Status::Ok).detail(limit),
+        );
     }
     let drains = proxies.iter().filter_map(|(_, state)| match state {
         Enforcement::Draining(until) => Some(*until),
@@ -307,7 +312,7 @@ fn proxy_findings(removal: &Removal, facts: &Facts) -> Vec<Finding> {
         drains.max().zip(names(proxies, |it| matches!(it, Enforcement::Draining(_))))
     {
         findings.push(gap(
-            "removal.draining",
+            Code::RemovalDraining,
             format!("{node} may still use its open connections to these proxies: {names}"),
             &format!("by {until}, with Envoy's drain time"),
             "To close them now, restart those proxies.",
@@ -317,24 +322,23 @@ fn proxy_findings(removal: &Removal, facts: &Facts) -> Vec<Finding> {
         names(proxies, |it| matches!(it, Enforcement::Pending | Enforcement::Unknown))
     {
         let finding = gap(
-            "removal.proxies",
+            Code::RemovalProxies,
             format!("These proxies have not confirmed the removal, and may admit {node}: {names}"),
             &format!("when they reach a server, or {expiry}"),
             "A proxy that is not running admits no calls. Find the cause for the others.",
         );
-        let finding = Finding { status: Status::Unknown, ..finding };
         findings.push(finding.command("consul troubleshoot proxies"));
     }
     if let Some(names) = names(proxies, |it| *it == Enforcement::Unsupported) {
         let summary = format!(
             "These proxies, or their agents, are Consul's or too old to refuse {node}: {names}"
         );
-        findings.push(gap("removal.older-proxies", summary, &expiry, DENY));
+        findings.push(gap(Code::RemovalOlderProxies, summary, &expiry, DENY));
     }
     if !facts.native_instances.is_empty() {
         let names = list(&facts.native_instances);
         let summary = format!("These native integrations may still admit {node}: {names}");
-        findings.push(gap("removal.native", summary, &expiry, DENY));
+        findings.push(gap(Code::RemovalNative, summary, &expiry, DENY));
     }
     findings
 }
@@ -349,23 +353,23 @@ fn peer_findings(removal: &Removal, peers: &[(PeerName, PeerDelivery)]) -> Vec<F
         let summary = format!("These peers have stored the removal: {names}");
         let limit = "Their proxies enforce it unless they are disconnected, Consul's or too old, \
                      which this cluster cannot see.";
-        findings.push(Finding::ok("removal.peers", summary).detail(limit));
+        findings
+            .push(Finding::new(Code::RemovalPeers, summary).with_status(Status::Ok).detail(limit));
     }
     if let Some(names) =
         names(peers, |it| !matches!(it, PeerDelivery::Stored | PeerDelivery::Unsupported))
     {
         let finding = gap(
-            "removal.peers",
+            Code::RemovalPeers,
             format!("These peers have not confirmed the removal, and may admit {node}: {names}"),
             &format!("when their peering works again, or {expiry}"),
             ask,
         );
-        let finding = Finding { status: Status::Unknown, ..finding };
         findings.push(finding.command("consul peering doctor"));
     }
     if let Some(names) = names(peers, |it| matches!(it, PeerDelivery::Unsupported)) {
         let summary = format!("These peers are Consul's or too old to refuse {node}: {names}");
-        findings.push(gap("removal.older-peers", summary, &expiry, ask));
+        findings.push(gap(Code::RemovalOlderPeers, summary, &expiry, ask));
     }
     findings
 }

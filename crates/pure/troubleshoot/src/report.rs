@@ -1,65 +1,20 @@
 //! Findings, which every diagnostic endpoint and command reports.
 
-use std::fmt;
+mod code;
+mod status;
 
 use serde::{Deserialize, Serialize};
 
+pub use code::{Code, Group, Unlisted};
+pub use status::Status;
+
 /// Exit code of a diagnostic command that could not run. See [`Status::exit_code`] for the others.
 pub const EXIT_COULD_NOT_RUN: u8 = 2;
-
-/// The outcome of a check.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Status {
-    Ok,
-    /// Working, but at risk or not as configured.
-    Warning,
-    Broken,
-    /// Not checked. A status that only a later version knows is also read as this one.
-    #[default]
-    #[serde(other)]
-    Unknown,
-}
 
 impl Status {
     /// Returns the most severe status of `findings`, or `Ok` if there are none.
     pub fn of<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> Self {
         findings.into_iter().map(|finding| finding.status).fold(Self::Ok, Self::worse)
-    }
-
-    /// Returns the more severe status. An unchecked part may be broken, so it outranks a warning.
-    #[must_use]
-    pub const fn worse(self, other: Self) -> Self {
-        if other.severity() > self.severity() { other } else { self }
-    }
-
-    /// Returns a rank for sorting, from 0 for `Ok` to 3 for `Broken`.
-    pub const fn severity(self) -> u8 {
-        match self {
-            Self::Ok => 0,
-            Self::Warning => 1,
-            Self::Unknown => 2,
-            Self::Broken => 3,
-        }
-    }
-
-    pub const fn exit_code(self) -> u8 {
-        match self {
-            Self::Ok | Self::Warning => 0,
-            Self::Broken => 1,
-            Self::Unknown => 3,
-        }
-    }
-}
-
-impl fmt::Display for Status {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Ok => "OK",
-            Self::Warning => "WARNING",
-            Self::Broken => "BROKEN",
-            Self::Unknown => "UNKNOWN",
-        })
     }
 }
 
@@ -67,9 +22,8 @@ impl fmt::Display for Status {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Finding {
-    /// Stable identifier for scripts, as `hop.condition`: `upstream.missing`. A check that passed
-    /// has the name of its hop alone.
-    pub code: String,
+    pub code: Code,
+    /// One of the statuses of `code`. Change it with [`Self::set_status`].
     pub status: Status,
     /// The cause, in one line.
     pub summary: String,
@@ -82,29 +36,29 @@ pub struct Finding {
 }
 
 impl Finding {
-    pub fn new(status: Status, code: impl Into<String>, summary: impl Into<String>) -> Self {
-        Self { code: code.into(), status, summary: summary.into(), ..Self::default() }
-    }
-
-    pub fn ok(code: impl Into<String>, summary: impl Into<String>) -> Self {
-        Self::new(Status::Ok, code, summary)
-    }
-
-    pub fn warning(code: impl Into<String>, summary: impl Into<String>) -> Self {
-        Self::new(Status::Warning, code, summary)
-    }
-
-    pub fn broken(code: impl Into<String>, summary: impl Into<String>) -> Self {
-        Self::new(Status::Broken, code, summary)
-    }
-
-    pub fn unknown(code: impl Into<String>, summary: impl Into<String>) -> Self {
-        Self::new(Status::Unknown, code, summary)
+    /// Returns a finding with the default status of `code`.
+    pub fn new(code: Code, summary: impl Into<String>) -> Self {
+        let status = code.statuses().first().copied().unwrap_or_default();
+        Self { code, status, summary: summary.into(), ..Self::default() }
     }
 
     /// Reports that `subject` was not checked because the token lacks `permission`.
-    pub fn needs(code: impl Into<String>, subject: &str, permission: &str) -> Self {
-        Self::unknown(code, format!("{subject} is unknown: needs {permission}"))
+    pub fn needs(code: Code, subject: &str, permission: &str) -> Self {
+        Self::new(code, format!("{subject} is unknown: needs {permission}"))
+            .with_status(Status::Unknown)
+    }
+
+    /// Selects another status. A debug build panics unless the code [permits](Code::permits) it.
+    pub fn set_status(&mut self, status: Status) {
+        debug_assert!(self.code.permits(status), "the row of {} lacks {status}", self.code);
+        self.status = status;
+    }
+
+    /// See [`Self::set_status`].
+    #[must_use]
+    pub fn with_status(mut self, status: Status) -> Self {
+        self.set_status(status);
+        self
     }
 
     #[must_use]
@@ -139,11 +93,11 @@ mod tests {
 
     #[test]
     fn unknown_outranks_warning_but_not_broken() {
-        let mut findings = vec![Finding::ok("a", ""), Finding::warning("b", "")];
+        let mut findings = vec![Finding::new(Code::Source, ""), Finding::new(Code::TraceStale, "")];
         assert_eq!(Status::of(&findings).exit_code(), 0);
-        findings.insert(0, Finding::unknown("c", ""));
+        findings.insert(0, Finding::new(Code::TraceFailed, ""));
         assert_eq!(Status::of(&findings).exit_code(), 3);
-        findings.insert(0, Finding::broken("d", ""));
+        findings.insert(0, Finding::new(Code::ExportMissing, ""));
         assert_eq!(Status::of(&findings).exit_code(), 1);
     }
 
@@ -157,11 +111,31 @@ mod tests {
 
     #[test]
     fn serializes_with_stable_names() {
-        let finding = Finding::broken("a.b", "cause").detail("more").actor("east").command("fix");
+        let finding =
+            Finding::new(Code::ExportMissing, "cause").detail("more").actor("east").command("fix");
         let expected = json!({
-            "Code": "a.b", "Status": "broken", "Summary": "cause", "Details": ["more"],
-            "Actor": "east", "Commands": ["fix"],
+            "Code": "export.missing", "Status": "broken", "Summary": "cause",
+            "Details": ["more"], "Actor": "east", "Commands": ["fix"],
         });
         assert_eq!(serde_json::to_value(finding).unwrap(), expected);
+    }
+
+    #[test]
+    fn code_of_another_release_is_kept_verbatim() {
+        let sent = json!({
+            "Code": "intention.Later_Rule", "Status": "warning", "Summary": "", "Details": [],
+            "Actor": "", "Commands": [],
+        });
+        let finding: Finding = serde_json::from_value(sent.clone()).unwrap();
+        assert_eq!(finding.code.group(), Group::Intention);
+        assert_eq!(serde_json::to_value(finding).unwrap(), sent);
+    }
+
+    #[test]
+    fn code_permits_only_its_statuses_and_doubt_about_a_fault() {
+        assert!(Code::DiskLow.permits(Status::Broken));
+        assert!(Code::ExportMissing.permits(Status::Unknown));
+        assert!(!Code::ExportMissing.permits(Status::Warning));
+        assert!(!Code::TraceStale.permits(Status::Unknown));
     }
 }

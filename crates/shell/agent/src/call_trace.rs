@@ -26,7 +26,7 @@ use tokio::{
 };
 use troubleshoot::{
     call::{CallReport, CallRequest, Stopped, Target, source},
-    report::Finding,
+    report::{Code, Finding},
 };
 
 use self::tracer::Tracer;
@@ -60,7 +60,7 @@ pub fn troubleshoot_call<'a>(
         if timeout(TIMEOUT, Box::pin(trace(&mut tracer))).await.is_err() {
             let summary = format!("the remaining hops were not checked within {TIMEOUT:?}");
             let advice = "Select one of the source's nodes with -node, or run `consul doctor`.";
-            tracer.trail.stop(Finding::unknown("trace.timeout", summary).detail(advice));
+            tracer.trail.stop(Finding::new(Code::TraceTimeout, summary).detail(advice));
         }
         Ok(tracer.trail.into_report(request))
     })
@@ -93,14 +93,14 @@ async fn follow_path(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
         // Report only a missing or ended peering, because calls keep working while its stream is
         // down.
         let peering = tracer.peering(&caller, true).await?;
-        if matches!(peering.code.as_str(), "peering.missing" | "peering.ended") {
+        if matches!(peering.code, Code::PeeringMissing | Code::PeeringEnded) {
             tracer.trail.push(peering)?;
         }
         tracer.check_quota_at_source().await?;
         return tracer.check_destination(&request.destination).await;
     }
     if request.destination.peer.matches(tracer.agent.startup_config().node.datacenter.as_str())
-        && tracer.peering(&request.destination, false).await?.code == "peering.missing"
+        && tracer.peering(&request.destination, false).await?.code == Code::PeeringMissing
         && tracer.may_act_as_source()
         && tracer.instances(&request.source_target(), false).await?.is_empty()
     {

@@ -8,7 +8,7 @@ use model::{
 use server::{DialFromGateways, InquireOfPeer, ReadOptions, RpcError, dial_local_applications};
 use troubleshoot::{
     destination::{DestinationQuery, Facts, Host, Inquiry, NoReply, Subject},
-    report::Finding,
+    report::{Code, Finding},
 };
 
 use crate::Agent;
@@ -94,12 +94,12 @@ fn describe_failure(error: &RpcError, subject: &Subject) -> Finding {
     let Subject { source, destination, peer } = subject;
     let state = format!("the state of {}", destination.name);
     if !matches!(error, RpcError::PermissionDenied(_)) {
-        return Finding::unknown("destination.unchecked", format!("{state} is unknown: {error}"));
+        return Finding::new(Code::DestinationUnchecked, format!("{state} is unknown: {error}"));
     }
     let permission = match (peer.is_local(), source.peer.is_local()) {
         (true, true) => format!("service:read on {}", destination.name),
         (true, false) => format!("mesh:read, and service:read on {}", destination.name),
         (false, _) => "peering:read, and read access to all services and nodes".to_owned(),
     };
-    Finding::needs("destination.unreadable", &state, &permission)
+    Finding::needs(Code::DestinationUnreadable, &state, &permission)
 }

@@ -161,6 +161,8 @@ impl Outcome {
 
 #[cfg(test)]
 mod tests {
+    use troubleshoot::report::Code;
+
     use super::*;
 
     #[test]
@@ -168,7 +170,7 @@ mod tests {
         let mut outcome = Outcome::new(false, false);
         assert!(outcome.step(true, "Write a\nb"));
         assert!(!outcome.step(false, "Start"));
-        outcome.finding(Finding::broken("x", "down"));
+        outcome.finding(Finding::new(Code::SetupNotReady, "down"));
         outcome.next("Check", "consul doctor");
         let text = "done       Write a\\nb\nunchanged  Start\n\nBROKEN   down\n\n\
                     Check:\n  consul doctor";

@@ -5,14 +5,10 @@ use std::time::Duration;
 use mesh::HostPort;
 use syntax::shell::quoted;
 
-use super::{
-    target::Target,
-    trail::{CLOSED, UNTRUSTED, Verdict},
-    vantage::Vantage,
-};
+use super::{target::Target, trail::Verdict, vantage::Vantage};
 use crate::{
     address::{is_link_local, is_loopback},
-    report::{Finding, Status},
+    report::{Code, Finding, Status},
 };
 
 /// Maximum number of one cluster's endpoints that are dialed, all at once.
@@ -119,7 +115,7 @@ impl Dials<'_> {
             )
         };
         let summary = format!("no handshake with {target} completes: {place}");
-        Verdict::symptom(Finding::broken("reach.no-handshake", summary).detail(advice).actor(actor))
+        Verdict::symptom(Finding::new(Code::ReachNoHandshake, summary).detail(advice).actor(actor))
     }
 
     pub fn verdicts(&self) -> Vec<Verdict> {
@@ -140,7 +136,7 @@ impl Dials<'_> {
         let mut verdict = self.failure(address, outcome);
         if self.may_differ_for_caller(address, outcome) {
             let (Verdict::Final(finding) | Verdict::Symptom { finding, .. }) = &mut verdict;
-            finding.status = Status::Unknown;
+            finding.set_status(Status::Unknown);
             context.push("The source runs on another node, where the result may differ.".into());
         } else if is_loopback(&address.address)
             && !self.vantage.is_loopback()
@@ -165,27 +161,27 @@ impl Dials<'_> {
         let from = self.vantage.node;
         let addresses = match &self.outcomes[..] {
             [] => {
-                return vec![Finding::unknown("reach.skipped", format!("{target} was not dialed"))];
+                return vec![Finding::new(Code::ReachSkipped, format!("{target} was not dialed"))];
             }
             [(only, _)] => only.to_string(),
             all => format!("{} addresses", all.len()),
         };
         let summary = format!("{} is reachable at {addresses} from node {from}", self.subject());
-        let mut findings = vec![Finding::ok("reach", summary)];
+        let mut findings = vec![Finding::new(Code::Reach, summary)];
         if let Some((address, _)) = self.outcomes.iter().find(|(it, _)| self.is_misexported(it)) {
-            findings.push(Finding { status: Status::Warning, ..self.loopback(address) });
+            findings.push(self.loopback(address).with_status(Status::Warning));
         }
         if self.outcomes.iter().all(|(_, outcome)| *outcome == Outcome::Verified) {
-            findings.push(Finding::ok("certificate", format!("{target} proved its identity")));
+            findings.push(Finding::new(Code::Certificate, format!("{target} proved its identity")));
         }
         if self.outcomes.iter().all(|(_, outcome)| *outcome == Outcome::Relayed) {
             let summary =
                 format!("the mesh gateway of {target} proved its identity, and relayed a request");
-            findings.push(Finding::ok("certificate", summary));
+            findings.push(Finding::new(Code::Certificate, summary));
         }
         if self.skipped > 0 {
             let summary = format!("{} more endpoints of {target} were not dialed", self.skipped);
-            findings.push(Finding::unknown("reach.skipped", summary));
+            findings.push(Finding::new(Code::ReachSkipped, summary));
         }
         findings
     }
@@ -197,21 +193,21 @@ impl Dials<'_> {
         let peer = &*target.peer;
         let owner = if self.is_local_gateway { "" } else { peer };
         let at = format!("{subject} at {address}");
-        let unreachable = |code: &str, reason: &str| {
+        let unreachable = |code: Code, reason: &str| {
             if self.is_misexported(address) {
                 self.loopback(address).detail(format!("From node {from}: {reason}."))
             } else {
-                Finding::broken(code, format!("node {from} cannot connect to {at}: {reason}"))
+                Finding::new(code, format!("node {from} cannot connect to {at}: {reason}"))
                     .actor(owner)
             }
         };
         let finding = match outcome {
-            Outcome::Unreachable(reason) => unreachable("reach.failed", reason).detail(
+            Outcome::Unreachable(reason) => unreachable(Code::ReachFailed, reason).detail(
                 "The catalog lists the address as healthy. Check that the program runs, and that \
                  it listens on the address that it is registered with.",
             ),
             Outcome::TimedOut => {
-                unreachable("reach.timeout", &format!("no response within {TIMEOUT:?}")).detail(
+                unreachable(Code::ReachTimeout, &format!("no response within {TIMEOUT:?}")).detail(
                     format!(
                         "A firewall or a missing route drops the packets. Allow TCP to {address}."
                     ),
@@ -221,8 +217,8 @@ impl Dials<'_> {
                 self.loopback(address).detail(format!("Another proxy answers there: {reason}."))
             }
             Outcome::Untrusted(reason) => return Verdict::symptom(self.untrusted(address, reason)),
-            Outcome::InvalidHandshake(reason) => Finding::broken(
-                "certificate.not-tls",
+            Outcome::InvalidHandshake(reason) => Finding::new(
+                Code::CertificateNotTls,
                 format!("{at} does not speak the mesh's TLS to node {from}: {reason}"),
             )
             .detail("Another program may have the port. Stop it, or register another port.")
@@ -231,7 +227,7 @@ impl Dials<'_> {
                 let summary =
                     format!("{at} accepts connections from node {from}, but no handshake");
                 let mut finding =
-                    Finding::broken("reach.no-handshake", summary).actor(owner).detail(
+                    Finding::new(Code::ReachNoHandshake, summary).actor(owner).detail(
                         "The process on that port is frozen, or out of file descriptors if its log \
                      says so. Restart it, in the latter case with a higher limit (LimitNOFILE).",
                     );
@@ -243,7 +239,7 @@ impl Dials<'_> {
             }
             Outcome::Alert(alert) => {
                 let summary = format!("{target} rejects the caller's TLS handshake: {alert}");
-                let finding = Finding::broken("certificate.rejected", summary)
+                let finding = Finding::new(Code::CertificateRejected, summary)
                     .detail(format!("Node {from} dialed {address}."))
                     .detail("The destination may lack this cluster's CA roots, or a TLS version.");
                 return Verdict::Symptom { finding: finding.actor(peer), may_be_denial: true };
@@ -267,7 +263,7 @@ impl Dials<'_> {
     fn not_relayed(&self, result: &str) -> Finding {
         let summary =
             format!("`OPTIONS /` through the mesh gateway of {} got {result}", self.target);
-        Finding::unknown("gateway.not-relayed", summary)
+        Finding::new(Code::GatewayNotRelayed, summary)
             .detail(
                 "The gateway cannot reach the sidecar, or the sidecar or the application is frozen \
                  or fails. Open the sidecar's port to the gateway, and see the logs of all three.",
@@ -283,7 +279,7 @@ impl Dials<'_> {
         let summary = format!(
             "the certificate of {target} {way} {address} is rejected by node {from}: {reason}"
         );
-        Finding::broken(UNTRUSTED, summary)
+        Finding::new(Code::CertificateUntrusted, summary)
             .detail(
                 "Check that each of its sidecars in the catalog has the address and port of this \
                  service's own sidecar. A gateway passes the connection on to any of them.",
@@ -302,7 +298,7 @@ impl Dials<'_> {
                 ", where PEER is its name for this cluster and SOURCE the calling service",
             )
         };
-        Finding::broken(CLOSED, summary)
+        Finding::new(Code::DestinationClosed, summary)
             .detail(format!("Node {} dialed {address}.", self.vantage.node))
             .detail("An intention denies the call, or the application is down or closes at once.")
             .detail(format!(
@@ -315,7 +311,7 @@ impl Dials<'_> {
 
     fn loopback(&self, address: &HostPort) -> Finding {
         let summary = format!("{} is exported with the loopback address {address}", self.target);
-        Finding::broken("import.loopback", summary)
+        Finding::new(Code::ImportLoopback, summary)
             .detail("A caller that dials this address reaches its own machine.")
             .detail("Register the service with a routable address, or export it through a gateway.")
             .actor(&*self.target.peer)
@@ -342,5 +338,5 @@ pub fn frozen_gateway(address: &HostPort) -> Verdict {
     let summary =
         format!("the local mesh gateway at {address} accepts connections, but does not respond");
     let advice = "It is frozen or out of file descriptors. See its log, and restart it.";
-    Verdict::Final(Finding::broken("reach.no-handshake", summary).detail(advice))
+    Verdict::Final(Finding::new(Code::ReachNoHandshake, summary).detail(advice))
 }

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     peerings::{DNS_TOKEN_FLAGS, agent_token_command},
-    report::{Finding, Status},
+    report::{Code, Finding, Status},
 };
 
 /// The access of an agent's DNS token to the destination.
@@ -29,14 +29,16 @@ pub enum DnsAccess {
 pub fn token(target: &Target, node: &str, access: DnsAccess, is_required: bool) -> Finding {
     let subject = format!("the DNS token of node {node}");
     let summary = match access {
-        DnsAccess::Allowed => return Finding::ok("dns", format!("{subject} may read {target}")),
+        DnsAccess::Allowed => {
+            return Finding::new(Code::Dns, format!("{subject} may read {target}"));
+        }
         DnsAccess::Unset | DnsAccess::Denied => {
             format!("{subject} may not read {target}, so DNS answers NXDOMAIN")
         }
         DnsAccess::UnknownToken => format!("{subject} was deleted or has expired"),
     };
     let status = if is_required { Status::Broken } else { Status::Warning };
-    let finding = Finding::new(status, "dns.token", summary);
+    let finding = Finding::new(Code::DnsToken, summary).with_status(status);
     // A token that exists may be restricted on purpose, so no command replaces it.
     if access == DnsAccess::Denied {
         return finding.detail(format!(
@@ -73,24 +75,24 @@ pub fn instances(target: &Target, instances: &[CheckServiceNode], nearby: &Nearb
     let total = instances.len();
     if healthy > 0 {
         let summary = format!("{target} has instances ({healthy} of {total} healthy)");
-        return Verdict::Final(Finding::ok("instances", summary));
+        return Verdict::Final(Finding::new(Code::Instances, summary));
     }
     if !nearby.is_complete {
         let subject = format!("the health of {target}");
         let permission = "service:read on the service, and node:read on all nodes";
-        return Verdict::Final(Finding::needs("instances.hidden", &subject, permission));
+        return Verdict::Final(Finding::needs(Code::InstancesHidden, &subject, permission));
     }
     if total > 0 {
         let summary = format!("{target} has no healthy instance");
-        let finding = Finding::broken("instances.unhealthy", summary).actor(&*target.peer);
+        let finding = Finding::new(Code::InstancesUnhealthy, summary).actor(&*target.peer);
         return Verdict::Final(with_failing_checks(finding, instances));
     }
     if !target.is_local() {
-        let finding = Finding::broken("import.missing", format!("{target} is not imported"))
+        let finding = Finding::new(Code::ImportMissing, format!("{target} is not imported"))
             .detail("The peer must register the service, and export it to this cluster.");
         return Verdict::symptom(finding.actor(&*target.peer));
     }
-    let mut finding = nearby.unregistered("destination.missing", target);
+    let mut finding = nearby.unregistered(Code::DestinationMissing, target);
     finding.details.extend(nearby.exporters.iter().map(|peer| {
         format!(
             "It is imported from {peer}: look up {}.service.{peer}.peer in the DNS domain.",

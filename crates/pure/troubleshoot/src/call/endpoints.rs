@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     maintenance,
-    report::{Finding, Status},
+    report::{Code, Finding},
 };
 
 /// Maximum number of failing checks that a finding lists.
@@ -70,14 +70,14 @@ pub fn limits(member: &Member) -> Option<Finding> {
         ("max_concurrent_requests", limits.max_concurrent_requests),
     ];
     let set = all.iter().filter_map(|(name, limit)| Some((name, limit.filter(|it| *it > 0)?)));
-    let (status, code) = match set.clone().map(|(_, limit)| limit).min()? {
-        ..LOW_LIMIT => (Status::Warning, "upstream.low-limit"),
-        _ => (Status::Ok, "upstream"),
+    let code = match set.clone().map(|(_, limit)| limit).min()? {
+        ..LOW_LIMIT => Code::UpstreamLowLimit,
+        _ => Code::Upstream,
     };
     let set: Vec<String> = set.map(|(name, limit)| format!("{name} = {limit}")).collect();
     let summary =
         format!("calls to {} are limited: {}", member.cluster.description, set.join(", "));
-    Some(Finding::new(status, code, summary).detail("Calls beyond a limit fail."))
+    Some(Finding::new(code, summary).detail("Calls beyond a limit fail."))
 }
 
 /// Reports a cluster that has a healthy endpoint.
@@ -88,12 +88,12 @@ pub fn usable(member: &Member, endpoints: &Endpoints) -> Finding {
     let count = format!("{healthy} of {total} healthy");
     if uses_local_gateway(member) {
         let summary = format!("{description} is imported, through local mesh gateways ({count})");
-        return Finding::ok("local-gateway", summary);
+        return Finding::new(Code::LocalGateway, summary);
     }
     if member.target.as_ref().is_none_or(Target::is_local) {
-        Finding::ok("endpoints", format!("{description} has endpoints ({count})"))
+        Finding::new(Code::Endpoints, format!("{description} has endpoints ({count})"))
     } else {
-        Finding::ok("import", format!("{description} is imported ({count})"))
+        Finding::new(Code::Import, format!("{description} is imported ({count})"))
     }
 }
 
@@ -110,9 +110,9 @@ pub fn locality(member: &Member, found: &Endpoints) -> Option<Finding> {
         }
     };
     Some(if found.endpoints.iter().any(|it| it.proximity(own) < used) {
-        Finding::warning("route.locality", summary + ", but no nearer instance is healthy")
+        Finding::new(Code::RouteLocality, summary + ", but no nearer instance is healthy")
     } else {
-        Finding::ok("route", summary)
+        Finding::new(Code::Route, summary)
     })
 }
 
@@ -121,7 +121,7 @@ pub fn hidden_from_proxy(source: &Target, member: &Member) -> Finding {
     let description = &member.cluster.description;
     let summary = format!("the token of the sidecar of {source} may not read {description}");
     let needs = "It needs service:read on the service and its sidecar, and node:read on the nodes.";
-    with_new_token(Finding::broken("token.upstream-hidden", summary).detail(needs), source)
+    with_new_token(Finding::new(Code::TokenUpstreamHidden, summary).detail(needs), source)
 }
 
 /// Evaluates a cluster that has no healthy endpoint.
@@ -133,10 +133,10 @@ pub fn unusable(
 ) -> Verdict {
     let description = &member.cluster.description;
     let peer = member.target.as_ref().map_or("", |target| &*target.peer);
-    let plain = |code| Finding::broken(code, format!("{description} cannot be called: {error}"));
+    let plain = |code| Finding::new(code, format!("{description} cannot be called: {error}"));
     Verdict::Final(match error {
         UpstreamError::FilteredByAcls => Finding::needs(
-            "endpoints.hidden",
+            Code::EndpointsHidden,
             &format!("the health of {description}"),
             "service:read on the service and its sidecar, and node:read on their nodes",
         )
@@ -144,11 +144,11 @@ pub fn unusable(
         UpstreamError::NoInstance => return without_instance(destination, member, facts),
         UpstreamError::EmptyQueryResult => {
             let advice = "Compare the query's tags, metadata and OnlyPassing with the instances.";
-            return Verdict::symptom(plain("upstream.empty-query").detail(advice));
+            return Verdict::symptom(plain(Code::UpstreamEmptyQuery).detail(advice));
         }
         UpstreamError::Unhealthy => {
             let summary = format!("{description} has no healthy instance");
-            let mut finding = Finding::broken("endpoints.unhealthy", summary).actor(peer);
+            let mut finding = Finding::new(Code::EndpointsUnhealthy, summary).actor(peer);
             if is_only_passing(member) {
                 finding = finding.detail("The subset sets OnlyPassing, so a warning counts too.");
                 finding.details.extend(failing_checks(&facts.instances, CheckStatus::Warning));
@@ -157,22 +157,22 @@ pub fn unusable(
         }
         UpstreamError::NoLocalGateway => without_gateway(description, facts),
         UpstreamError::InvalidChain => match &facts.chain_error {
-            Some(error) => plain("route.invalid").detail(error.as_str()),
-            None => plain("route.invalid"),
+            Some(error) => plain(Code::RouteInvalid).detail(error.as_str()),
+            None => plain(Code::RouteInvalid),
         },
-        UpstreamError::InvalidFilter => plain("route.invalid-filter"),
-        UpstreamError::OtherDatacenter => plain("route.other-datacenter"),
-        UpstreamError::NotLocal => plain("route.not-local"),
-        UpstreamError::UnknownQuery => plain("upstream.unknown-query"),
-        UpstreamError::UnknownPeer => plain("peering.missing"),
-        UpstreamError::MissingTrustBundle => plain("certificate.no-roots").actor(peer),
-        UpstreamError::TrustDomainConflict => plain("certificate.trust-domain").actor(peer),
+        UpstreamError::InvalidFilter => plain(Code::RouteInvalidFilter),
+        UpstreamError::OtherDatacenter => plain(Code::RouteOtherDatacenter),
+        UpstreamError::NotLocal => plain(Code::RouteNotLocal),
+        UpstreamError::UnknownQuery => plain(Code::UpstreamUnknownQuery),
+        UpstreamError::UnknownPeer => plain(Code::PeeringMissing),
+        UpstreamError::MissingTrustBundle => plain(Code::CertificateNoRoots).actor(peer),
+        UpstreamError::TrustDomainConflict => plain(Code::CertificateTrustDomain).actor(peer),
     })
 }
 
 fn without_gateway(description: &str, facts: &Circumstances) -> Finding {
     let summary = format!("no local mesh gateway is healthy to reach {description}");
-    let finding = Finding::broken("local-gateway.unhealthy", summary);
+    let finding = Finding::new(Code::LocalGatewayUnhealthy, summary);
     if let Some(fault) = facts.gateway_faults.first() {
         let details = [&fault.summary].into_iter().chain(&fault.details).cloned().collect();
         return Finding { details, commands: fault.commands.clone(), ..finding };
@@ -193,7 +193,7 @@ fn without_instance(destination: &Target, member: &Member, facts: &Circumstances
     let target = member.target.as_ref().unwrap_or(destination);
     if !target.is_local() {
         let summary = format!("no sidecar of {description} is imported");
-        let finding = Finding::broken("import.missing", summary)
+        let finding = Finding::new(Code::ImportMissing, summary)
             .detail("The peer must export the service to this cluster, and run a sidecar for it.")
             .detail("A peer that runs Consul also needs a mesh gateway.");
         return Verdict::symptom(finding.actor(&*target.peer));
@@ -201,7 +201,7 @@ fn without_instance(destination: &Target, member: &Member, facts: &Circumstances
     if let Discovery::Query(EndpointsQuery::Connect { filter, .. }) = &member.cluster.discovery
         && facts.has_other_subsets
     {
-        let finding = Finding::broken("route.empty-subset", format!("{description} is empty"));
+        let finding = Finding::new(Code::RouteEmptySubset, format!("{description} is empty"));
         let finding = finding.detail(format!(
             "No sidecar of {target} matches the filter `{filter}`. Correct its service-resolver, \
              or the tags and metadata of its sidecars."
@@ -211,21 +211,21 @@ fn without_instance(destination: &Target, member: &Member, facts: &Circumstances
     }
     if !nearby.lacks(&target.service.name) {
         let summary = format!("{description} has no instance with a sidecar");
-        return Verdict::symptom(Finding::broken("endpoints.missing", summary));
+        return Verdict::symptom(Finding::new(Code::EndpointsMissing, summary));
     }
     Verdict::Final(match &nearby.exporters[..] {
         _ if !target.is_same(destination) => {
-            let finding = nearby.unregistered("route.missing-target", target).detail(
+            let finding = nearby.unregistered(Code::RouteMissingTarget, target).detail(
                 "Otherwise correct the service-resolver, -splitter or -router that names it.",
             );
             DeadEnd { destination, target, filter: "" }.with_command(finding, &facts.entries)
         }
-        [] => nearby.unregistered("destination.missing", target),
+        [] => nearby.unregistered(Code::DestinationMissing, target),
         [peer] => peer_omitted(nearby, &Target { peer: peer.clone(), ..target.clone() }),
         peers => {
             let summary =
                 format!("{target} is imported from {}: set destination_peer", peers.join(", "));
-            Finding::broken("upstream.peer-omitted", summary)
+            Finding::new(Code::UpstreamPeerOmitted, summary)
                 .detail("The upstream names a local service. Add one of these peers to it.")
         }
     })

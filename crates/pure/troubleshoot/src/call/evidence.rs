@@ -11,12 +11,11 @@ use super::{
     reasons::{self, REWRITE_ADVICE, REWRITE_KEYS, TLS_ADVICE, TLS_KEYS},
     request::Exchange,
     settings::Settings,
-    trail::{CLOSED, CallRequest},
-    vantage::OTHER_NODE,
+    trail::CallRequest,
 };
 use crate::{
     destination::{Facts, Subject},
-    report::{Finding, Status},
+    report::{Code, Finding, Group, Status},
     traffic::{Assessment, Cause, Hop, assess},
 };
 
@@ -24,16 +23,16 @@ use crate::{
 const REPAIR_AGE: Duration = Duration::from_secs(5);
 /// Codes of the findings that name only a suspected cause, each with the failure reasons that
 /// confirm the suspicion.
-const SUSPICIONS: [(&str, &[Reason]); 9] = [
-    ("intention.l7", &[]),
-    (CLOSED, &[]),
-    ("gateway.not-relayed", &[]),
-    ("upstream.short-timeout", &[]),
-    ("upstream.low-limit", &[]),
-    ("upstream.transparent", &[]),
-    ("upstream.protocol", &[Reason::Protocol, Reason::InvalidRequest, Reason::Reset]),
-    ("extension.outbound", &[Reason::Extension, Reason::Other]),
-    ("extension.inbound", &[Reason::Extension, Reason::Other]),
+const SUSPICIONS: &[(Code, &[Reason])] = &[
+    (Code::IntentionL7, &[]),
+    (Code::DestinationClosed, &[]),
+    (Code::GatewayNotRelayed, &[]),
+    (Code::UpstreamShortTimeout, &[]),
+    (Code::UpstreamLowLimit, &[]),
+    (Code::UpstreamTransparent, &[]),
+    (Code::UpstreamProtocol, &[Reason::Protocol, Reason::InvalidRequest, Reason::Reset]),
+    (Code::ExtensionOutbound, &[Reason::Extension, Reason::Other]),
+    (Code::ExtensionInbound, &[Reason::Extension, Reason::Other]),
 ];
 
 #[derive(Clone, Debug, Default)]
@@ -77,11 +76,7 @@ pub fn is_not_forwarded(flow: &Flow) -> bool {
 /// Returns `true` if `finding` is about a probe whose connection was closed, or got no handshake,
 /// for a reason that the probe cannot see.
 pub fn is_unexplained(finding: &Finding) -> bool {
-    matches!(finding.code.as_str(), CLOSED | "reach.no-handshake")
-}
-
-fn hop_of(finding: &Finding) -> &str {
-    finding.code.split('.').next().unwrap_or_default()
+    matches!(finding.code, Code::DestinationClosed | Code::ReachNoHandshake)
 }
 
 impl Evidence {
@@ -161,7 +156,7 @@ impl Evidence {
             self.revise(last, &seen);
             return findings;
         }
-        if let Some(untested) = findings.iter_mut().find(|it| it.code == OTHER_NODE)
+        if let Some(untested) = findings.iter_mut().find(|it| it.code == Code::ReachOtherNode)
             && let Some(tested) = self.remote_network().filter(|_| seen.cause.is_none())
         {
             *untested = tested;
@@ -189,7 +184,7 @@ impl Evidence {
             // The operator asked for this request, so its failure breaks the verdict even if most
             // other calls succeed.
             Some(sent) if sent.is_broken() && seen.cause.is_some() && seen.is_now() => {
-                verdict.status = Status::Broken;
+                verdict.set_status(Status::Broken);
                 verdict.details.insert(0, format!("{}.", sent.summary));
             }
             sent => added.extend(sent),
@@ -218,7 +213,7 @@ impl Evidence {
             all => format!("the {} proxies on other nodes", all.len()),
         };
         let summary = format!("the network carried the latest calls of {proxies}");
-        self.remote.iter().all(has_succeeded).then(|| Finding::ok("reach", summary))
+        self.remote.iter().all(has_succeeded).then(|| Finding::new(Code::Reach, summary))
     }
 
     /// Adjusts the finding of a broken hop to the observed calls. The finding's status becomes
@@ -228,7 +223,7 @@ impl Evidence {
         let is_negotiation = ["ProtocolVersion", "HandshakeFailure", "incompatible"]
             .iter()
             .any(|alert| broken.summary.contains(alert));
-        if hop_of(broken) == "certificate" && is_negotiation {
+        if broken.code.group() == Group::Certificate && is_negotiation {
             if tls.iter().any(|setting| setting.contains("TLS.Outgoing")) {
                 broken.actor.clear();
             }
@@ -237,10 +232,13 @@ impl Evidence {
         }
         // Successful calls cannot disprove a fault at the source, proxy, upstream or DNS hop,
         // because a call that fails before it reaches the source's proxy is not counted.
-        let is_observable = !matches!(hop_of(broken), "source" | "proxy" | "upstream" | "dns");
+        let is_observable = !matches!(
+            broken.code.group(),
+            Group::Source | Group::Proxy | Group::Upstream | Group::Dns
+        );
         let has_failed = self.exchange.as_ref().is_some_and(Exchange::has_failed);
         if seen.is_succeeding_now() && is_observable && !has_failed {
-            broken.status = Status::Unknown;
+            broken.set_status(Status::Unknown);
             broken.details.push(
                 "The latest calls succeeded all the same. They may precede the fault, or use open \
                  connections, retries or another route."
@@ -259,9 +257,10 @@ impl Evidence {
         cause: Cause,
         earlier: &[Finding],
     ) -> Finding {
-        let mut finding = Finding::new(seen.status(), "traffic.failing", seen.summary());
+        let mut finding =
+            Finding::new(Code::TrafficFailing, seen.summary()).with_status(seen.status());
         if let Some(found) = self.explain_inbound(cause.flow, cause.reason) {
-            finding = Finding { status: finding.status, ..found };
+            finding = found.with_status(finding.status);
             finding.details.splice(..0, count_failures(seen));
         } else if cause.hop == Hop::Source || cause.reason == Reason::Application {
             finding.details.extend(self.last_error(cause));
@@ -280,17 +279,14 @@ impl Evidence {
         // from a caller that retried until its destination had started.
         let has_successes = seen.latest.failed() < seen.latest.calls;
         if (is_old || has_successes) && self.is_disproved(cause, earlier) {
-            finding.status = if finding.is_broken() && !has_successes {
-                Status::Unknown
-            } else {
-                Status::Warning
-            };
+            let is_unknown = finding.is_broken() && !has_successes;
+            finding.set_status(if is_unknown { Status::Unknown } else { Status::Warning });
             finding.commands.clear();
             finding.details = Vec::from_iter(self.last_error(cause));
             finding.details.push("That hop passes the checks of this trace now.".to_owned());
         }
         if finding.is_broken() && self.has_recovered() {
-            finding.status = Status::Unknown;
+            finding.set_status(Status::Unknown);
             finding = finding.detail("No call has failed since the request. Repeat the trace.");
         }
         if is_old {
@@ -315,10 +311,10 @@ impl Evidence {
             (Hop::Source, Reason::NoHealthyEndpoint)
                 if self.settings.find(&["PassiveHealthCheck"]).is_empty() =>
             {
-                "reach"
+                Code::Reach
             }
-            (Hop::Source, Reason::ConnectFailed) => "certificate",
-            (_, Reason::Denied) => "intention",
+            (Hop::Source, Reason::ConnectFailed) => Code::Certificate,
+            (_, Reason::Denied) => Code::Intention,
             _ => return false,
         };
         earlier.iter().any(|finding| finding.code == hop)
@@ -338,11 +334,11 @@ impl Evidence {
     fn without_failure(&self, request: &CallRequest, seen: &Assessment) -> Finding {
         let pair = format!("from {} to {}", request.source_target(), request.destination);
         let mut finding = if seen.state == FlowState::Idle {
-            Finding::ok("traffic.idle", format!("no recent calls {pair} were seen"))
+            Finding::new(Code::TrafficIdle, format!("no recent calls {pair} were seen"))
         } else {
             let latency = seen.latency.map(|it| Duration::from_micros(it.p95.into()));
             let latency = latency.map(|it| format!(", p95 {it:.1?}")).unwrap_or_default();
-            Finding::ok("traffic", format!("{} ({:.1}/s{latency})", seen.summary(), seen.rate))
+            Finding::new(Code::Traffic, format!("{} ({:.1}/s{latency})", seen.summary(), seen.rate))
         };
         if let Some(reason) = seen.recent.main_reason() {
             let failed = seen.recent.failed();
@@ -375,14 +371,17 @@ impl Evidence {
             (Status::Unknown, REWRITE_ADVICE)
         };
         Some(
-            Finding { details, ..Finding::new(status, "traffic.client-errors", summary) }
-                .detail(advice),
+            Finding {
+                details,
+                ..Finding::new(Code::TrafficClientErrors, summary).with_status(status)
+            }
+            .detail(advice),
         )
     }
 
     fn unreported(&self) -> Option<Finding> {
         let summary = format!("{} does not report its calls", self.unreported.first()?);
-        Some(Finding::warning("traffic.unreported", summary).detail(
+        Some(Finding::new(Code::TrafficUnreported, summary).detail(
             "Calls may fail unnoticed. Unless its config sets report_traffic = false, upgrade the \
              agents and restart the proxy. Test a request with -path.",
         ))
@@ -397,7 +396,8 @@ impl Evidence {
             return None;
         }
         let summary = format!("calls to the gateway reach no service: {}", cause.describe());
-        Some(reasons::explain(Finding::unknown("", summary), cause.reason, &self.settings))
+        let finding = Finding::new(Code::TrafficFailing, summary).with_status(Status::Unknown);
+        Some(reasons::explain(finding, cause.reason, &self.settings))
     }
 }
 
@@ -409,11 +409,11 @@ fn is_effect(cause: Cause) -> bool {
 /// Replaces a mesh gateway's failure to reach a sidecar with the finding about a sidecar's
 /// `bind_address`, if there is one. That finding was only a suspicion, and the failure confirms it.
 fn confirm_bind_address(findings: &mut Vec<Finding>) {
-    let is_effect = |it: &mut Finding| it.is_broken() && it.code == "gateway.cannot-reach";
-    if let Some(position) = findings.iter().position(|it| it.code == "sidecar.bind-address")
+    let is_effect = |it: &mut Finding| it.is_broken() && it.code == Code::GatewayCannotReach;
+    if let Some(position) = findings.iter().position(|it| it.code == Code::SidecarBindAddress)
         && let Some(effect) = findings.pop_if(is_effect)
     {
-        let cause = Finding { status: Status::Broken, ..findings.remove(position) };
+        let cause = findings.remove(position).with_status(Status::Broken);
         findings.push(cause.detail(format!("Effect: {}.", effect.summary)));
     }
 }

@@ -12,7 +12,10 @@ use super::{
     listener::Entrance, route::Branch, sidecar::dialable, target::Target, upstream::Found,
     vantage::Vantage,
 };
-use crate::{extensions, report::Finding};
+use crate::{
+    extensions,
+    report::{Code, Finding},
+};
 
 /// Maximum number of routes or problems that a finding lists.
 const MAX_LISTED: usize = 10;
@@ -93,7 +96,7 @@ impl GatewayFacts<'_> {
         }
         if !tokens.is_empty() {
             let summary = format!("gateway {source} requires a JWT for calls to {destination}");
-            let finding = with_lines(Finding::unknown("gateway.jwt", summary), tokens);
+            let finding = with_lines(Finding::new(Code::GatewayJwt, summary), tokens);
             conditions.push(finding.detail(
                 "A request without a valid one gets status 403. Tokens and keys are not checked.",
             ));
@@ -102,9 +105,10 @@ impl GatewayFacts<'_> {
         if !failures.is_empty() {
             let summary =
                 format!("gateway {source} refuses some calls, which may be for {destination}");
-            conditions.push(with_lines(Finding::unknown("gateway.partial", summary), failures));
+            conditions.push(with_lines(Finding::new(Code::GatewayPartial, summary), failures));
         }
-        let finding = Finding::ok("upstream", format!("gateway {source} routes to {destination}"));
+        let finding =
+            Finding::new(Code::Upstream, format!("gateway {source} routes to {destination}"));
         let finding = with_lines(finding, ways);
         // Report the protocol as TCP, so that `protocol_conflict` finds none: a gateway cannot
         // override the protocol of a backend.
@@ -127,7 +131,7 @@ impl GatewayFacts<'_> {
         if !is_complete {
             let subject = format!("the route from {source} to {destination}");
             return Finding::needs(
-                "upstream.hidden",
+                Code::UpstreamHidden,
                 &subject,
                 "mesh:read, and service:read on all services",
             );
@@ -143,7 +147,7 @@ impl GatewayFacts<'_> {
             "A route names only local backends. Give the backend a service-resolver that redirects \
              to the peer."
         };
-        with_lines(Finding::broken("gateway.no-route", summary), causes.collect()).detail(advice)
+        with_lines(Finding::new(Code::GatewayNoRoute, summary), causes.collect()).detail(advice)
     }
 
     fn source(&self) -> Target {

@@ -7,7 +7,10 @@ use mesh::{
     plan::{FilterChain, Forwarding, Listener, Protocol},
 };
 
-use crate::{address::parse_ip, report::Finding};
+use crate::{
+    address::parse_ip,
+    report::{Code, Finding},
+};
 
 /// The way in which a caller addresses the destination at a proxy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,12 +69,12 @@ pub fn parse_listening(line: &str) -> Option<SocketAddr> {
 
 pub fn unreachable(address: SocketAddr, reason: &str) -> Finding {
     let summary = format!("the proxy listens on {address}, but connections to it fail: {reason}");
-    Finding::broken("upstream.unreachable", summary)
+    Finding::new(Code::UpstreamUnreachable, summary)
         .detail(format!("Remove the firewall rule on this node that blocks TCP to {address}."))
 }
 
 pub fn missing_socket(path: &str) -> Finding {
-    Finding::unknown("upstream.no-socket", format!("the upstream's socket {path} does not exist"))
+    Finding::new(Code::UpstreamNoSocket, format!("the upstream's socket {path} does not exist"))
         .detail("Restart the sidecar to create it again, unless it has a file system of its own.")
 }
 
@@ -83,7 +86,7 @@ pub fn shared(bound: SocketAddr, public_port: u16, sockets: &[SocketAddr]) -> Op
     (own > 0 && sockets.iter().filter(|it| **it == bound).count() > own).then(|| {
         let summary =
             format!("another process also listens on {bound}, and gets some of the calls");
-        Finding::unknown("upstream.shared-port", summary).detail(format!(
+        Finding::new(Code::UpstreamSharedPort, summary).detail(format!(
             "Find it with `ss -ltnp sport = :{}`. Stop it, or give the upstream another \
              local_bind_port.",
             bound.port()

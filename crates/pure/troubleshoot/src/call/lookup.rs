@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use model::{CheckServiceNode, CheckStatus, tenancy::DEFAULT};
 
 use super::{endpoints::failing_checks, target::Target};
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 const MAX_LABEL_BYTES: usize = 63;
 const NO_ERROR: u8 = 0;
@@ -66,13 +66,13 @@ impl Lookup<'_> {
         let (server, code, addresses, aliases) = match answer {
             Answer::Disabled => {
                 let summary = format!("node {node} serves no DNS, so {name} is not resolved");
-                return Finding::broken("dns.disabled", summary)
+                return Finding::new(Code::DnsDisabled, summary)
                     .detail("Set ports.dns to a port, such as 8600, and restart the agent.");
             }
             Answer::InvalidName => return self.misnamed(format!("{name} is not a valid DNS name")),
             Answer::Failed { server, reason } => {
                 let summary = format!("the query for {name} to {server} failed: {reason}");
-                return Finding::broken("dns.no-answer", summary).detail(format!(
+                return Finding::new(Code::DnsNoAnswer, summary).detail(format!(
                     "The agent listens there. Allow UDP to {server} on its node."
                 ));
             }
@@ -95,11 +95,11 @@ impl Lookup<'_> {
         if has_dot {
             self.misnamed(summary)
         } else if !addresses.is_empty() {
-            Finding::ok("dns", summary)
+            Finding::new(Code::Dns, summary)
         } else if aliases.is_empty() {
             self.without_records(code, summary)
         } else {
-            Finding::warning("dns.alias", summary).detail(
+            Finding::new(Code::DnsAlias, summary).detail(
                 "The instance has a host name, which the agent did not resolve. Set recursors, or \
                  register an IP address, unless the source's resolver follows the CNAME itself.",
             )
@@ -107,7 +107,7 @@ impl Lookup<'_> {
     }
 
     fn misnamed(&self, summary: String) -> Finding {
-        let mut finding = Finding::broken("dns.name", summary).actor(&*self.target.peer);
+        let mut finding = Finding::new(Code::DnsName, summary).actor(&*self.target.peer);
         if let Some((tag, service)) = self.target.service.name.rsplit_once('.') {
             finding = finding.detail(format!(
                 "Because of the dot, DNS looks up service {service} with tag {tag}."
@@ -121,7 +121,7 @@ impl Lookup<'_> {
 
     fn without_records(&self, code: u8, summary: String) -> Finding {
         if !matches!(code, NO_ERROR | NAME_ERROR) {
-            return Finding::broken("dns.failed", summary).detail(
+            return Finding::new(Code::DnsFailed, summary).detail(
                 "The agent cannot read the catalog as dns_config.allow_stale and max_stale \
                  require. Run `consul doctor`.",
             );
@@ -129,11 +129,11 @@ impl Lookup<'_> {
         if self.only_passing && self.instances.iter().all(|it| it.status() != CheckStatus::Passing)
         {
             let details = failing_checks(self.instances, CheckStatus::Warning);
-            return Finding { details, ..Finding::broken("dns.only-passing", summary) }.detail(
+            return Finding { details, ..Finding::new(Code::DnsOnlyPassing, summary) }.detail(
                 "dns_config.only_passing omits instances with a warning. Fix the check, or unset it.",
             );
         }
-        Finding::broken("dns.empty", summary).detail(
+        Finding::new(Code::DnsEmpty, summary).detail(
             "Register an instance with a valid address, on a node that the DNS token may read.",
         )
     }

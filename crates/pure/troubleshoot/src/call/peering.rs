@@ -4,7 +4,7 @@ use model::{Str, peering::PeeringState};
 use syntax::{shell::quoted, spelling::closest};
 
 use super::target::Target;
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeeringFacts {
@@ -50,9 +50,9 @@ pub fn check(target: &Target, facts: &PeeringFacts) -> Finding {
     let peer = &target.peer;
     let Some(state) = facts.state else {
         if !facts.is_visible {
-            return Finding::needs("peering.hidden", &format!("peer {peer}"), "peering:read");
+            return Finding::needs(Code::PeeringHidden, &format!("peer {peer}"), "peering:read");
         }
-        let finding = Finding::broken("peering.missing", format!("there is no peer named {peer}"));
+        let finding = Finding::new(Code::PeeringMissing, format!("there is no peer named {peer}"));
         return match closest(peer, facts.names.iter().map(|name| &**name)) {
             Some(name) => finding.detail(format!("Did you mean {name}?")),
             None if facts.names.is_empty() => {
@@ -63,15 +63,15 @@ pub fn check(target: &Target, facts: &PeeringFacts) -> Finding {
     };
     let summary = format!("the peering with {peer} is {state}");
     let mut finding = match Condition::of(state, facts.has_instances, facts.trouble.is_some()) {
-        Condition::Active => return Finding::ok("peering", summary),
+        Condition::Active => return Finding::new(Code::Peering, summary),
         Condition::Degraded => {
-            Finding::warning("peering.degraded", summary + ", but does not deliver every update")
+            Finding::new(Code::PeeringDegraded, summary + ", but does not deliver every update")
         }
-        Condition::Ended => Finding::broken("peering.ended", summary)
+        Condition::Ended => Finding::new(Code::PeeringEnded, summary)
             .detail("It was deleted. Peer the clusters again with a new peering token."),
-        Condition::Stale => Finding::warning("peering.stale", summary)
+        Condition::Stale => Finding::new(Code::PeeringStale, summary)
             .detail(format!("The addresses and health of {target} may be out of date.")),
-        Condition::Down => Finding::broken("peering.down", summary)
+        Condition::Down => Finding::new(Code::PeeringDown, summary)
             .detail(format!("No instance of {} was imported.", target.service.name)),
     };
     finding.details.extend(facts.trouble.iter().map(|trouble| format!("Last error: {trouble}")));

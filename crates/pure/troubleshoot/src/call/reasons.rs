@@ -3,7 +3,7 @@
 use model::mesh::traffic::{Flow, Reason};
 
 use super::settings::Settings;
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 pub(super) const TLS_KEYS: &[&str] = &["TLSMinVersion", "TLSMaxVersion", "CipherSuites"];
 pub(super) const TLS_ADVICE: &str = "Give TLS.Outgoing of the caller's mesh entry a version and a \
@@ -15,7 +15,7 @@ pub(super) const REWRITE_ADVICE: &str =
 /// Sets the code of a failure at the source's proxy, and adds its settings and remedy.
 pub(super) fn explain(mut finding: Finding, reason: Reason, settings: &Settings) -> Finding {
     let (code, default_advice) = without_setting(reason);
-    code.clone_into(&mut finding.code);
+    finding.code = code;
     let (keys, advice) = with_setting(reason);
     let lines = settings.find(keys);
     let advice = if lines.is_empty() { default_advice } else { advice };
@@ -32,7 +32,7 @@ pub(super) fn at_local_gateway(name: &str, flow: &Flow, reason: Reason) -> Findi
         Reason::ConnectFailed => ("fails", "A firewall or a route rejects it, or nothing listens."),
         _ => {
             let summary = format!("the local gateway {name} does not forward the calls: {reason}");
-            return Finding::broken("local-gateway.not-forwarded", summary).detail(
+            return Finding::new(Code::LocalGatewayNotForwarded, summary).detail(
                 "Its token needs service:read on all services and node:read on all nodes.",
             );
         }
@@ -41,7 +41,7 @@ pub(super) fn at_local_gateway(name: &str, flow: &Flow, reason: Reason) -> Findi
         format!("the connection from the local gateway {name} to the peer at {endpoint} {result}");
     let errors = flow.last_error.iter().filter(|error| !error.detail.is_empty());
     let details = errors.map(|error| format!("Last error: {}", error.detail)).collect();
-    Finding { details, ..Finding::broken("local-gateway.cannot-reach", summary) }.detail(advice).detail(
+    Finding { details, ..Finding::new(Code::LocalGatewayCannotReach, summary) }.detail(advice).detail(
         "Allow TCP from the gateway's node to that address. If the address is wrong, the peer must \
          correct the -wan-address of its gateway.",
     )
@@ -81,67 +81,67 @@ const fn with_setting(reason: Reason) -> (&'static [&'static str], &'static str)
     }
 }
 
-const fn without_setting(reason: Reason) -> (&'static str, &'static str) {
+const fn without_setting(reason: Reason) -> (Code, &'static str) {
     match reason {
         Reason::RequestTimeout => (
-            "traffic.request-timeout",
+            Code::TrafficRequestTimeout,
             "The default is 15s. Find out why the application is slow, or set RequestTimeout in \
              its service-resolver.",
         ),
         Reason::IdleTimeout => (
-            "traffic.idle-timeout",
+            Code::TrafficIdleTimeout,
             "Send data more often, or set IdleTimeout in the destination's service-router.",
         ),
         Reason::ConnectTimeout | Reason::ConnectFailed => (
-            "traffic.connect",
+            Code::TrafficConnect,
             "Allow TCP from the proxy's user and network namespace to that endpoint.",
         ),
         Reason::UpstreamLimit | Reason::ConnectionLimit | Reason::RateLimited => (
-            "traffic.limit",
+            Code::TrafficLimit,
             "Make fewer calls at once, or raise the Limits in UpstreamConfig of the source's \
              service-defaults.",
         ),
         Reason::NoHealthyEndpoint => (
-            "traffic.no-endpoint",
+            Code::TrafficNoEndpoint,
             "The proxy had no instance, or had ejected them all after errors. Compare its view \
              with the catalog: `consul troubleshoot upstreams`.",
         ),
         Reason::Tls => (
-            "traffic.tls",
+            Code::TrafficTls,
             "Compare the clocks of both nodes, and restart the proxy to renew its certificates.",
         ),
         Reason::CallerTls => (
-            "traffic.tls",
+            Code::TrafficTls,
             "The listener expects TLS. Make the client use it, and trust the listener's CA.",
         ),
         Reason::Protocol | Reason::InvalidRequest => (
-            "traffic.protocol",
+            Code::TrafficProtocol,
             "Set Protocol in the destination's service-defaults to what both applications speak.",
         ),
         Reason::NoRoute => {
-            ("traffic.no-route", "Send a Host header and a path that one of the routes matches.")
+            (Code::TrafficNoRoute, "Send a Host header and a path that one of the routes matches.")
         }
         Reason::Canceled => (
-            "traffic.canceled",
+            Code::TrafficCanceled,
             "Find out why the destination is slow to respond, or raise the caller's own timeout.",
         ),
         Reason::Extension => (
-            "traffic.extension",
+            Code::TrafficExtension,
             "Correct or remove it in EnvoyExtensions of the source's service-defaults or of \
              proxy-defaults, and check that any server that it calls is running.",
         ),
         Reason::JwtRejected | Reason::Denied => (
-            "traffic.rejected",
+            Code::TrafficRejected,
             "Send a JWT that meets the requirements of the gateway's listener and route.",
         ),
         Reason::Application => {
-            ("traffic.application", "The mesh delivers the calls. See the application's log.")
+            (Code::TrafficApplication, "The mesh delivers the calls. See the application's log.")
         }
         Reason::ErrorResponse | Reason::Reset => (
-            "traffic.failing",
+            Code::TrafficFailing,
             "The failure is behind the source's proxy, and no later proxy has reported its reason. \
              See the log of the proxy at that endpoint.",
         ),
-        Reason::Other => ("traffic.failing", "See the log of the source's proxy."),
+        Reason::Other => (Code::TrafficFailing, "See the log of the source's proxy."),
     }
 }

@@ -8,7 +8,7 @@ use super::{
     reasons::{REWRITE_ADVICE, REWRITE_KEYS},
     settings::Settings,
 };
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 /// Maximum wait for the response's headers. It exceeds a route's default timeout.
 pub const TIMEOUT: Duration = Duration::from_secs(16);
@@ -63,7 +63,7 @@ impl Exchange {
     pub fn finding(&self, settings: &Settings) -> Finding {
         let summary = self.to_string();
         match self.result {
-            Ok(..400) => Finding::ok("request", summary),
+            Ok(..400) => Finding::new(Code::Request, summary),
             Ok(400..500) => {
                 let details = settings.find(REWRITE_KEYS);
                 let advice = if details.is_empty() {
@@ -71,9 +71,9 @@ impl Exchange {
                 } else {
                     REWRITE_ADVICE
                 };
-                Finding { details, ..Finding::unknown("request.refused", summary) }.detail(advice)
+                Finding { details, ..Finding::new(Code::RequestRefused, summary) }.detail(advice)
             }
-            Ok(_) | Err(_) => Finding::broken("request.failed", summary)
+            Ok(_) | Err(_) => Finding::new(Code::RequestFailed, summary)
                 .detail("No proxy has reported a failure. See the application's log."),
         }
     }
@@ -90,5 +90,5 @@ impl fmt::Display for Exchange {
 }
 
 pub fn not_sent(reason: &str) -> Finding {
-    Finding::unknown("request.not-sent", format!("the request was not sent: {reason}"))
+    Finding::new(Code::RequestNotSent, format!("the request was not sent: {reason}"))
 }

@@ -6,7 +6,7 @@ use mesh::plan::{Cluster, Discovery, Forwarding, Plan, Route};
 use model::{Str, config_entry::HttpRouteMatch};
 
 use super::target::Target;
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 /// Start of the detail line that says which branch of a discovery chain has a fault. The trail
 /// recognizes the line by this prefix, and copies it to the finding with the cause.
@@ -131,7 +131,7 @@ pub fn describe(destination: &Target, branches: &[Branch]) -> Option<Finding> {
     if branches.iter().all(is_plain) {
         return None;
     }
-    let finding = Finding::ok("route", format!("the discovery chain of {destination} sends"));
+    let finding = Finding::new(Code::Route, format!("the discovery chain of {destination} sends"));
     Some(Finding { details: branches.iter().map(Branch::describe).collect(), ..finding })
 }
 
@@ -152,7 +152,7 @@ pub fn only_target<'t>(
     let summary = format!("the discovery chain of {destination} was not followed");
     let names = Vec::from_iter(names).join(", ");
     Err(Box::new(
-        Finding::unknown("route.unchecked", summary).detail(format!("It leads to {names}.")),
+        Finding::new(Code::RouteUnchecked, summary).detail(format!("It leads to {names}.")),
     ))
 }
 
@@ -162,13 +162,13 @@ pub fn failover_warning(member: &Member, active: &Member, is_standby: bool, why:
     let member = &member.cluster.description;
     let active = &active.cluster.description;
     if is_standby {
-        Finding::warning(
-            "route.failover-unusable",
+        Finding::new(
+            Code::RouteFailoverUnusable,
             format!("calls could not fail over to {member}: {why}"),
         )
     } else {
-        Finding::warning(
-            "route.failed-over",
+        Finding::new(
+            Code::RouteFailedOver,
             format!("calls fail over to {active}, because {member} cannot be called: {why}"),
         )
     }

@@ -13,7 +13,7 @@ use syntax::shell::quoted;
 use super::{dial::TIMEOUT, target::Target, vantage::Vantage};
 use crate::{
     address::{is_link_local, is_loopback},
-    report::{Finding, Status},
+    report::{Code, Finding, Status},
 };
 
 /// The response of a sidecar's public listener to a ClientHello.
@@ -69,7 +69,7 @@ impl SidecarFacts<'_> {
         });
         if *self.liveness == Liveness::Silent && !may_lack_port {
             let summary = format!("{subject} accepts connections, but does not respond");
-            return vec![Finding::broken("proxy.frozen", summary).detail(format!(
+            return vec![Finding::new(Code::ProxyFrozen, summary).detail(format!(
                 "It did not react to a connection within {TIMEOUT:?}, so it is frozen or \
                  overloaded. See its log, and restart it."
             ))];
@@ -82,7 +82,7 @@ impl SidecarFacts<'_> {
         {
             let summary = format!("{subject} was not seen to respond: {reason}");
             let advice = "Its calls may work all the same. If they hang, restart it.";
-            findings.push(Finding::unknown("proxy.unverified", summary).detail(advice));
+            findings.push(Finding::new(Code::ProxyUnverified, summary).detail(advice));
         }
         findings
     }
@@ -92,24 +92,24 @@ impl SidecarFacts<'_> {
     }
 
     fn adapt(&self, finding: &mut Finding) {
-        match finding.code.as_str() {
+        match finding.code {
             // Treat a gateway's warning as inconclusive. The trace's token may see more than the
             // gateway's, so the trace may have planned a route that the gateway lacks.
-            "proxy.closed" | "proxy.unsupported"
+            Code::ProxyClosed | Code::ProxyUnsupported
                 if self.is_gateway() && finding.status == Status::Warning =>
             {
-                finding.status = Status::Unknown;
+                finding.set_status(Status::Unknown);
             }
-            "proxy.closed" if self.is_gateway() => {}
+            Code::ProxyClosed if self.is_gateway() => {}
             // Only warn of a sidecar's closed listener: outbound calls do not use the public
             // listener, and the upstream's hop reports a closed upstream listener.
-            "proxy.closed" if self.status.is_some_and(|status| status.leaf.is_some()) => {
-                finding.status = Status::Warning;
+            Code::ProxyClosed if self.status.is_some_and(|status| status.leaf.is_some()) => {
+                finding.set_status(Status::Warning);
             }
-            "proxy.closed" => finding.status = Status::Broken,
+            Code::ProxyClosed => finding.set_status(Status::Broken),
             // The upstream's hop is broken if the rejection names its listener.
-            "proxy.rejected" => finding.status = Status::Unknown,
-            "proxy.never-connected" if self.lacks_grpc => {
+            Code::ProxyRejected => finding.set_status(Status::Unknown),
+            Code::ProxyNeverConnected if self.lacks_grpc => {
                 finding.summary.push_str(", which has no gRPC port");
                 finding.details = vec![
                     "Envoy needs one. Set ports.grpc = 8502, restart the agent, and start Envoy."
@@ -121,12 +121,12 @@ impl SidecarFacts<'_> {
                     ),
                 ];
             }
-            "proxy.never-connected" if self.acls_enabled => finding.details.push(
+            Code::ProxyNeverConnected if self.acls_enabled => finding.details.push(
                 "Without a token, ACLs may hide the registration from the proxy, which then \
                  reports that no sidecar is registered. Give it one with -token-file."
                     .to_owned(),
             ),
-            "proxy.token-rejected" => {
+            Code::ProxyTokenRejected => {
                 self.downgrade_if_running(finding);
                 // Suggest a new service token only for an agent's sidecar. A dataplane gets its
                 // token by logging in, and a gateway needs more than a service identity.
@@ -137,14 +137,14 @@ impl SidecarFacts<'_> {
                     *finding = with_new_token(std::mem::take(finding), self.source);
                 }
             }
-            "proxy.disconnected" => self.downgrade_if_running(finding),
+            Code::ProxyDisconnected => self.downgrade_if_running(finding),
             _ => {}
         }
     }
 
     fn downgrade_if_running(&self, finding: &mut Finding) {
         if *self.liveness == Liveness::Responds {
-            finding.status = Status::Unknown;
+            finding.set_status(Status::Unknown);
             let effect = "It still runs its last configuration, so its calls may work until the \
                           destination moves or its leaf certificate expires.";
             finding.details.push(effect.to_owned());

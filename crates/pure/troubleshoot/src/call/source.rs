@@ -6,7 +6,7 @@ use syntax::{shell::quoted, spelling::closest};
 use super::{gateway, target::Target, trail::CallRequest, vantage::Vantage};
 use crate::{
     proxies::is_synthetic,
-    report::{Finding, Status},
+    report::{Code, Finding, Status},
 };
 
 /// Maximum number of the source's sidecars that one trace follows.
@@ -72,20 +72,21 @@ pub fn check(
     sidecars.sort_by_key(|sidecar| !vantage.shares_machine(&sidecar.node));
     let count = sidecars.len();
     let plural = if count == 1 { "" } else { "s" };
-    let mut findings = vec![Finding::ok("source", format!("{source} has {count} {role}{plural}"))];
+    let mut findings =
+        vec![Finding::new(Code::Source, format!("{source} has {count} {role}{plural}"))];
     let is_bare = |it: &&CheckServiceNode| sidecars.iter().all(|own| own.node.node != it.node.node);
     if facts.may_be_filtered {
         findings.push(hidden(&source, "every"));
     } else if let Some(bare) = facts.instances.iter().find(is_bare) {
         let summary = format!("{source} has no sidecar on node {}", bare.node.node);
-        let finding = Finding::unknown("source.no-sidecar", summary);
+        let finding = Finding::new(Code::SourceNoSidecar, summary).with_status(Status::Unknown);
         findings.push(finding.detail("The calls of that instance are not checked."));
     }
     if count > MAX_SIDECARS {
         sidecars.truncate(MAX_SIDECARS);
         let summary = format!("only {MAX_SIDECARS} of the {count} {role}s are checked");
         findings.push(
-            Finding::unknown("source.too-many", summary).detail("Select the others with -node."),
+            Finding::new(Code::SourceTooMany, summary).detail("Select the others with -node."),
         );
     }
     (findings, Next::Sidecars(sidecars))
@@ -94,7 +95,7 @@ pub fn check(
 /// Reports the hops of a source in another cluster, which only that cluster can check.
 pub fn at_peer(request: &CallRequest) -> Finding {
     let summary = format!("the caller's side of {} is not checked", request.source_target());
-    Finding::unknown("source.at-peer", summary)
+    Finding::new(Code::SourceAtPeer, summary)
         .detail("Run `consul troubleshoot call` there, with the destination as peer:NAME/SERVICE.")
         .actor(&*request.source_peer)
 }
@@ -106,12 +107,14 @@ pub fn in_wrong_cluster(request: &CallRequest) -> Finding {
         request.destination.peer,
         request.source_target()
     );
-    Finding::unknown("source.missing", summary).detail("Run the command in the source's cluster.")
+    Finding::new(Code::SourceMissing, summary)
+        .with_status(Status::Unknown)
+        .detail("Run the command in the source's cluster.")
 }
 
 fn hidden(source: &Target, quantifier: &str) -> Finding {
     let summary = format!("ACLs may hide sidecars of {source}");
-    Finding::unknown("source.hidden", summary).detail(format!(
+    Finding::new(Code::SourceHidden, summary).detail(format!(
         "To see {quantifier} sidecar, the token needs service:read on {0} and on \
          {0}-sidecar-proxy, and node:read on all nodes.",
         source.service.name
@@ -127,7 +130,7 @@ fn without_sidecar(
     let through_chain = Next::Destination { follows_chain: true };
     let untraced = |what: &str| {
         let summary = format!("the caller's side is not checked, because {source} {what}");
-        Finding::unknown("source.not-a-sidecar", summary)
+        Finding::new(Code::SourceNotASidecar, summary)
     };
     if facts.instances.iter().any(|instance| instance.service.connect.native) {
         let finding = untraced("is Connect-native")
@@ -155,7 +158,8 @@ fn without_sidecar(
     }
     if facts.has_deregistered_proxy {
         let summary = format!("the sidecar of {source} was deregistered while it was running");
-        let finding = Finding::unknown("source.no-sidecar", summary)
+        let finding = Finding::new(Code::SourceNoSidecar, summary)
+            .with_status(Status::Unknown)
             .detail("Until it stops, it uses its last configuration, and reports no calls.")
             .detail("Register it again with `consul services register`.");
         return (finding, through_chain);
@@ -192,12 +196,12 @@ fn unregistered(status: Status, request: &CallRequest) -> Finding {
         node => format!(" on node {node}"),
     };
     let summary = format!("{} is not registered{place}", request.source_target());
-    Finding::new(status, "source.missing", summary)
+    Finding::new(Code::SourceMissing, summary).with_status(status)
 }
 
 fn no_sidecar(status: Status, source: &Target, instance: &CheckServiceNode) -> Finding {
     let summary = format!("{source} has no sidecar on node {}", instance.node.node);
-    let finding = Finding::new(status, "source.no-sidecar", summary);
+    let finding = Finding::new(Code::SourceNoSidecar, summary).with_status(status);
     if is_synthetic(&instance.node) {
         return finding.detail("Annotate its pods with consul.hashicorp.com/connect-inject=true.");
     }

@@ -12,7 +12,7 @@ use model::{
 };
 use syntax::{shell::quoted, spelling::closest};
 
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Target {
@@ -142,8 +142,8 @@ impl Nearby {
             && !self.local_names.iter().any(|it| ServiceName::of(&stem(it)).matches(name))
     }
 
-    pub(super) fn unregistered(&self, code: &str, target: &Target) -> Finding {
-        let finding = Finding::broken(code, format!("{target} is not registered"));
+    pub(super) fn unregistered(&self, code: Code, target: &Target) -> Finding {
+        let finding = Finding::new(code, format!("{target} is not registered"));
         match closest(&target.service.name, self.local_names.iter().map(|name| &**name)) {
             Some(name) => finding.detail(format!("Did you mean {name}?")),
             None => finding

@@ -5,12 +5,7 @@ use serde::{Deserialize, Serialize};
 use syntax::shell::quote_arguments;
 
 use super::{request::RequestPath, route, target::Target};
-use crate::report::{Finding, Status};
-
-/// Code of a connection that the destination closes after the handshake.
-pub(super) const CLOSED: &str = "destination.closed";
-/// Code of a certificate that is not the destination's.
-pub(super) const UNTRUSTED: &str = "certificate.untrusted";
+use crate::report::{Code, Finding, Group, Status};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallRequest {
@@ -95,20 +90,21 @@ impl Verdict {
 /// that causes it. If none is broken, returns the hops that are not OK, followed by the symptom.
 pub fn explain(mut symptom: Finding, may_be_denial: bool, mut hops: Vec<Finding>) -> Vec<Finding> {
     // The application and intentions come after the handshake, so they cannot prevent it.
-    let is_before_handshake = symptom.code.starts_with("reach") || symptom.code == UNTRUSTED;
-    let is_possible = |hop: &Finding| match hop.code.split('.').next() {
-        Some("intention") => may_be_denial,
-        Some("application") => !is_before_handshake,
+    let is_before_handshake =
+        symptom.code.group() == Group::Reach || symptom.code == Code::CertificateUntrusted;
+    let is_possible = |hop: &Finding| match hop.code.group() {
+        Group::Intention => may_be_denial,
+        Group::Application => !is_before_handshake,
         _ => true,
     };
-    let passed = |code: &str| hops.iter().any(|hop| hop.code == code);
+    let passed = |code: Code| hops.iter().any(|hop| hop.code == code);
     let is_cleared =
-        passed("intention") && passed("application") && Status::of(&hops).exit_code() == 0;
-    let is_allowed = passed("intention");
+        passed(Code::Intention) && passed(Code::Application) && Status::of(&hops).exit_code() == 0;
+    let is_allowed = passed(Code::Intention);
     hops.retain(|hop| is_possible(hop) && hop.status != Status::Ok);
-    if symptom.code == CLOSED && is_cleared {
+    if symptom.code == Code::DestinationClosed && is_cleared {
         symptom = closed_by_application(symptom);
-    } else if symptom.code == CLOSED && is_allowed {
+    } else if symptom.code == Code::DestinationClosed && is_allowed {
         symptom.details.truncate(1);
         symptom = symptom.detail(
             "The intentions allow the call. The log of the destination's proxy shows why its \
@@ -130,7 +126,7 @@ pub fn explain(mut symptom: Finding, may_be_denial: bool, mut hops: Vec<Finding>
 /// Downgrades the finding about a closed connection: the destination shows no fault, so the
 /// application may have closed it.
 fn closed_by_application(mut finding: Finding) -> Finding {
-    finding.status = Status::Unknown;
+    finding.set_status(Status::Unknown);
     finding.details = vec![
         "The intentions allow the call, and the application passes its checks.".to_owned(),
         "If it closes connections that send nothing, calls may work. Otherwise see the logs of the \
@@ -162,7 +158,7 @@ impl Trail {
         if self.is_broken() {
             return Err(Stopped);
         }
-        let is_stale = |it: &Finding| it.code == "health.stale" && it.actor == finding.actor;
+        let is_stale = |it: &Finding| it.code == Code::HealthStale && it.actor == finding.actor;
         if is_stale(&finding)
             && let Some(first) = self.findings.iter_mut().find(|it| is_stale(it))
         {

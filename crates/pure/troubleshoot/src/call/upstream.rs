@@ -26,7 +26,7 @@ use crate::proxies::cause::Cause;
 use crate::{
     extensions,
     proxies::is_synthetic,
-    report::{Finding, Status},
+    report::{Code, Finding, Status},
 };
 
 /// Maximum number of upstreams that a finding lists.
@@ -70,7 +70,7 @@ impl Found {
             let [used, own] = [self.protocol, own].map(|it| format!("{it:?}").to_ascii_lowercase());
             let summary =
                 format!("the upstream uses {used}, but the protocol of {destination} is {own}");
-            Finding::unknown("upstream.protocol", summary)
+            Finding::new(Code::UpstreamProtocol, summary)
                 .detail("If requests get status 503, remove protocol from the upstream's config.")
         })
     }
@@ -90,9 +90,9 @@ impl Found {
         // must have rejected a later change, and the previous listener may still work.
         let finding = if cause == Cause::AccessLogPath {
             let summary = format!("the sidecar's listener on {address} is outdated or missing");
-            Finding::unknown("upstream.rejected", summary)
+            Finding::new(Code::UpstreamRejected, summary).with_status(Status::Unknown)
         } else {
-            Finding::broken("upstream.rejected", format!("the sidecar cannot listen on {address}"))
+            Finding::new(Code::UpstreamRejected, format!("the sidecar cannot listen on {address}"))
         };
         Some(finding.detail(message.as_str()).detail(cause.advice()))
     }
@@ -179,18 +179,18 @@ impl<'f> UpstreamFacts<'f> {
             None => "through its transparent proxy".to_owned(),
         };
         let mut finding = match &outbound_chain.chain.forwarding {
-            Forwarding::Closed { reason } => Finding::broken(
-                "upstream.closed",
+            Forwarding::Closed { reason } => Finding::new(
+                Code::UpstreamClosed,
                 format!("the sidecar of {source} refuses calls to {destination}: {reason}"),
             ),
-            _ if outbound_chain.upstream.is_none() => Finding::unknown(
-                "upstream.transparent",
+            _ if outbound_chain.upstream.is_none() => Finding::new(
+                Code::UpstreamTransparent,
                 format!(
                     "{source} has a route to {destination} {way}, if its traffic is redirected"
                 ),
             )
             .detail("The rules of `consul connect redirect-traffic` cannot be checked from here."),
-            _ => Finding::ok("upstream", format!("{source} calls {destination} {way}")),
+            _ => Finding::new(Code::Upstream, format!("{source} calls {destination} {way}")),
         };
         let conditions = extensions::of_listener(&source, self.plan, outbound_chain.listener)
             .into_iter()
@@ -209,7 +209,8 @@ impl<'f> UpstreamFacts<'f> {
             .details
             .extend(timeout.map(|it| format!("Its shortest request timeout is {it:?}.")));
         if finding.status == Status::Ok && timeout.is_some_and(|it| it < SHORT_TIMEOUT) {
-            (finding.status, finding.code) = (Status::Warning, "upstream.short-timeout".into());
+            finding.code = Code::UpstreamShortTimeout;
+            finding.set_status(Status::Warning);
             finding = finding.detail(
                 "Slower requests get status 504. Raise RequestTimeout in the service-resolver or \
                  service-router.",
@@ -232,7 +233,7 @@ impl<'f> UpstreamFacts<'f> {
         }
         if listed.iter().any(|target| target.is_same(destination)) && !is_transparent {
             let summary = format!("upstream {destination} of {sidecar} has no listener");
-            return Verdict::Final(Finding::broken("upstream.no-listener", summary).detail(
+            return Verdict::Final(Finding::new(Code::UpstreamNoListener, summary).detail(
                 "Set a local_bind_port that no other upstream has. Only Envoy in transparent mode \
                  needs none.",
             ));
@@ -248,11 +249,11 @@ impl<'f> UpstreamFacts<'f> {
             Some(other) if destination.is_local() && nearby.lacks(name) => {
                 let summary = format!("{destination} is not registered; the upstream is {other}");
                 let request = CallRequest::new(self.source().service, other.clone());
-                Finding::unknown("destination.other-name", summary).command(request.command(""))
+                Finding::new(Code::DestinationOtherName, summary).command(request.command(""))
             }
             Some(other) => {
                 let summary = format!("{sidecar} has an upstream for {other}, not {destination}");
-                Finding::broken("upstream.other-target", summary)
+                Finding::new(Code::UpstreamOtherTarget, summary)
                     .detail("Correct its destination_peer, _namespace or _partition.")
                     .detail(format!(
                         "To trace that upstream, name {}.",
@@ -260,7 +261,7 @@ impl<'f> UpstreamFacts<'f> {
                     ))
             }
             None if destination.is_local() && nearby.lacks(name) && nearby.exporters.is_empty() => {
-                nearby.unregistered("destination.missing", destination)
+                nearby.unregistered(Code::DestinationMissing, destination)
             }
             None => self.no_upstream(&sidecar, &listed, nearby),
         })
@@ -272,7 +273,7 @@ impl<'f> UpstreamFacts<'f> {
         if destination.is_local() && !nearby.is_complete {
             let subject = format!("the route to {destination}");
             return Verdict::Final(Finding::needs(
-                "upstream.hidden",
+                Code::UpstreamHidden,
                 &subject,
                 "service:read on it",
             ));
@@ -280,12 +281,12 @@ impl<'f> UpstreamFacts<'f> {
         let mut discoveries = self.plan.clusters.values().map(|cluster| &cluster.discovery);
         let passes_through = discoveries.any(|it| *it == Discovery::OriginalDestination);
         if passes_through && self.virtual_ip.is_none() && destination.is_local() {
-            return Verdict::Final(Finding::unknown("upstream.outside-mesh", summary).detail(
+            return Verdict::Final(Finding::new(Code::UpstreamOutsideMesh, summary).detail(
                 "The destination has no sidecar, so calls to its own address bypass the mesh. \
                  Trace them with -dns.",
             ));
         }
-        let finding = Finding::broken("upstream.no-route", summary).detail(
+        let finding = Finding::new(Code::UpstreamNoRoute, summary).detail(
             "It has routes to imported services, and to local services that have a sidecar and \
              that an intention allows it to call.",
         );
@@ -295,7 +296,7 @@ impl<'f> UpstreamFacts<'f> {
     fn no_upstream(&self, sidecar: &str, listed: &[Target], nearby: &Nearby) -> Finding {
         let Target { peer, service } = self.destination;
         let summary = format!("{sidecar} has no upstream for {}", self.destination);
-        let mut finding = Finding::broken("upstream.missing", summary);
+        let mut finding = Finding::new(Code::UpstreamMissing, summary);
         let names = listed.iter().map(|target| &*target.service.name);
         if let Some(name) = closest(&service.name, names) {
             finding = finding.detail(format!("Its upstream {name} may be a misspelling."));
@@ -354,7 +355,7 @@ pub(super) fn peer_omitted(nearby: &Nearby, imported: &Target) -> Finding {
     } else {
         format!("the upstream {name} does not name peer {peer}: set destination_peer")
     };
-    let finding = Finding::broken("upstream.peer-omitted", summary).detail(format!(
+    let finding = Finding::new(Code::UpstreamPeerOmitted, summary).detail(format!(
         "The upstream names the local service {name}. Add destination_peer = {peer:?} to it, and \
          register the source again."
     ));

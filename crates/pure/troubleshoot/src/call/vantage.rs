@@ -4,10 +4,12 @@ use model::{Node, mesh::traffic::CURRENT_AGE};
 use syntax::shell::quoted;
 
 use super::trail::CallRequest;
-use crate::{address::is_loopback, proxies::is_synthetic, report::Finding};
+use crate::{
+    address::is_loopback,
+    proxies::is_synthetic,
+    report::{Code, Finding},
+};
 
-/// Code of a source whose network the agent cannot test.
-pub(super) const OTHER_NODE: &str = "reach.other-node";
 /// Maximum number of nodes that a finding lists.
 const MAX_LISTED: usize = 5;
 
@@ -55,7 +57,7 @@ impl Vantage<'_> {
         names.truncate(MAX_LISTED);
         let summary =
             format!("the network from node{plural} {}{more} was not tested", names.join(", "));
-        let finding = Finding::unknown(OTHER_NODE, summary);
+        let finding = Finding::new(Code::ReachOtherNode, summary);
         let with_agent = others.iter().filter(|it| !is_synthetic(it) && !agentless.contains(it));
         let Some(first) = with_agent.map(|node| node.node.as_str()).min() else {
             return Some(finding.detail(format!(

@@ -4,9 +4,8 @@ use super::{
     ClusterReport,
     error_cause::{ConnectionCause, JoinCause, is_network_error},
     one_line,
-    quorum::NO_SERVERS,
 };
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 const WRONG_KEY: &str =
     "Set encrypt to the pool's key, delete serf/local.keyring in its data_dir, and restart it.";
@@ -60,7 +59,7 @@ impl AdmissionErrors {
         let summary =
             format!("{name} cannot connect to any server, although they are alive in gossip");
         Some(
-            Finding::broken("agent.disconnected", summary)
+            Finding::new(Code::AgentDisconnected, summary)
                 .detail("Changes to its services and checks do not reach the catalog.")
                 .detail(remedy),
         )
@@ -69,7 +68,8 @@ impl AdmissionErrors {
     /// Adds the errors to the finding that the agent reaches no server. Like the agent's log, their
     /// text needs `agent:read`. Without it, only the kind of the cause is given.
     pub fn explain(&self, report: &mut ClusterReport, may_read: bool) {
-        let Some(finding) = report.findings.iter_mut().find(|it| it.code == NO_SERVERS) else {
+        let Some(finding) = report.findings.iter_mut().find(|it| it.code == Code::QuorumNoServers)
+        else {
             return;
         };
         let mut lines = Vec::new();
@@ -112,8 +112,8 @@ impl AdmissionErrors {
         }
         finding.details.splice(0..0, lines);
         if disconnected.is_some() {
-            let consequences = ["server.unreachable", "agent-token.not-checked"];
-            report.findings.retain(|it| !consequences.contains(&it.code.as_str()));
+            let consequences = [Code::ServerUnreachable, Code::AgentTokenNotChecked];
+            report.findings.retain(|it| !consequences.contains(&it.code));
             for server in &mut report.servers {
                 server.status = crate::report::Status::Unknown;
             }

@@ -6,7 +6,7 @@ use model::{
 };
 use syntax::shell::quoted;
 
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 /// Time after which an unfinished rotation of the agent CA is reported as stuck, in nanoseconds.
 /// Running servers complete a rotation sooner.
@@ -17,7 +17,7 @@ pub fn findings(ca: Option<&AgentCa>, servers: &[ServerProgress], now: Timestamp
     let Some(ca) = ca else {
         let summary = "The cluster's data has no agent CA, so no server can renew its certificate";
         let remedy = "Restore a snapshot of this cluster from after its last CA rotation.";
-        return vec![Finding::warning("agent-ca.missing", summary).detail(remedy)];
+        return vec![Finding::new(Code::AgentCaMissing, summary).detail(remedy)];
     };
     let is_stuck = ca.previous.is_some() && now.0.saturating_sub(ca.created_at.0) > ROTATION_NANOS;
     servers.iter().filter(|_| is_stuck).filter_map(waiting).collect()
@@ -28,7 +28,7 @@ pub fn waiting(server: &ServerProgress) -> Option<Finding> {
     let ServerProgress { name, pending, .. } = server;
     let summary =
         format!("The rotation of the agent CA waits for {name}, which {}", pending.as_ref()?);
-    let finding = Finding::warning("agent-ca.rotation", summary)
+    let finding = Finding::new(Code::AgentCaRotation, summary)
         .detail("The previous CA stays trusted until then. The rotation ends by itself.")
         .detail(format!("Start or repair {name}. If it is gone for good, remove it:"));
     Some(finding.command(format!("consul cluster remove {}", quoted(name))))
@@ -47,7 +47,7 @@ mod tests {
         });
         let codes = |ca: Option<&AgentCa>, millis| -> Vec<String> {
             let found = findings(ca, &servers, Timestamp::from_millis(millis));
-            found.into_iter().map(|it| it.code).collect()
+            found.into_iter().map(|it| it.code.to_string()).collect()
         };
         let rotating = AgentCa { previous: Some(String::new()), ..AgentCa::default() };
         assert_eq!(codes(None, 0), ["agent-ca.missing"]);

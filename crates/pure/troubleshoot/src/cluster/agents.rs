@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::one_line;
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 /// Limits to which a client agent's report is truncated, because that agent is not trusted.
 const MAX_FINDINGS: usize = 24;
@@ -58,7 +58,8 @@ impl AgentReport {
             let summary = one_line(&found.summary);
             let summary =
                 if summary.contains(name) { summary } else { format!("{name}: {summary}") };
-            let mut finding = Finding::new(found.status, one_line(&found.code), summary);
+            let code = Code::decode(&one_line(found.code.as_str()));
+            let mut finding = Finding { code, status: found.status, summary, ..Finding::default() };
             for line in found.details.iter().take(MAX_DETAILS).map(|line| one_line(line)) {
                 bytes += line.len();
                 finding.details.extend((bytes <= MAX_TEXT_BYTES).then_some(line));

@@ -3,15 +3,11 @@
 use std::time::Duration;
 
 use super::{format_span, one_line};
-use crate::report::Finding;
-
-const FAILING: &str = "backup.failing";
-const OVERDUE: &str = "backup.overdue";
-const DAMAGED: &str = "backup.damaged";
-const NOT_COPIED: &str = "backup.not-copied";
+use crate::report::{Code, Finding};
 
 /// The finding codes for which every agent reports the gauge `doctor.findings`, even if it is 0.
-pub const GAUGE_CODES: [&str; 4] = [FAILING, OVERDUE, DAMAGED, NOT_COPIED];
+pub const GAUGE_CODES: [Code; 4] =
+    [Code::BackupFailing, Code::BackupOverdue, Code::BackupDamaged, Code::BackupNotCopied];
 
 /// Maximum number of damaged files that a finding names.
 const MAX_NAMED: usize = 3;
@@ -53,13 +49,13 @@ pub fn findings(node: &str, facts: &BackupFacts, may_read_agent: bool) -> Vec<Fi
         let summary = format!("{node} cannot read back {count} of its {total} retained backups");
         let named = facts.damaged.iter().take(if may_read_agent { MAX_NAMED } else { 0 });
         let details = named.map(|file| format!("{}.", one_line(file)));
-        details.fold(Finding::warning(DAMAGED, summary), Finding::detail).detail(
+        details.fold(Finding::new(Code::BackupDamaged, summary), Finding::detail).detail(
             "Check its disk, and the programs that write to backup.directory. Then delete or \
              replace the damaged files.",
         )
     });
     let not_copied = facts.copy_error.as_ref().map(|cause| {
-        Finding::warning(NOT_COPIED, format!("backup.command fails on {node}"))
+        Finding::new(Code::BackupNotCopied, format!("backup.command fails on {node}"))
             .detail(format!("Cause: {}.", one_line(cause)))
             .detail(
                 "Its output is in the file *-command.log in backup.directory. After a fix, consul \
@@ -72,11 +68,11 @@ pub fn findings(node: &str, facts: &BackupFacts, may_read_agent: bool) -> Vec<Fi
 /// Reports a failing or overdue backup. A storage error names paths from the configuration, so it
 /// is quoted only if the caller `may_read_agent`.
 fn finding(node: &str, facts: &BackupFacts, may_read_agent: bool) -> Option<Finding> {
-    let overdue = || Finding::warning(OVERDUE, format!("the backup of {node} is overdue"));
+    let overdue = || Finding::new(Code::BackupOverdue, format!("the backup of {node} is overdue"));
     let finding = match &facts.error {
         Some(BackupError::Storage(cause)) => {
             let cause = if may_read_agent { cause.as_str() } else { "shown with agent:read" };
-            Finding::warning(FAILING, format!("the backups of {node} fail"))
+            Finding::new(Code::BackupFailing, format!("the backups of {node} fail"))
                 .detail(format!("Cause: {}.", one_line(cause)))
                 .detail("It retries every minute, and at once after consul reload.")
         }
@@ -116,7 +112,7 @@ mod tests {
                     finding("s1", &facts, true).map(|finding| finding.code)
                 };
                 assert_eq!(code(limit - 1), None);
-                assert_eq!(code(limit).as_deref(), Some(OVERDUE));
+                assert_eq!(code(limit), Some(Code::BackupOverdue));
             }
         }
     }
@@ -131,8 +127,8 @@ mod tests {
         };
         for may_read in [false, true] {
             let found = findings("s1", &facts, may_read);
-            let codes: Vec<&str> = found.iter().map(|finding| finding.code.as_str()).collect();
-            assert_eq!(codes, [DAMAGED, NOT_COPIED]);
+            let codes: Vec<Code> = found.iter().map(|finding| finding.code.clone()).collect();
+            assert_eq!(codes, [Code::BackupDamaged, Code::BackupNotCopied]);
             assert_eq!(found[0].details.concat().contains("/mnt"), may_read);
         }
         assert!(findings("s1", &BackupFacts::default(), true).is_empty());
@@ -144,7 +140,7 @@ mod tests {
         let facts = BackupFacts { error, ..BackupFacts::default() };
         for may_read in [false, true] {
             let finding = finding("s1", &facts, may_read).unwrap();
-            assert_eq!(finding.code, FAILING);
+            assert_eq!(finding.code, Code::BackupFailing);
             assert_eq!(finding.details.concat().contains("/mnt"), may_read);
         }
     }

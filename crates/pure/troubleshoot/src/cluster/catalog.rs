@@ -9,7 +9,7 @@ use state::{
 };
 
 use super::list_names;
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 /// Returns the findings about the services and nodes that the caller may read.
 pub fn findings(store: &Store, is_allowed: &dyn Fn(&Required) -> bool) -> Vec<Finding> {
@@ -37,14 +37,14 @@ pub fn findings(store: &Store, is_allowed: &dyn Fn(&Required) -> bool) -> Vec<Fi
     let mut findings = super::removed::former_peers(store, is_allowed);
     if !mixed.is_empty() {
         let summary = format!("service names differ only in letter case: {}", list_names(&mixed));
-        findings.push(Finding::warning("catalog.mixed-spelling", summary).detail(
+        findings.push(Finding::new(Code::CatalogMixedSpelling, summary).detail(
             "DNS, exports and config entries treat them as one service. Use one spelling in all \
              registrations and config entries, or rename one of the services.",
         ));
     }
     if !unused.is_empty() {
         let summary = format!("mesh gateways are registered but not used: {}", list_names(&unused));
-        findings.push(Finding::warning("catalog.unverified-gateway", summary).detail(
+        findings.push(Finding::new(Code::CatalogUnverifiedGateway, summary).detail(
             "They were registered without mesh:write. Start each gateway's proxy with a token that \
              has mesh:write, or deregister it.",
         ));

@@ -8,9 +8,8 @@ use super::{
     agents::{Outcome, Probe},
     list_names, own_findings,
 };
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
-const NOT_CHECKED: &str = "agent.not-checked";
 /// Maximum number of findings with the same code that are shown in full. The rest are summarized.
 const MAX_DETAILED: usize = 3;
 
@@ -28,20 +27,20 @@ pub struct ClientSurvey {
 
 /// Returns the finding that is shown in place of an agent's own, if the caller lacks `agent:read`.
 pub fn hidden(name: &str) -> Finding {
-    Finding::needs(NOT_CHECKED, &format!("the state of {name}"), "agent:read")
+    Finding::needs(Code::AgentNotChecked, &format!("the state of {name}"), "agent:read")
 }
 
 /// Returns the finding that is shown if an agent withheld its own findings, because it could not
 /// verify that the request came from a server.
 pub fn withheld(name: &str, cause: &str) -> Finding {
     let summary = format!("{name} has findings, but could not give them to the server that asked");
-    Finding::unknown(NOT_CHECKED, summary)
+    Finding::new(Code::AgentNotChecked, summary)
         .detail(format!("Cause: {cause}"))
         .detail(format!("Run consul doctor on {name}."))
 }
 
 pub(super) fn findings(survey: &ClientSurvey, asked: &str) -> Vec<Finding> {
-    let mut groups: BTreeMap<(String, u8), Vec<(&str, Finding)>> = BTreeMap::new();
+    let mut groups: BTreeMap<(Code, u8), Vec<(&str, Finding)>> = BTreeMap::new();
     for probe in survey.probes.iter().filter(|probe| probe.name != asked) {
         for finding in own_findings(probe, asked).into_iter().chain(silence(probe, &survey.server))
         {
@@ -61,7 +60,10 @@ pub(super) fn findings(survey: &ClientSurvey, asked: &str) -> Vec<Finding> {
         }
     }
     findings.extend(survey.error.iter().map(|cause| {
-        Finding::unknown(NOT_CHECKED, format!("the other client agents were not checked: {cause}"))
+        Finding::new(
+            Code::AgentNotChecked,
+            format!("the other client agents were not checked: {cause}"),
+        )
     }));
     findings
 }
@@ -72,11 +74,11 @@ fn silence(probe: &Probe, server: &str) -> Option<Finding> {
         // An agent that does not support the request is already reported by `version.skew`.
         Outcome::Responded { .. } | Outcome::Unsupported => None,
         Outcome::Rejected(cause) => {
-            Some(Finding::unknown(NOT_CHECKED, format!("{name} was not checked: {cause}")))
+            Some(Finding::new(Code::AgentNotChecked, format!("{name} was not checked: {cause}")))
         }
         Outcome::Unreachable(cause) => {
             let summary = format!("{name} is alive in gossip, but does not respond to {server}");
-            Some(Finding::unknown(NOT_CHECKED, summary).detail(format!("Cause: {cause}")).detail(
+            Some(Finding::new(Code::AgentNotChecked, summary).detail(format!("Cause: {cause}")).detail(
                 "Allow TCP on its gossip port (ports.serf_lan, 8301). If it has just stopped or \
                  frozen, gossip reports that within a minute.",
             ))

@@ -5,7 +5,7 @@ use super::{
     agents::{Outcome, Probe},
     format_span,
 };
-use crate::report::{Finding, Status};
+use crate::report::{Code, Finding, Status};
 
 /// Difference at which a follower also logs a warning.
 const WARNING_SKEW_MS: u64 = 10_000;
@@ -82,7 +82,8 @@ fn finding(reading: &Reading<'_>, reference: &Reading<'_>) -> Option<Finding> {
     let direction = if reading.offset_ms > reference.offset_ms { "ahead of" } else { "behind" };
     let summary = format!("the clock of {name} is {span} {direction} the clock of {other}");
     Some(
-        Finding::new(status, "clock.skew", summary)
+        Finding::new(Code::ClockSkew, summary)
+            .with_status(status)
             .detail("Tokens expire at the wrong time, and new certificates can be rejected.")
             .detail("Synchronize the clocks of both machines with NTP."),
     )

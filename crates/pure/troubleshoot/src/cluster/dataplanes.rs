@@ -6,10 +6,8 @@ use model::{ServiceKind, Timestamp};
 use super::MAX_LISTED;
 use crate::{
     proxies::ProxyReport,
-    report::{Finding, Status},
+    report::{Code, Finding, Status},
 };
-
-const UNCHECKED: &str = "dataplane.unchecked";
 
 /// Reports the proxies that pass their checks, but are broken or have no status.
 pub fn findings(proxies: &[ProxyReport], now: Timestamp) -> Vec<Finding> {
@@ -23,7 +21,8 @@ pub fn findings(proxies: &[ProxyReport], now: Timestamp) -> Vec<Finding> {
             // Ignore the warning about unsupported settings, except on an API gateway, where it
             // means that a route does not work.
             Status::Broken | Status::Warning
-                if worst.code != "proxy.unsupported" || proxy.kind == ServiceKind::ApiGateway =>
+                if worst.code != Code::ProxyUnsupported
+                    || proxy.kind == ServiceKind::ApiGateway =>
             {
                 failing.push(worst.summary);
             }
@@ -31,18 +30,21 @@ pub fn findings(proxies: &[ProxyReport], now: Timestamp) -> Vec<Finding> {
         }
     }
     let total = in_service().count();
-    let report = |status, code: &str, state: &str, mut details: Vec<String>| {
+    let report = |code: Code, state: &str, mut details: Vec<String>| {
         let count = details.len();
         details.truncate(MAX_LISTED);
         let summary = format!("{state} for {count} of {total} proxies without an agent");
-        let finding = Finding { details, ..Finding::new(status, code, summary) };
+        let finding = Finding { details, ..Finding::new(code, summary) };
         (count > 0).then(|| finding.detail("For the causes, run consul troubleshoot proxies."))
     };
-    let failing = report(Status::Warning, "dataplane.failing", "a fault is reported", failing);
-    let unknown = report(Status::Unknown, UNCHECKED, "the status is unknown", unknown);
+    let failing = report(Code::DataplaneFailing, "a fault is reported", failing);
+    let unknown = report(Code::DataplaneUnchecked, "the status is unknown", unknown);
     failing.into_iter().chain(unknown).collect()
 }
 
 pub fn unreadable(cause: &str) -> Finding {
-    Finding::unknown(UNCHECKED, format!("the proxies without an agent were not checked: {cause}"))
+    Finding::new(
+        Code::DataplaneUnchecked,
+        format!("the proxies without an agent were not checked: {cause}"),
+    )
 }

@@ -1,7 +1,7 @@
 //! Names the agents whose settings allow the calls that a server denies by default.
 
 use super::{agents::Probe, list_names, pool::PoolFacts};
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 pub(super) fn finding(probes: &[Probe], pool: &PoolFacts) -> Option<Finding> {
     let servers = |denies: bool| -> Vec<&str> {
@@ -27,7 +27,7 @@ pub(super) fn finding(probes: &[Probe], pool: &PoolFacts) -> Option<Finding> {
         return None;
     }
     let summary = "the agents disagree about calls that match no intention";
-    let finding = Finding { details, ..Finding::warning("intention.default-mismatch", summary) };
+    let finding = Finding { details, ..Finding::new(Code::IntentionDefaultMismatch, summary) };
     Some(finding.detail("Set default_intention_policy = \"deny\" on them, and restart them."))
 }
 

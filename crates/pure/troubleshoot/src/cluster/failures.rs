@@ -3,7 +3,7 @@
 //! [`FailureLog`] receives every warning and error, so a new log site is covered without further
 //! work: its event is a finding while it keeps repeating. A site that logs a failure only once,
 //! although the failure continues, names its kind in the field `doctor.code`. An event with the
-//! target `recovered` ends that failure. The table in `kinds` has each kind's rule and remedy.
+//! target `recovered` ends that failure. The table in `kinds` has each kind's rule.
 
 mod kinds;
 #[cfg(test)]
@@ -79,7 +79,7 @@ impl Entry {
 impl FailureLog {
     pub fn record(&mut self, event: Logged<'_>, now: Duration) {
         let Some(kind) = kinds::of_event(event.target, event.code) else { return };
-        let entries = self.0.entry(kind.code).or_default();
+        let entries = self.0.entry(kind.code.as_str()).or_default();
         entries.retain(|_, entry| !entry.has_ended(kind.rule, now));
         let mut subject = one_line(event.subject);
         if kind.rule == Rule::Repeating {
@@ -127,8 +127,9 @@ impl FailureLog {
     fn finding(&self, kind: &Kind, node: &str, now: Duration) -> Option<Finding> {
         let is_current =
             |entry: &&Entry| entry.is_lasting(kind.rule, now) && !entry.has_ended(kind.rule, now);
-        let entries: Vec<&Entry> = self.0.get(kind.code)?.values().filter(is_current).collect();
-        let mut finding = Finding::warning(kind.code, format!("{node} {}", kind.summary));
+        let entries: Vec<&Entry> =
+            self.0.get(kind.code.as_str())?.values().filter(is_current).collect();
+        let mut finding = Finding::new(kind.code.clone(), format!("{node} {}", kind.summary));
         for entry in entries.iter().take(MAX_QUOTED) {
             let age = format_span(now.saturating_sub(entry.last).as_secs());
             finding.details.push(format!("Logged {age} ago: {}", entry.text));
@@ -136,7 +137,7 @@ impl FailureLog {
         if let more @ 1.. = entries.len().saturating_sub(MAX_QUOTED) {
             finding.details.push(format!("Its log has {more} more."));
         }
-        finding.details.push(kind.remedy.to_owned());
+        finding.details.push(kind.code.remedy().to_owned());
         if kind.rule == Rule::Recent {
             finding.details.push("This finding ends at most 90 s after the last message.".into());
         }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{ClusterFacts, MAX_LISTED, admission::connection_remedy, agents::Probe, list_names};
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 /// Number of voters up to which every combination of failures is tried.
 const MAX_VOTERS: usize = 12;
@@ -36,7 +36,7 @@ pub(super) fn link_finding(probes: &[Probe]) -> Option<Finding> {
     }
     let names = list_names(&Vec::from_iter(names));
     let summary = format!("the RPC connections between the servers {names} fail");
-    let mut finding = Finding::warning("server.link", summary);
+    let mut finding = Finding::new(Code::ServerLink, summary);
     finding.details.extend(lines.into_iter().take(MAX_LISTED));
     finding.details.extend(remedies.into_iter().map(str::to_owned));
     (!finding.details.is_empty()).then_some(finding)
@@ -89,7 +89,7 @@ pub(super) fn udp_finding(blocked: &[&str]) -> Option<Finding> {
     let names = list_names(blocked);
     (!blocked.is_empty()).then(|| {
         let summary = format!("gossip with {names} works over TCP but not over UDP");
-        Finding::warning("gossip.udp-blocked", summary)
+        Finding::new(Code::GossipUdpBlocked, summary)
             .detail("Changes of membership arrive late, and events and keyring operations fail.")
             .detail("Allow UDP on the gossip port (ports.serf_lan, 8301) in both directions.")
     })
@@ -109,7 +109,7 @@ pub(super) fn members_with_other_key(facts: &ClusterFacts) -> BTreeSet<&String> 
 /// key mismatch all report it.
 pub(super) fn merge_key_findings(findings: &mut Vec<Finding>, facts: &ClusterFacts) {
     let all: Vec<Finding> =
-        findings.extract_if(.., |it| it.code == "gossip.undecryptable").collect();
+        findings.extract_if(.., |it| it.code == Code::GossipUndecryptable).collect();
     let Some(mut finding) = all.first().cloned() else { return };
     let others = Vec::from_iter(members_with_other_key(facts));
     if others.is_empty() {

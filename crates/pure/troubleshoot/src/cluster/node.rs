@@ -5,52 +5,34 @@
 use model::Timestamp;
 use syntax::shell::quoted;
 
-use super::{format_span, list_names, partition_flag, seconds_between, tokens};
+use super::{format_span, list_names, partition_flag, seconds_between};
 use crate::{
     peerings::{DNS_TOKEN_FLAGS, agent_token_command},
-    report::{Finding, Status},
+    report::{Code, Finding, Status},
 };
 
-const CANNOT_WRITE: &str = "server.cannot-write";
-const DISK_LOW: &str = "disk.low";
-const DISK_NOT_CHECKED: &str = "disk.not-checked";
-const CERTIFICATE_EXPIRING: &str = "certificate.expiring";
-const CERTIFICATE_INVALID: &str = "certificate.invalid";
-const TOKEN_EXPIRING: &str = "agent-token.expiring";
-const TOKEN_REJECTED: &str = "agent-token.rejected";
-const DNS_TOKEN: &str = "agent-token.dns";
-const TOKEN_DENIED: &str = "agent-token.denied";
-const OPEN_FILES: &str = "limits.open-files";
-const RATE_LIMITED: &str = "limits.request-rate";
-const UNDECRYPTABLE: &str = "gossip.undecryptable";
-const API_EXPOSED: &str = "settings.api-exposed";
-const XDS_EXPOSED: &str = "settings.xds-exposed";
-const RPC_UNVERIFIED: &str = "settings.rpc-unverified";
-const GOSSIP_UNENCRYPTED: &str = "settings.gossip-unencrypted";
-const REMOTE_SCRIPTS: &str = "settings.remote-scripts";
-
 /// The codes for which every agent reports a gauge.
-pub const GAUGE_CODES: [&str; 20] = [
-    CANNOT_WRITE,
-    DISK_LOW,
-    DISK_NOT_CHECKED,
-    CERTIFICATE_EXPIRING,
-    CERTIFICATE_INVALID,
-    super::vault::CANNOT_SIGN,
-    super::vault::AT_RISK,
-    tokens::EXPIRING,
-    TOKEN_EXPIRING,
-    TOKEN_REJECTED,
-    DNS_TOKEN,
-    TOKEN_DENIED,
-    OPEN_FILES,
-    RATE_LIMITED,
-    UNDECRYPTABLE,
-    API_EXPOSED,
-    XDS_EXPOSED,
-    RPC_UNVERIFIED,
-    GOSSIP_UNENCRYPTED,
-    REMOTE_SCRIPTS,
+pub const GAUGE_CODES: [Code; 20] = [
+    Code::ServerCannotWrite,
+    Code::DiskLow,
+    Code::DiskNotChecked,
+    Code::CertificateExpiring,
+    Code::CertificateInvalid,
+    Code::CaCannotSign,
+    Code::CaAtRisk,
+    Code::TokenExpiring,
+    Code::AgentTokenExpiring,
+    Code::AgentTokenRejected,
+    Code::AgentTokenDns,
+    Code::AgentTokenDenied,
+    Code::LimitsOpenFiles,
+    Code::LimitsRequestRate,
+    Code::GossipUndecryptable,
+    Code::SettingsApiExposed,
+    Code::SettingsXdsExposed,
+    Code::SettingsRpcUnverified,
+    Code::SettingsGossipUnencrypted,
+    Code::SettingsRemoteScripts,
 ];
 
 const MIB: u64 = 1 << 20;
@@ -165,7 +147,7 @@ pub struct Exposure {
 pub fn findings(facts: &NodeFacts) -> Vec<Finding> {
     let NodeFacts { name, now, .. } = facts;
     let mut findings = Vec::from_iter(facts.write_failure.as_ref().map(|reason| {
-        Finding::broken(CANNOT_WRITE, format!("server {name} cannot write: {reason}"))
+        Finding::new(Code::ServerCannotWrite, format!("server {name} cannot write: {reason}"))
             .detail("While it leads, no change of health reaches the catalog or the peers.")
             .detail("Free space on the file system of its data_dir; writes resume by themselves.")
             .detail("After any other failure, repair the disk and restart the agent.")
@@ -174,14 +156,14 @@ pub fn findings(facts: &NodeFacts) -> Vec<Finding> {
         Some(Ok(disk)) => disk_finding(name, *disk),
         Some(Err(cause)) => {
             let summary = format!("the free disk space of {name} is unknown: {cause}");
-            Some(Finding::unknown(DISK_NOT_CHECKED, summary))
+            Some(Finding::new(Code::DiskNotChecked, summary))
         }
         None => None,
     });
     findings.extend(facts.open_files.and_then(|files| open_files_finding(name, files)));
     if let Some(ago) = facts.rate_limited_ago.filter(|ago| *ago < RATE_LIMIT_SECONDS) {
         let summary = format!("{name} rejects requests over its rate limit, last {ago} s ago");
-        findings.push(Finding::warning(RATE_LIMITED, summary).detail(
+        findings.push(Finding::new(Code::LimitsRequestRate, summary).detail(
             "Raise read_rate or write_rate in limits.request_limits, and run consul reload. The \
              metric rpc.rate_limit.exceeded names the operations.",
         ));
@@ -189,7 +171,7 @@ pub fn findings(facts: &NodeFacts) -> Vec<Finding> {
     if !facts.undecryptable.is_empty() {
         let senders = list_names(&facts.undecryptable);
         let summary = format!("{name} could not decrypt recent gossip from {senders}");
-        findings.push(Finding::warning(UNDECRYPTABLE, summary).detail(
+        findings.push(Finding::new(Code::GossipUndecryptable, summary).detail(
             "If the sender is an agent, the two have different gossip keys. On the wrong one, set \
              encrypt to the pool's key, delete serf/local.keyring in its data_dir, and restart it.",
         ).detail("This finding ends 90 s after the last such message."));
@@ -204,7 +186,7 @@ pub fn findings(facts: &NodeFacts) -> Vec<Finding> {
         Some(configuration) => findings.extend(configuration_findings(facts, configuration)),
         None => {
             let subject = format!("the state of the certificates, tokens and settings of {name}");
-            findings.push(Finding::needs("settings.not-checked", &subject, "agent:read"));
+            findings.push(Finding::needs(Code::SettingsNotChecked, &subject, "agent:read"));
         }
     }
     findings
@@ -228,7 +210,8 @@ fn disk_finding(name: &str, disk: Disk) -> Option<Finding> {
     let (status, extent) =
         if is_exhausted { (Status::Broken, "full") } else { (Status::Warning, "almost full") };
     Some(
-        Finding::new(status, DISK_LOW, format!("the disk of {name} is {extent}: {remainder}"))
+        Finding::new(Code::DiskLow, format!("the disk of {name} is {extent}: {remainder}"))
+            .with_status(status)
             .detail("Free space on the file system of its data_dir, or enlarge it.")
             .detail("Do not delete files in the raft directory."),
     )
@@ -236,9 +219,16 @@ fn disk_finding(name: &str, disk: Disk) -> Option<Finding> {
 
 fn open_files_finding(name: &str, OpenFiles { used, limit }: OpenFiles) -> Option<Finding> {
     let finding = if used >= limit {
-        Finding::broken(OPEN_FILES, format!("{name} is out of file descriptors (limit {limit})"))
+        Finding::new(
+            Code::LimitsOpenFiles,
+            format!("{name} is out of file descriptors (limit {limit})"),
+        )
+        .with_status(Status::Broken)
     } else if used >= limit - limit / 10 {
-        Finding::warning(OPEN_FILES, format!("{name} uses {used} of {limit} file descriptors"))
+        Finding::new(
+            Code::LimitsOpenFiles,
+            format!("{name} uses {used} of {limit} file descriptors"),
+        )
     } else {
         return None;
     };
@@ -266,7 +256,7 @@ fn certificate_finding(
 ) -> Option<Finding> {
     let Validity { not_before, not_after } = validity;
     let invalid =
-        |state: String| Finding::broken(CERTIFICATE_INVALID, format!("{subject} {state}"));
+        |state: String| Finding::new(Code::CertificateInvalid, format!("{subject} {state}"));
     if now.0 > not_after.0 {
         return Some(invalid(format!("expired on {not_after}")));
     }
@@ -278,7 +268,7 @@ fn certificate_finding(
     let remaining = seconds_between(now, not_after);
     (remaining < notice.max(min_notice)).then(|| {
         let summary = format!("{subject} expires in {}, on {not_after}", format_span(remaining));
-        Finding::warning(CERTIFICATE_EXPIRING, summary)
+        Finding::new(Code::CertificateExpiring, summary)
     })
 }
 
@@ -297,9 +287,9 @@ fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Findin
     for it in &facts.certificate_defects {
         let summary = format!("the certificate of {name} in {} {}", it.file, it.defect);
         let finding = if it.is_conclusive {
-            Finding::broken(CERTIFICATE_INVALID, summary)
+            Finding::new(Code::CertificateInvalid, summary)
         } else {
-            Finding::warning("certificate.other-ca", summary)
+            Finding::new(Code::CertificateOtherCa, summary)
         };
         let remedy = format!("First {} this command. Then run consul reload on {name}.", it.remedy);
         findings.push(finding.detail(remedy).command(&it.command));
@@ -307,7 +297,7 @@ fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Findin
     findings.extend(facts.tokens.iter().filter_map(|(kind, it)| token_finding(node, kind, *it)));
     if facts.is_node_denied {
         let summary = format!("the agent token of {name} lacks node:write on {name}");
-        let mut finding = Finding::broken(TOKEN_DENIED, summary)
+        let mut finding = Finding::new(Code::AgentTokenDenied, summary)
             .detail("Changes to its node, and the status of its proxies, reach no server.")
             .detail(format!(
                 "Set acl.tokens.agent to a token with the node identity {name}:{}.",
@@ -318,7 +308,7 @@ fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Findin
     }
     if facts.is_dns_denied {
         let summary = format!("DNS on {name} finds no services: its token cannot read them");
-        let finding = Finding::warning(DNS_TOKEN, summary).detail(format!(
+        let finding = Finding::new(Code::AgentTokenDns, summary).detail(format!(
             "Create a token with the templated policy builtin/dns. On {name}, set it as \
              acl.tokens.dns and run consul reload."
         ));
@@ -351,15 +341,16 @@ fn token_finding(node: &NodeFacts, kind: &str, state: TokenState) -> Option<Find
         TokenState::Valid => return None,
         TokenState::Unverified => {
             let summary = format!("{subject} was not checked: no server verified it");
-            return Some(Finding::unknown("agent-token.not-checked", summary));
+            return Some(Finding::new(Code::AgentTokenNotChecked, summary));
         }
         TokenState::Expiring(seconds) => {
             let summary = format!("{subject} expires in {}", format_span(seconds));
-            Finding::warning(TOKEN_EXPIRING, summary)
+            Finding::new(Code::AgentTokenExpiring, summary)
         }
-        TokenState::Rejected => {
-            Finding::broken(TOKEN_REJECTED, format!("{subject} has expired or does not exist"))
-        }
+        TokenState::Rejected => Finding::new(
+            Code::AgentTokenRejected,
+            format!("{subject} has expired or does not exist"),
+        ),
     };
     let finding = finding.detail(format!(
         "Create a new token. On {name}, set it as acl.tokens.{kind} and run consul reload, or pass \
@@ -371,13 +362,13 @@ fn token_finding(node: &NodeFacts, kind: &str, state: TokenState) -> Option<Find
 
 fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut add = |code: &str, summary: String, effect: &str, remedy: &str| {
-        findings.push(Finding::warning(code, summary).detail(effect).detail(remedy));
+    let mut add = |code: Code, summary: String, effect: &str, remedy: &str| {
+        findings.push(Finding::new(code, summary).detail(effect).detail(remedy));
     };
     if !exposure.denies_by_default && !exposure.api.is_empty() {
         let addresses = exposure.api.join(", ");
         add(
-            API_EXPOSED,
+            Code::SettingsApiExposed,
             format!("the HTTP API of {name} listens on {addresses} without access control"),
             "Any client that reaches it can read and change all data.",
             "Bind it to 127.0.0.1, or enable ACLs with default_policy = \"deny\".",
@@ -385,7 +376,7 @@ fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
     }
     if !exposure.xds.is_empty() {
         add(
-            XDS_EXPOSED,
+            Code::SettingsXdsExposed,
             format!("xDS on {name} listens on {} without access control", exposure.xds.join(", ")),
             "Any client in xds.allowed_cidrs gets the private keys of the proxies.",
             "Enable ACLs, or remove xds.allowed_cidrs.",
@@ -393,7 +384,7 @@ fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
     }
     if let Some(address) = exposure.unverified_rpc.as_ref().filter(|_| exposure.has_acls) {
         add(
-            RPC_UNVERIFIED,
+            Code::SettingsRpcUnverified,
             format!("ACLs are on, but {name} accepts RPC on {address} without verified TLS"),
             "A host that intercepts that traffic can read tokens and act as a server.",
             "Set verify_incoming, verify_outgoing and verify_server_hostname in tls.internal_rpc, \
@@ -403,7 +394,7 @@ fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
     if let Some(address) = exposure.plaintext_gossip.as_ref().filter(|_| exposure.has_other_members)
     {
         add(
-            GOSSIP_UNENCRYPTED,
+            Code::SettingsGossipUnencrypted,
             format!("{name} accepts unencrypted gossip on {address}"),
             "Other hosts can join the pool, declare members failed, and read doctor's findings.",
             "Set encrypt to a key from consul keygen on all agents, with encrypt_verify_incoming.",
@@ -411,7 +402,7 @@ fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
     }
     if exposure.accepts_scripts && !exposure.denies_by_default {
         add(
-            REMOTE_SCRIPTS,
+            Code::SettingsRemoteScripts,
             format!("{name} runs script checks that are registered without a token"),
             "Any client of its HTTP API can run programs on that machine.",
             "Replace enable_script_checks with enable_local_script_checks.",
@@ -434,13 +425,13 @@ mod tests {
         change(&mut facts, &mut configuration);
         let findings = findings(&NodeFacts { configuration: Some(configuration), ..facts });
         for finding in findings.iter().filter(|finding| finding.status != Status::Unknown) {
-            assert!(GAUGE_CODES.contains(&finding.code.as_str()), "no gauge: {finding:?}");
+            assert!(GAUGE_CODES.contains(&finding.code), "no gauge: {finding:?}");
             assert!(!finding.details.is_empty(), "no remedy: {finding:?}");
         }
         findings
     }
 
-    fn codes(change: impl FnOnce(&mut NodeFacts, &mut Configuration)) -> Vec<String> {
+    fn codes(change: impl FnOnce(&mut NodeFacts, &mut Configuration)) -> Vec<Code> {
         evaluate(change).into_iter().map(|finding| finding.code).collect()
     }
 
@@ -491,9 +482,9 @@ mod tests {
             let files = Some(OpenFiles { used, limit: 100 });
             assert_eq!(Status::of(&evaluate(|facts, _| facts.open_files = files)), expected);
         }
-        assert_eq!(codes(|facts, _| facts.rate_limited_ago = Some(59)), [RATE_LIMITED]);
+        assert_eq!(codes(|facts, _| facts.rate_limited_ago = Some(59)), [Code::LimitsRequestRate]);
         assert_eq!(evaluate(|facts, _| facts.rate_limited_ago = Some(60)), []);
-        assert_eq!(codes(|_, it| it.is_node_denied = true), [TOKEN_DENIED]);
+        assert_eq!(codes(|_, it| it.is_node_denied = true), [Code::AgentTokenDenied]);
     }
 
     #[test]
@@ -522,7 +513,7 @@ mod tests {
             assert_eq!(Status::of(&findings), expected, "days {first} to {last}");
         }
         let root = Validity { not_before: day(0), not_after: day(410) };
-        assert_eq!(codes(|facts, _| facts.mesh_root = Some(root)), [CERTIFICATE_EXPIRING]);
+        assert_eq!(codes(|facts, _| facts.mesh_root = Some(root)), [Code::CertificateExpiring]);
     }
 
     #[test]
@@ -536,7 +527,15 @@ mod tests {
                 ("dns", TokenState::Expiring(60)),
             ];
         });
-        assert_eq!(found, [UNDECRYPTABLE, TOKEN_REJECTED, TOKEN_EXPIRING, DNS_TOKEN]);
+        assert_eq!(
+            found,
+            [
+                Code::GossipUndecryptable,
+                Code::AgentTokenRejected,
+                Code::AgentTokenExpiring,
+                Code::AgentTokenDns
+            ]
+        );
     }
 
     #[test]
@@ -573,9 +572,18 @@ mod tests {
                 };
             })
         };
-        assert_eq!(exposed(false, false, false), [API_EXPOSED, XDS_EXPOSED, REMOTE_SCRIPTS]);
-        assert_eq!(exposed(true, false, false), [API_EXPOSED, RPC_UNVERIFIED, REMOTE_SCRIPTS]);
-        assert_eq!(exposed(true, true, true), [RPC_UNVERIFIED, GOSSIP_UNENCRYPTED]);
+        assert_eq!(
+            exposed(false, false, false),
+            [Code::SettingsApiExposed, Code::SettingsXdsExposed, Code::SettingsRemoteScripts]
+        );
+        assert_eq!(
+            exposed(true, false, false),
+            [Code::SettingsApiExposed, Code::SettingsRpcUnverified, Code::SettingsRemoteScripts]
+        );
+        assert_eq!(
+            exposed(true, true, true),
+            [Code::SettingsRpcUnverified, Code::SettingsGossipUnencrypted]
+        );
         let loopback = Exposure { has_acls: true, has_other_members: true, ..Exposure::default() };
         assert_eq!(evaluate(|_, it| it.exposure = loopback), []);
     }

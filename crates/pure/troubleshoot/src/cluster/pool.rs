@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use syntax::shell::quote_arguments;
 
 use super::{MAX_LISTED, agents::Probe, list_names, partition_flag};
-use crate::report::{Finding, Status};
+use crate::report::{Code, Finding, Status};
 
 /// The gossip pool as the asking agent sees it.
 #[derive(Clone, Debug, Default)]
@@ -92,14 +92,14 @@ pub(super) fn findings(
     let mut findings: Vec<_> = failed.iter().take(MAX_LISTED).map(evaluate).collect();
     if let more @ 1.. = failed.len().saturating_sub(MAX_LISTED) {
         findings.push(
-            Finding::warning("member.failed", format!("{more} more agents have failed"))
+            Finding::new(Code::MemberFailed, format!("{more} more agents have failed"))
                 .detail("consul members -status=failed lists them."),
         );
     }
     if !pool.consul_servers.is_empty() {
         let names = list_names(&pool.consul_servers);
         findings.push(
-            Finding::broken("version.consul-server", format!("Consul servers are alive: {names}"))
+            Finding::new(Code::VersionConsulServer, format!("Consul servers are alive: {names}"))
                 .detail(
                     "They answer Consul's agents with outdated data, and accept deleted tokens.",
                 )
@@ -110,23 +110,23 @@ pub(super) fn findings(
         let summary =
             format!("unsupported Consul client agents: {}", list_names(&pool.consul_clients));
         findings.push(
-            Finding::warning("version.consul-client", summary)
+            Finding::new(Code::VersionConsulClient, summary)
                 .detail("Run Proconsul, or Consul 1.14 to 1.22, on those nodes."),
         );
     }
     findings.extend(rule_findings(&pool.dependent_rules));
     if pool.is_filtered {
         let subject = "the state of the other agents";
-        findings.push(Finding::needs("member.not-checked", subject, "node:read on all nodes"));
+        findings.push(Finding::needs(Code::MemberNotChecked, subject, "node:read on all nodes"));
     }
     let subject = "the state of the gossip keys";
     match &pool.keys {
         Keys::Unused => {}
         Keys::Denied => {
-            findings.push(Finding::needs("gossip.not-checked", subject, "keyring:read"))
+            findings.push(Finding::needs(Code::GossipNotChecked, subject, "keyring:read"))
         }
         Keys::Failed(cause) => findings
-            .push(Finding::unknown("gossip.not-checked", format!("{subject} is unknown: {cause}"))),
+            .push(Finding::new(Code::GossipNotChecked, format!("{subject} is unknown: {cause}"))),
         Keys::Listed(survey) => findings.extend(key_findings(survey, is_explained)),
     }
     findings
@@ -138,7 +138,7 @@ fn rule_findings(rules: &DependentRules) -> Vec<Finding> {
         let nodes: BTreeSet<&String> = rules.nodes_by_rule.values().flatten().collect();
         let summary = "some intentions are enforced only if Consul's client agents deny by default";
         findings.push(
-            Finding::warning("intention.consul-agent", summary)
+            Finding::new(Code::IntentionConsulAgent, summary)
                 .detail(format!(
                     "Intentions: {}",
                     list_names(&Vec::from_iter(rules.nodes_by_rule.keys()))
@@ -152,7 +152,7 @@ fn rule_findings(rules: &DependentRules) -> Vec<Finding> {
     }
     if let Some(cause) = &rules.error {
         let summary = format!("the intentions on Consul's client agents were not checked: {cause}");
-        findings.push(Finding::unknown("intention.not-checked", summary));
+        findings.push(Finding::new(Code::IntentionNotChecked, summary));
     }
     findings
 }
@@ -160,7 +160,7 @@ fn rule_findings(rules: &DependentRules) -> Vec<Finding> {
 fn failed_member(member: &FailedMember, is_running: bool) -> Finding {
     let FailedMember { name, partition } = member;
     let finding =
-        Finding::warning("member.failed", format!("agent {name} does not respond to gossip"));
+        Finding::new(Code::MemberFailed, format!("agent {name} does not respond to gossip"));
     if is_running {
         return finding.detail("It is running. Allow TCP and UDP on its port 8301.");
     }
@@ -180,7 +180,7 @@ fn key_findings(survey: &KeySurvey, is_explained: &dyn Fn(&str) -> bool) -> Vec<
             _ => (Status::Broken, "They cannot read the agents that encrypt with that key."),
         };
         let summary = format!("a gossip key is missing on {}", list_names(&key.missing));
-        findings.push(Finding::new(status, "gossip.key-missing", summary).detail(effect).detail(
+        findings.push(Finding::new(Code::GossipKeyMissing, summary).with_status(status).detail(effect).detail(
             "Find the key with consul keyring -list, then pass it to consul keyring -install, \
                  or to consul keyring -remove if it is obsolete.",
         ));
@@ -188,14 +188,14 @@ fn key_findings(survey: &KeySurvey, is_explained: &dyn Fn(&str) -> bool) -> Vec<
     if !survey.failing.is_empty() {
         let summary = format!("no gossip key is installed on {}", list_names(&survey.failing));
         findings.push(
-            Finding::warning("gossip.key-missing", summary)
+            Finding::new(Code::GossipKeyMissing, summary)
                 .detail("Set encrypt to the pool's primary key there, and restart those agents."),
         );
     }
     if let count @ 2.. = survey.keys.iter().filter(|key| key.primary > 0).count() {
         let summary = format!("the agents encrypt gossip with {count} different primary keys");
         findings.push(
-            Finding::warning("gossip.primary-key", summary)
+            Finding::new(Code::GossipPrimaryKey, summary)
                 .detail("Finish the rotation: pass the new key to consul keyring -use."),
         );
     }
@@ -204,7 +204,7 @@ fn key_findings(survey: &KeySurvey, is_explained: &dyn Fn(&str) -> bool) -> Vec<
         let summary =
             format!("the gossip keys of {} are unknown: no response", list_names(&silent));
         findings.push(
-            Finding::unknown("gossip.not-checked", summary)
+            Finding::new(Code::GossipNotChecked, summary)
                 .detail("The query uses UDP. If this persists, allow UDP on their gossip port."),
         );
     }

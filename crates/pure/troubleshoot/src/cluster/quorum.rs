@@ -9,10 +9,7 @@ use super::{
     error_cause::RejectedCertificate,
     format_span, list_names, network,
 };
-use crate::report::{Finding, Status};
-
-pub const NO_TOLERANCE: &str = "quorum.no-tolerance";
-pub(super) const NO_SERVERS: &str = "quorum.no-servers";
+use crate::report::{Code, Finding, Status};
 
 /// Minimum duration of a reported lag. Autopilot's threshold of 200 ms is also crossed by a pause
 /// on a healthy server.
@@ -86,14 +83,14 @@ pub(super) fn assess(facts: &ClusterFacts) -> Quorum {
 }
 
 pub(super) fn never_formed() -> Finding {
-    Finding::broken("quorum.no-leader", "no leader: the servers have not formed a cluster")
+    Finding::new(Code::QuorumNoLeader, "no leader: the servers have not formed a cluster")
         .detail("Start as many servers as bootstrap_expect names, with the same value on all.")
         .detail("Each needs a retry_join that names another server.")
         .detail("If they are standbys beside Consul's data, see `consul migrate status` instead.")
 }
 
 pub(super) fn no_servers(agent: &str) -> Finding {
-    Finding::broken(NO_SERVERS, format!("{agent} reaches no working server"))
+    Finding::new(Code::QuorumNoServers, format!("{agent} reaches no working server"))
         .detail("Start the servers, or check that this agent can reach their ports 8300 and 8301.")
         .detail("Its retry_join must name a server, and its encrypt and tls settings must match.")
 }
@@ -105,7 +102,7 @@ fn assess_without_configuration(agent: &str, probes: &[Probe], has_response: boo
     } else if has_response && servers.iter().all(|it| it.is_unreachable() || it.raft().is_some()) {
         never_formed()
     } else {
-        Finding::unknown("quorum.not-checked", "the quorum is unknown: no server described it")
+        Finding::new(Code::QuorumNotChecked, "the quorum is unknown: no server described it")
             .detail("consul operator raft list-peers -stale shows the Raft configuration.")
     };
     let mut quorum = Quorum { findings: vec![finding], ..Quorum::default() };
@@ -150,7 +147,7 @@ fn assess_configuration(facts: &ClusterFacts, reference: Reference<'_>) -> Quoru
             && probe.raft().is_none_or(|raft| raft.can_write);
         if network::is_blocked(reference.source, probe) && leader.is_some() {
             // Do not report the lag, because the `server.link` finding reports its cause.
-            findings.retain(|finding| finding.code != "server.lagging");
+            findings.retain(|finding| finding.code != Code::ServerLagging);
             blocked.push(server.name.as_str());
         }
         if pool.failed.iter().any(|member| member.name == server.name)
@@ -158,7 +155,7 @@ fn assess_configuration(facts: &ClusterFacts, reference: Reference<'_>) -> Quoru
         {
             // Autopilot marks a server as unhealthy if it has failed in gossip, even if its log is
             // current. That failure has its own finding.
-            findings.retain(|finding| finding.code != "server.lagging");
+            findings.retain(|finding| finding.code != Code::ServerLagging);
         }
         voters += usize::from(server.is_voter);
         if server.is_voter && !is_working {
@@ -242,13 +239,14 @@ fn response_finding(agent: &str, probe: &Probe, is_heard: bool) -> Option<Findin
     let name = &probe.name;
     let address = probe.address.as_deref().unwrap_or_default();
     let unchecked = |cause: &str| {
-        Finding::unknown("server.not-checked", format!("server {name} was not checked: {cause}"))
+        Finding::new(Code::ServerNotChecked, format!("server {name} was not checked: {cause}"))
     };
     Some(match &probe.outcome {
         Outcome::Responded { .. } => return None,
         Outcome::Unreachable(cause) if is_heard => {
             let summary = format!("server {name} takes part in Raft, but {agent} cannot reach it");
-            Finding::unknown("server.unreachable", summary)
+            Finding::new(Code::ServerUnreachable, summary)
+                .with_status(Status::Unknown)
                 .detail(format!("Cause: {cause}"))
                 .detail(format!("Allow connections from {agent} to {address}."))
         }
@@ -256,7 +254,7 @@ fn response_finding(agent: &str, probe: &Probe, is_heard: bool) -> Option<Findin
             let summary = format!("the TLS handshake of {agent} with server {name} fails");
             let is_rejected = RejectedCertificate::of(cause) == Some(RejectedCertificate::Own);
             let (owner, verifier) = if is_rejected { (agent, &**name) } else { (&**name, agent) };
-            Finding::broken("server.unreachable", summary).detail(format!("Cause: {cause}")).detail(
+            Finding::new(Code::ServerUnreachable, summary).detail(format!("Cause: {cause}")).detail(
                 format!(
                     "Check that the certificate of {owner} is valid, and is signed by a CA in the \
                      ca_file of {verifier}."
@@ -264,7 +262,7 @@ fn response_finding(agent: &str, probe: &Probe, is_heard: bool) -> Option<Findin
             )
         }
         Outcome::Unreachable(cause) => {
-            Finding::broken("server.unreachable", format!("server {name} is unreachable"))
+            Finding::new(Code::ServerUnreachable, format!("server {name} is unreachable"))
                 .detail(format!("Cause: {cause}"))
                 .detail(format!("Restart the agent on {name}, or restore the route to {address}."))
                 .detail("If the machine is gone for good, start a new server to replace it.")
@@ -278,7 +276,7 @@ fn response_finding(agent: &str, probe: &Probe, is_heard: bool) -> Option<Findin
 fn running_but_unreachable(agent: &str, server: &RaftServer, cause: &str) -> Finding {
     let RaftServer { name, address, .. } = server;
     let summary = format!("server {name} responds to gossip, but {agent} cannot reach {address}");
-    Finding::broken("server.unreachable", summary)
+    Finding::new(Code::ServerUnreachable, summary)
         .detail(format!("Cause: {cause}"))
         .detail(connection_remedy(cause))
 }
@@ -286,7 +284,7 @@ fn running_but_unreachable(agent: &str, server: &RaftServer, cause: &str) -> Fin
 /// Like [`no_visible_leader`], for an agent that knows that the `blocked` servers run, but cannot
 /// connect to them.
 fn partitioned(agent: &str, blocked: &[&str]) -> Finding {
-    Finding::broken("quorum.no-leader", format!("{agent} reaches no leader"))
+    Finding::new(Code::QuorumNoLeader, format!("{agent} reaches no leader"))
         .detail(format!("These servers run, and may have a leader: {}.", list_names(blocked)))
         .detail("Restore the connections as described below.")
 }
@@ -295,7 +293,7 @@ fn lagging(server: &RaftServer, problem: &RaftProblem) -> Finding {
     let RaftProblem { reason, seconds, missing_entries, .. } = problem;
     let name = &server.name;
     let span = format_span(*seconds);
-    Finding::warning("server.lagging", format!("server {name} lags behind the leader: {reason}"))
+    Finding::new(Code::ServerLagging, format!("server {name} lags behind the leader: {reason}"))
         .detail(format!("It has been unhealthy for {span}, and lacks {missing_entries} entries."))
         .detail("Stale reads from it are out of date.")
         .detail("Check its disk latency, its CPU load, and ports 8300 and 8301 to the leader.")
@@ -307,13 +305,13 @@ fn outsider_finding(probe: &Probe, leader: &str) -> Finding {
                  without bootstrap.";
     if probe.raft().is_some_and(|raft| raft.is_leader) {
         let summary = format!("{name} and {leader} lead separate clusters in one gossip pool");
-        return Finding::broken("quorum.split", summary)
+        return Finding::new(Code::QuorumSplit, summary)
             .detail("Client agents use either of them, and their data cannot be merged.")
             .detail("Save a snapshot of each, and choose the cluster whose data you keep.")
             .detail(format!("Stop each server of the other one, {reset}"));
     }
     let summary = format!("server {name} is not in the Raft configuration of {leader}");
-    Finding::warning("server.not-in-raft", summary)
+    Finding::new(Code::ServerNotInRaft, summary)
         .detail(format!("A new server is added within seconds. If not, {leader} logs the reason."))
         .detail(format!("If it has the data of another cluster, stop it, {reset}"))
 }
@@ -326,7 +324,7 @@ fn fails_handshake(probe: &Probe) -> bool {
 /// Reports that the agent sees no leader. Never suggests recovery, which would split a cluster
 /// whose leader this agent merely cannot reach.
 fn no_visible_leader(agent: &str) -> Finding {
-    Finding::broken("quorum.no-leader", format!("{agent} reaches no leader, and has TLS errors"))
+    Finding::new(Code::QuorumNoLeader, format!("{agent} reaches no leader, and has TLS errors"))
         .detail("The other servers may have a leader: run consul doctor on one of them.")
         .detail("Correct the certificates as described below.")
 }
@@ -335,7 +333,7 @@ fn no_leader(voters: usize, failing: &[&str]) -> Finding {
     let working = voters.saturating_sub(failing.len());
     let needed = voters / 2 + 1;
     let summary = format!("no leader: {working} of {voters} voters work, and {needed} are needed");
-    let finding = Finding::broken("quorum.no-leader", summary)
+    let finding = Finding::new(Code::QuorumNoLeader, summary)
         .detail("Writes fail, and so do reads that do not allow stale results.");
     if working >= needed {
         return finding.detail(
@@ -361,7 +359,7 @@ fn no_tolerance(voters: usize, failing: &[&str], blocked: &[&str]) -> Finding {
         [] => "Add a server: three voters tolerate one failure.".to_owned(),
         _ => format!("Repair or replace {} before you restart a server.", list_names(failing)),
     };
-    Finding::warning(NO_TOLERANCE, summary)
+    Finding::new(Code::QuorumNoTolerance, summary)
         .detail("The cluster loses its quorum if one more voter fails.")
         .detail(remedy)
 }

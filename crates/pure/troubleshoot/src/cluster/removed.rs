@@ -20,11 +20,10 @@ use super::{
     one_line, partition_flag,
     pool::Keys,
 };
-use crate::report::{Finding, Status};
+use crate::report::{Code, Finding, Status};
 
-const RUNNING: &str = "host.removed";
 /// The findings that gossip with another key causes at its receivers.
-const KEY_SYMPTOMS: [&str; 2] = ["gossip.undecryptable", "failure.gossip"];
+const KEY_SYMPTOMS: [Code; 2] = [Code::GossipUndecryptable, Code::FailureGossip];
 
 /// Evaluates the cluster like [`super::diagnose`], given the records of the hosts that have not
 /// returned, and the members of the gossip pool.
@@ -71,7 +70,7 @@ fn ignore_sender(facts: &mut ClusterFacts, ip: &str) -> bool {
     if is_sending && reports.all(|report| report.undecryptable.is_empty()) {
         for probe in facts.probes.iter_mut().chain(&mut facts.clients.probes) {
             if let Outcome::Responded { report, .. } = &mut probe.outcome {
-                report.findings.retain(|finding| !KEY_SYMPTOMS.contains(&finding.code.as_str()));
+                report.findings.retain(|finding| !KEY_SYMPTOMS.contains(&finding.code));
             }
         }
     }
@@ -97,7 +96,7 @@ fn running(removal: &Removal, is_member: bool) -> Finding {
     let name = one_line(&removal.node);
     let time = whole_seconds(removal.removed_at);
     let summary = format!("{name} was removed at {time}, and is still running");
-    let mut finding = Finding::warning(RUNNING, summary).detail(
+    let mut finding = Finding::new(Code::HostRemoved, summary).detail(
         "Give it no new credentials. Run sudo consul cluster leave -force on it, or stop it, and \
          block it in the network.",
     );
@@ -141,7 +140,7 @@ pub fn former_peers(store: &Store, is_allowed: &dyn Fn(&Required) -> bool) -> Ve
             let time = whole_seconds(peer.ended_at);
             let summary =
                 format!("{}, a peer until {time}, has the key of {owner}", one_line(&peer.name));
-            let finding = Finding::warning("peering.former-shared-ca", summary)
+            let finding = Finding::new(Code::PeeringFormerSharedCa, summary)
                 .detail(
                     "Proxies refuse its datacenter, but it can issue certificates for any other.",
                 )
@@ -172,7 +171,7 @@ mod tests {
 
     fn probe(name: &str, code: &str, senders: &[&str]) -> Probe {
         let report = AgentReport {
-            findings: vec![Finding::warning(code, format!("{name} has a problem"))],
+            findings: vec![Finding::new(Code::decode(code), format!("{name} has a problem"))],
             undecryptable: senders.iter().map(|ip| (*ip).to_owned()).collect(),
             ..AgentReport::default()
         };
@@ -213,7 +212,10 @@ mod tests {
             let probes = vec![probe("s1", "gossip.undecryptable", senders)];
             let facts = ClusterFacts { probes, ..ClusterFacts::default() };
             let report = diagnose(facts, &[removal()], &[]);
-            assert_eq!((has(&report, RUNNING), has(&report, "gossip.undecryptable")), expected);
+            assert_eq!(
+                (has(&report, "host.removed"), has(&report, "gossip.undecryptable")),
+                expected
+            );
         }
     }
 }

@@ -1,16 +1,13 @@
 //! Detects a server that runs on data from another configuration, as after a reinstallation.
 
-use crate::report::Finding;
-
-const OTHER_DATACENTER: &str = "settings.other-datacenter";
-const ACLS_DISABLED: &str = "settings.acls-disabled";
+use crate::report::{Code, Finding};
 
 /// The finding codes for which every agent reports the gauge `doctor.findings`, even if it is 0.
-pub const GAUGE_CODES: [&str; 2] = [OTHER_DATACENTER, ACLS_DISABLED];
+pub const GAUGE_CODES: [Code; 2] = [Code::SettingsOtherDatacenter, Code::SettingsAclsDisabled];
 
 pub fn other_datacenter(node: &str, configured: &str, stored: &str) -> Finding {
     let summary = format!("{node} serves the data of datacenter {stored} as {configured}");
-    Finding::warning(OTHER_DATACENTER, summary).detail(format!(
+    Finding::new(Code::SettingsOtherDatacenter, summary).detail(format!(
         "Restore its configuration, with datacenter = \"{stored}\". To keep the new name, delete \
          the file datacenter in its data_dir. Then restart it."
     ))
@@ -18,7 +15,7 @@ pub fn other_datacenter(node: &str, configured: &str, stored: &str) -> Finding {
 
 pub fn acls_disabled(node: &str) -> Finding {
     let summary = format!("the data of {node} has ACL tokens, but ACLs are disabled");
-    Finding::warning(ACLS_DISABLED, summary).detail(
+    Finding::new(Code::SettingsAclsDisabled, summary).detail(
         "Any client can read and change what they protected. Restore the acl block of its \
          configuration, and restart it.",
     )

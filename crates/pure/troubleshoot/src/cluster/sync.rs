@@ -3,9 +3,7 @@
 use syntax::shell::quoted;
 
 use super::{agents::Probe, list_names, partition_flag};
-use crate::report::Finding;
-
-const BLOCKED: &str = "sync.blocked";
+use crate::report::{Code, Finding};
 
 /// A service or check whose write or removal the servers denied or rejected in the last sync.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +33,7 @@ pub fn finding(node: &str, rows: &[BlockedRow]) -> Option<Finding> {
     }
     let names: Vec<String> = rows.iter().map(|row| format!("{} {}", row.kind, row.id)).collect();
     let summary = format!("{node} cannot sync {} to the catalog", list_names(&names));
-    let mut finding = Finding::broken(BLOCKED, summary);
+    let mut finding = Finding::new(Code::SyncBlocked, summary);
     for (name, row) in names.iter().zip(rows) {
         let effect = match row.effect {
             Effect::Outdated => "",
@@ -55,7 +53,7 @@ pub fn stale_health<T: AsRef<str>>(nodes: &[T]) -> Option<Finding> {
     let names = list_names(nodes);
     (!nodes.is_empty()).then(|| {
         let summary = format!("the health of {names} is stale: the agent is alive but cannot sync");
-        Finding::warning("health.stale", summary)
+        Finding::new(Code::HealthStale, summary)
             .detail("A failed instance there can still appear healthy, and get calls.")
             .detail("consul doctor, in the cluster of that node, gives the cause.")
     })
@@ -65,11 +63,11 @@ pub fn stale_health<T: AsRef<str>>(nodes: &[T]) -> Option<Finding> {
 /// already names an agent's cause, that finding gets a detail instead.
 pub(super) fn add_stale_agents(findings: &mut Vec<Finding>, stale: &[String], agents: &[Probe]) {
     let causes = [
-        "agent.disconnected",
-        "agent-token.rejected",
-        "agent-token.denied",
-        BLOCKED,
-        "failure.sync",
+        Code::AgentDisconnected,
+        Code::AgentTokenRejected,
+        Code::AgentTokenDenied,
+        Code::SyncBlocked,
+        Code::FailureSync,
     ];
     let mut unexplained = Vec::new();
     for name in stale {
@@ -79,13 +77,13 @@ pub(super) fn add_stale_agents(findings: &mut Vec<Finding>, stale: &[String], ag
         }
         let report = probe.and_then(Probe::report);
         let mut own = report.into_iter().flat_map(|report| &report.findings);
-        let Some(cause) = own.find(|finding| causes.contains(&finding.code.as_str())) else {
+        let Some(cause) = own.find(|finding| causes.contains(&finding.code)) else {
             unexplained.push(name);
             continue;
         };
         if let Some(finding) = findings.iter_mut().find(|it| it.summary == cause.summary) {
             finding.details.push("Until then, its health in the catalog is marked stale.".into());
-        } else if cause.code == "failure.sync" {
+        } else if cause.code == Code::FailureSync {
             unexplained.push(name);
         }
     }

@@ -8,6 +8,7 @@ use super::{
     pool::{FailedMember, KeySpread, KeySurvey, Keys},
     *,
 };
+use crate::report::{Code, Status};
 
 const NOW_MS: i64 = 1_800_000_000_000;
 
@@ -185,7 +186,8 @@ fn running_server_is_never_to_be_forced_out() {
 fn commands_of_other_agents_are_not_offered() {
     let mut facts = cluster(3);
     for index in 0..2 {
-        report(&mut facts, index).findings = vec![Finding::broken("a.b", "").command("fix")];
+        report(&mut facts, index).findings =
+            vec![Finding::new(Code::AgentTokenRejected, "").command("fix")];
     }
     let findings = diagnose(&facts).findings;
     assert_eq!(findings[0].commands, ["fix"]);
@@ -226,7 +228,7 @@ fn only_a_lasting_lag_is_reported() {
 fn server_that_cannot_write_does_not_count_towards_the_tolerance() {
     let mut facts = cluster(3);
     raft(&mut facts, 1).can_write = false;
-    report(&mut facts, 1).findings = vec![Finding::broken("server.cannot-write", "")];
+    report(&mut facts, 1).findings = vec![Finding::new(Code::ServerCannotWrite, "")];
     assert_eq!(outline(&facts), ["BROKEN server.cannot-write", "WARNING quorum.no-tolerance"]);
     assert_eq!(diagnose(&facts).servers[1].status, Status::Broken);
 }
@@ -405,7 +407,9 @@ fn reports_of_client_agents_are_grouped_and_offer_no_command() {
     facts.clients.server = "s1".into();
     for number in 0..1_000 {
         let name = format!("c{number}");
-        let findings = vec![Finding::broken("disk.low", "s1 is\nfull").command("false")];
+        let findings = vec![
+            Finding::new(Code::DiskLow, "s1 is\nfull").with_status(Status::Broken).command("false"),
+        ];
         let clock_ms = if number == 7 { NOW_MS + 30_000 } else { NOW_MS };
         let report =
             AgentReport { findings, clock_ms, ..report(&mut facts, 0).clone() }.bounded(&name);
@@ -445,7 +449,7 @@ fn member_with_another_gossip_key_is_one_finding() {
     for (index, sender) in [(0, "10.0.0.3"), (1, "10.0.0.3"), (2, "10.0.0.1")] {
         let report = report(&mut facts, index);
         report.undecryptable = vec![sender.into()];
-        report.findings = vec![Finding::warning("gossip.undecryptable", sender)];
+        report.findings = vec![Finding::new(Code::GossipUndecryptable, sender)];
     }
     assert_eq!(outline(&facts), ["WARNING gossip.undecryptable"]);
     assert_eq!(

@@ -3,9 +3,7 @@
 use model::{Timestamp, acl::Token, server_login::LOGIN_TTL};
 
 use super::{MAX_LISTED, format_span, seconds_between};
-use crate::report::Finding;
-
-pub const EXPIRING: &str = "token.expiring";
+use crate::report::{Code, Finding};
 
 /// Remaining lifetime below which a token is reported.
 const WARNING_SECONDS: u64 = 7 * 86_400;
@@ -36,7 +34,7 @@ pub fn finding<'a>(tokens: impl IntoIterator<Item = &'a Token>, now: Timestamp) 
         1 => format!("an ACL token expires in {span}"),
         count => format!("{count} ACL tokens expire soon, the first in {span}"),
     };
-    let mut finding = Finding::warning(EXPIRING, summary);
+    let mut finding = Finding::new(Code::TokenExpiring, summary);
     for (remaining, token) in expiring.iter().take(MAX_LISTED) {
         let Token { accessor_id, description, partition, namespace, .. } = token;
         let description: String = description.chars().take(80).collect();

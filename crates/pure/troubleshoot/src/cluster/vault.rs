@@ -3,12 +3,8 @@
 use model::{Timestamp, connect::VaultStatus};
 
 use super::{format_span, seconds_between};
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
-/// Code of a CA that signs no certificate.
-pub const CANNOT_SIGN: &str = "ca.cannot-sign";
-/// Code of a CA that signs, but whose token or intermediate certificate will not be renewed.
-pub const AT_RISK: &str = "ca.at-risk";
 /// Remaining lifetime below which a Vault token that cannot be renewed is reported, in seconds.
 const TOKEN_NOTICE_SECONDS: u64 = 7 * 86_400;
 
@@ -22,23 +18,24 @@ pub fn finding(vault: &VaultStatus, now: Timestamp) -> Option<Finding> {
         None if !vault.is_checked => {
             let summary = format!("the leader has yet to check Vault at {}", vault.address);
             return Some(
-                Finding::unknown("ca.unchecked", summary).detail("Run this again shortly."),
+                Finding::new(Code::CaUnchecked, summary).detail("Run this again shortly."),
             );
         }
         None if vault.root_problem.is_some() => {
-            Finding::warning(AT_RISK, "the mesh CA signs, but its root in Vault has a problem")
+            Finding::new(Code::CaAtRisk, "the mesh CA signs, but its root in Vault has a problem")
         }
         None => {
-            let finding = Finding::warning(AT_RISK, "the mesh CA's Vault token cannot be renewed");
+            let finding =
+                Finding::new(Code::CaAtRisk, "the mesh CA's Vault token cannot be renewed");
             return Some(finding.detail(expiry("It", token?)).detail(
                 "Set a periodic token or an auth method with consul connect ca set-config.",
             ));
         }
         Some(error) if vault.can_sign => {
-            Finding::warning(AT_RISK, "the mesh CA signs, but a renewal fails").detail(error)
+            Finding::new(Code::CaAtRisk, "the mesh CA signs, but a renewal fails").detail(error)
         }
         Some(error) => {
-            Finding::broken(CANNOT_SIGN, "the mesh CA cannot sign certificates").detail(error)
+            Finding::new(Code::CaCannotSign, "the mesh CA cannot sign certificates").detail(error)
         }
     };
     finding
@@ -119,8 +116,11 @@ mod tests {
     fn only_a_checked_vault_with_a_lasting_token_has_no_finding() {
         let code = |vault: VaultStatus| finding(&vault, hour(0)).unwrap_or_default().code;
         assert_eq!(code(VaultStatus { token_expires: Some(hour(200)), ..working() }), "");
-        assert_eq!(code(VaultStatus { token_expires: Some(hour(100)), ..working() }), AT_RISK);
-        assert_eq!(code(VaultStatus { error: Some("denied".into()), ..working() }), AT_RISK);
+        assert_eq!(
+            code(VaultStatus { token_expires: Some(hour(100)), ..working() }),
+            Code::CaAtRisk
+        );
+        assert_eq!(code(VaultStatus { error: Some("denied".into()), ..working() }), Code::CaAtRisk);
         assert_eq!(code(VaultStatus::default()), "ca.unchecked");
         let replaced = VaultStatus { root_problem: Some("new issuer".into()), ..working() };
         assert_eq!(finding(&replaced, hour(0)).unwrap().details[0], "new issuer");

@@ -6,7 +6,7 @@ use super::{
     agents::{Outcome, Probe},
     list_names,
 };
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 pub(super) fn finding(probes: &[Probe]) -> Option<Finding> {
     let mut releases: BTreeMap<String, Vec<&str>> = BTreeMap::new();
@@ -19,7 +19,7 @@ pub(super) fn finding(probes: &[Probe]) -> Option<Finding> {
         releases.entry(release.to_owned()).or_default().push(&probe.name);
     }
     if releases.len() > 1 {
-        let finding = Finding::warning("version.skew", "the agents run different releases");
+        let finding = Finding::new(Code::VersionSkew, "the agents run different releases");
         let remedy = "Finish the upgrade: first the servers, then the client agents.";
         return Some(with_groups(finding, &releases).detail(remedy));
     }
@@ -31,7 +31,7 @@ pub(super) fn finding(probes: &[Probe]) -> Option<Finding> {
     for (probe, version) in servers() {
         limits.entry(format!("apply version {version}")).or_default().push(&probe.name);
     }
-    let finding = Finding::warning("version.skew", "the servers support different apply versions");
+    let finding = Finding::new(Code::VersionSkew, "the servers support different apply versions");
     let remedy = "New features stay off until raft_max_apply_version is removed on all servers.";
     Some(with_groups(finding, &limits).detail(remedy))
 }
@@ -46,7 +46,7 @@ pub(super) fn acl_finding(probes: &[Probe]) -> Option<Finding> {
         }
     }
     (groups.len() > 1).then(|| {
-        let finding = Finding::warning("acl.mismatch", "the agents have different ACL settings");
+        let finding = Finding::new(Code::AclMismatch, "the agents have different ACL settings");
         with_groups(finding, &groups)
             .detail("One agent can allow a request that another denies.")
             .detail("Set the same acl.enabled and acl.default_policy on all, and restart them.")

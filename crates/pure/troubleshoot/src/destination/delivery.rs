@@ -14,7 +14,7 @@ use super::{
     paths::Rows,
     wording::Subject,
 };
-use crate::report::{Finding, Status};
+use crate::report::{Code, Finding, Status};
 
 /// The state of one proxy, without regard to the application behind it.
 pub(crate) struct ProxyCondition {
@@ -88,6 +88,6 @@ pub(crate) fn delivery_findings(
     let subject = Subject { source, destination, peer: PeerName::local() };
     let mut findings = facts.findings(&subject);
     // Drop `intention.unreadable`, which always appears because `read_paths` reads no intentions.
-    findings.retain(|it| it.status != Status::Ok && it.code != "intention.unreadable");
+    findings.retain(|it| it.status != Status::Ok && it.code != Code::IntentionUnreadable);
     findings
 }

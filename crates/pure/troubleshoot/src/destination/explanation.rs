@@ -9,7 +9,7 @@ use super::{
     proxies::PathKind,
     wording::{AT_NODE, AT_NODE_ADVICE, Subject, qualified, tenancy_flag},
 };
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 impl Facts {
     /// Explains the failures for `reason` in the flow at `index` in [`Self::flows`]. The finding's
@@ -86,7 +86,7 @@ impl Facts {
         details.push(advice.to_owned());
         details.extend(self.pointer_to_details(subject));
         let commands = self.read_command(reason, clue.origin, name).into_iter().collect();
-        Some(Finding { details, commands, ..Finding::broken(code, summary).actor(&*subject.peer) })
+        Some(Finding { details, commands, ..Finding::new(code, summary).actor(&*subject.peer) })
     }
 
     /// Returns the command that prints the config entry to correct.
@@ -147,80 +147,86 @@ struct Failure<'a> {
 
 impl Failure<'_> {
     /// Returns the code and the summary.
-    fn describe(&self) -> (&'static str, String) {
+    fn describe(&self) -> (Code, String) {
         let Self { proxy, next, service, .. } = self;
         match self.reason {
             _ if self.setting == Setting::GatewayTls => (
-                "inbound.tls",
+                Code::InboundTls,
                 format!("{proxy} uses TLS for {next} because of its CAFile, and that fails"),
             ),
             _ if self.setting == Setting::NodeAddress => {
-                ("inbound.connect", format!("{proxy} cannot connect: the application {AT_NODE}"))
+                (Code::InboundConnect, format!("{proxy} cannot connect: the application {AT_NODE}"))
             }
-            Reason::NoRoute => ("inbound.no-route", format!("{proxy} has no route for the calls")),
+            Reason::NoRoute => {
+                (Code::InboundNoRoute, format!("{proxy} has no route for the calls"))
+            }
             Reason::NoHealthyEndpoint => {
-                ("inbound.no-endpoint", format!("{proxy} has no healthy endpoint for {service}"))
+                (Code::InboundNoEndpoint, format!("{proxy} has no healthy endpoint for {service}"))
             }
             Reason::ConnectFailed => {
-                ("inbound.connect", format!("{proxy} cannot connect to {next}"))
+                (Code::InboundConnect, format!("{proxy} cannot connect to {next}"))
             }
             Reason::ConnectTimeout => (
-                "inbound.connect",
+                Code::InboundConnect,
                 format!("{proxy} reaches its connect timeout before {next} accepts"),
             ),
-            Reason::Tls => ("inbound.tls", format!("{proxy} fails its TLS handshake with {next}")),
+            Reason::Tls => {
+                (Code::InboundTls, format!("{proxy} fails its TLS handshake with {next}"))
+            }
             Reason::CallerTls => {
-                ("inbound.caller-tls", format!("callers fail their TLS handshake with {proxy}"))
+                (Code::InboundCallerTls, format!("callers fail their TLS handshake with {proxy}"))
             }
             Reason::Reset => (
-                "inbound.reset",
+                Code::InboundReset,
                 format!("{next} closes the connections from {proxy} without a full response"),
             ),
-            Reason::Protocol => {
-                ("inbound.protocol", format!("{proxy} uses a protocol that {next} does not speak"))
-            }
+            Reason::Protocol => (
+                Code::InboundProtocol,
+                format!("{proxy} uses a protocol that {next} does not speak"),
+            ),
             Reason::InvalidRequest => (
-                "inbound.invalid-request",
+                Code::InboundInvalidRequest,
                 format!("{proxy} rejects the requests as malformed or too large"),
             ),
             Reason::RequestTimeout => (
-                "inbound.timeout",
+                Code::InboundTimeout,
                 format!("{proxy} reaches its request timeout before {next} responds"),
             ),
             Reason::IdleTimeout => {
-                ("inbound.timeout", format!("{proxy} ends the calls at its idle timeout"))
+                (Code::InboundTimeout, format!("{proxy} ends the calls at its idle timeout"))
             }
             Reason::Canceled => {
-                ("inbound.slow", format!("callers give up while {proxy} waits for {next}"))
+                (Code::InboundSlow, format!("callers give up while {proxy} waits for {next}"))
             }
             Reason::ConnectionLimit => (
-                "inbound.limit",
+                Code::InboundLimit,
                 format!("{proxy} is at its connection limit, and closes new connections"),
             ),
-            Reason::UpstreamLimit => {
-                ("inbound.limit", format!("{proxy} is at its limit of concurrent calls to {next}"))
-            }
+            Reason::UpstreamLimit => (
+                Code::InboundLimit,
+                format!("{proxy} is at its limit of concurrent calls to {next}"),
+            ),
             Reason::RateLimited => {
-                ("inbound.rate-limit", format!("{proxy} rejects requests above its rate limit"))
+                (Code::InboundRateLimit, format!("{proxy} rejects requests above its rate limit"))
             }
             Reason::Denied => {
-                ("inbound.denied", format!("{proxy} denies the calls by its intentions"))
+                (Code::InboundDenied, format!("{proxy} denies the calls by its intentions"))
             }
             Reason::JwtRejected => (
-                "inbound.jwt",
+                Code::InboundJwt,
                 format!("{proxy} rejects requests without a JWT that it can verify"),
             ),
             Reason::Extension => {
-                ("inbound.extension", format!("an Envoy extension of {proxy} rejects the calls"))
+                (Code::InboundExtension, format!("an Envoy extension of {proxy} rejects the calls"))
             }
             Reason::Application => (
-                "inbound.application",
+                Code::InboundApplication,
                 format!("the application itself responds with errors; {proxy} delivers the calls"),
             ),
             Reason::ErrorResponse => {
-                ("inbound.failed", format!("{proxy} receives error responses from {next}"))
+                (Code::InboundFailed, format!("{proxy} receives error responses from {next}"))
             }
-            Reason::Other => ("inbound.failed", format!("the calls fail at {proxy}")),
+            Reason::Other => (Code::InboundFailed, format!("the calls fail at {proxy}")),
         }
     }
 

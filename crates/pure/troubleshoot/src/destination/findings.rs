@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     health::Availability,
-    report::{Finding, Status},
+    report::{Code, Finding, Status},
 };
 
 impl Facts {
@@ -48,7 +48,7 @@ impl View<'_> {
         }
         if facts.cannot_write {
             let summary = format!("the servers of {} cannot write", subject.peer);
-            findings.push(Finding::broken("destination.cannot-write", summary).detail(
+            findings.push(Finding::new(Code::DestinationCannotWrite, summary).detail(
                 "Their catalog is frozen, so failed instances still appear healthy. Free disk \
                  space or fix the disk; `consul doctor` names the server.",
             ));
@@ -63,7 +63,7 @@ impl View<'_> {
         }
         if facts.targets.is_empty() {
             let summary = format!("the discovery chain of {name} leads to no local service");
-            findings.push(Finding::broken("destination.chain", summary).detail(
+            findings.push(Finding::new(Code::DestinationChain, summary).detail(
                 "A mesh gateway forwards only to its own partition. Correct the service's \
                  resolver, splitter or router, or export it from where it runs.",
             ));
@@ -74,7 +74,7 @@ impl View<'_> {
         findings.extend(facts.reachability.finding(&name));
         if facts.has_more_targets {
             let summary = format!("the discovery chain of {name} has too many targets to check");
-            findings.push(Finding::unknown("destination.unchecked", summary));
+            findings.push(Finding::new(Code::DestinationUnchecked, summary));
         }
         findings
     }
@@ -130,10 +130,10 @@ impl View<'_> {
             peer => (peer, "this cluster"),
         };
         if facts.is_exported {
-            return Finding::ok("export", format!("{exporter} exports {name} to {consumer}"));
+            return Finding::new(Code::Export, format!("{exporter} exports {name} to {consumer}"));
         }
         let summary = format!("{name} is not exported by {exporter} to {consumer}");
-        let mut finding = Finding::broken("export.missing", summary);
+        let mut finding = Finding::new(Code::ExportMissing, summary);
         finding.details.extend(facts.hints.iter().cloned());
         finding.details.push("Check the name too: `*` exports only registered services.".into());
         let names: [&str; 3] = [&facts.consumer, &facts.partition, &subject.destination.name];
@@ -161,7 +161,7 @@ impl View<'_> {
         let mut findings = if target.is_closed_by_jwt {
             let summary = format!("the sidecars of {label} close every connection");
             let details = target.hints.clone();
-            vec![Finding { details, ..Finding::broken("listener.closed", summary) }.detail(
+            vec![Finding { details, ..Finding::new(Code::ListenerClosed, summary) }.detail(
                 "A service-intentions entry requires a JWT, which cannot be verified. Remove JWT \
                  from the entry, or give the service an HTTP protocol and a usable jwt-provider.",
             )]
@@ -179,7 +179,7 @@ impl View<'_> {
             Some(access) => self.intention(access, &label, name.as_ref()),
             None => {
                 let subject = format!("the intention for {label}");
-                Finding::needs("intention.unreadable", &subject, "service:read on it")
+                Finding::needs(Code::IntentionUnreadable, &subject, "service:read on it")
             }
         });
         findings
@@ -189,28 +189,29 @@ impl View<'_> {
     fn absence(self, target: &Target, label: &str) -> Finding {
         if target.is_empty_subset {
             let summary = format!("calls go to a subset of {label} that has no instance");
-            return Finding::broken("destination.empty-subset", summary).detail(
+            return Finding::new(Code::DestinationEmptySubset, summary).detail(
                 "Correct the subset's filter in the service-resolver, or the tags and metadata of \
                  the instances and their sidecars.",
             );
         }
         if target.is_registered {
-            return Finding::broken("sidecar.missing", format!("{label} has no sidecar")).detail(
+            return Finding::new(Code::SidecarMissing, format!("{label} has no sidecar")).detail(
                 "It is outside the mesh. Add `connect { sidecar_service {} }` to its registration \
                  and start the proxy, or link it to a terminating gateway.",
             );
         }
-        let code = "destination.unregistered";
+        let code = Code::DestinationUnregistered;
         let summary = format!("no instance of {label} is registered");
         match target.is_destination {
             true if self.facts.is_routed && self.facts.targets.len() > 1 => {
-                Finding::unknown(code, summary)
+                Finding::new(code, summary)
+                    .with_status(Status::Unknown)
                     .detail("Requests that its service-router sends to no other service fail.")
             }
-            true => Finding::broken(code, summary)
+            true => Finding::new(code, summary)
                 .detail("Register it with `consul services register` or `consul connect run`.")
                 .detail("If its agent was stopped, start that and the sidecar again instead."),
-            false => Finding::broken(code, summary).detail(
+            false => Finding::new(code, summary).detail(
                 "Register it with `consul services register`, or correct the service-router, \
                  service-splitter or service-resolver that leads to it.",
             ),
@@ -225,13 +226,13 @@ impl View<'_> {
         let call = format!("{source} to call {label}");
         let (mut finding, advice) = match access.verdict {
             Verdict::Allowed => {
-                return Finding::ok("intention", format!("an intention allows {call}"));
+                return Finding::new(Code::Intention, format!("an intention allows {call}"));
             }
             Verdict::AllowedByDefault => {
-                return Finding::ok("intention", format!("the default policy allows {call}"));
+                return Finding::new(Code::Intention, format!("the default policy allows {call}"));
             }
             Verdict::DeniedByDefault => (
-                Finding::broken("intention.missing", format!("no intention allows {call}")),
+                Finding::new(Code::IntentionMissing, format!("no intention allows {call}")),
                 if self.crosses_peering() {
                     "An intention matches a peer's service only if its Peer names the peer."
                 } else {
@@ -239,35 +240,32 @@ impl View<'_> {
                 },
             ),
             Verdict::Denied => (
-                Finding::broken("intention.denied", format!("an intention forbids {call}")),
+                Finding::new(Code::IntentionDenied, format!("an intention forbids {call}")),
                 "If that is not intended, allow this source.",
             ),
             Verdict::NoRequestAllowed => (
-                Finding::broken(
-                    "intention.l7-denied",
+                Finding::new(
+                    Code::IntentionL7Denied,
                     format!("an L7 intention allows no request from {source} to {label}"),
                 ),
                 "Add a permission that allows the requests to the service-intentions entry, before \
                  those that deny them.",
             ),
             Verdict::PerRequest if access.needs_jwt => (
-                Finding::unknown(
-                    "intention.jwt",
-                    format!("an intention requires a JWT for {call}"),
-                ),
+                Finding::new(Code::IntentionJwt, format!("an intention requires a JWT for {call}")),
                 "A request that needs a JWT gets status 403 without a valid one, or if the sidecar \
                  cannot load the provider's keys. Neither is checked.",
             ),
             Verdict::PerRequest => (
-                Finding::unknown(
-                    "intention.l7",
+                Finding::new(
+                    Code::IntentionL7,
                     format!("an L7 intention decides each request from {source} to {label}"),
                 ),
                 "A denied request gets status 403. Test one with `consul intention explain`.",
             ),
             Verdict::Other => (
-                Finding::unknown(
-                    "intention.unchecked",
+                Finding::new(
+                    Code::IntentionUnchecked,
                     format!("the intention for {label} is unknown"),
                 ),
                 "The peer gave a verdict that this version does not know.",
@@ -289,7 +287,7 @@ fn evaluate(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
     let subject = format!("the health of {}", owner.label);
     if paths.is_hidden {
         let needed = "service:read on the instances and proxies, and node:read on their nodes";
-        return vec![Finding::needs("destination.unreadable", &subject, needed)];
+        return vec![Finding::needs(Code::DestinationUnreadable, &subject, needed)];
     }
     let first = |is_wanted: &dyn Fn(&Path, Fault) -> bool| {
         paths.listed.iter().find_map(|path| {
@@ -306,7 +304,7 @@ fn evaluate(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
     }
     let idle = first(&|path, _| !path.is_in_service).map(with_count);
     let Some(serving) = paths.listed.iter().find(|path| path.is_in_service) else {
-        let unknown = || Finding::unknown("destination.unchecked", format!("{subject} is unknown"));
+        let unknown = || Finding::new(Code::DestinationUnchecked, format!("{subject} is unknown"));
         return vec![idle.unwrap_or_else(unknown)];
     };
     let kind = serving.kind;
@@ -315,21 +313,22 @@ fn evaluate(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
         PathKind::MeshGateway => format!("{ratio} mesh gateways are healthy"),
         _ => format!("{ratio} {}s of {} are healthy", kind.label(), owner.label),
     };
-    let mut findings = vec![Finding::ok(kind.hop(), healthy)];
+    let mut findings = vec![Finding::new(kind.select(Code::Sidecar, Code::Gateway), healthy)];
     let status = Availability { in_service: paths.in_service, total: paths.total }.status();
     // Report a proxy that is out of service as at least a warning. The counts alone may give OK,
     // because they may come from a peer and contradict the listed fault.
     let status = status.worse(Status::Warning);
-    findings.extend(idle.map(|finding| Finding { status, ..finding }));
+    findings.extend(idle.map(|finding| finding.with_status(status)));
     if paths.stale > 0 {
         let summary = format!("{subject} is stale for {} of {} proxies", paths.stale, paths.total);
-        findings.push(Finding::warning("health.stale", summary).detail(
+        findings.push(Finding::new(Code::HealthStale, summary).detail(
             "Their agents cannot update the catalog, so a failed instance still gets calls. \
              `consul doctor` names the agents and the cause.",
         ));
     }
-    let running = (kind != PathKind::MeshGateway)
-        .then(|| Finding::ok("application", format!("the application of {} is up", owner.label)));
+    let running = (kind != PathKind::MeshGateway).then(|| {
+        Finding::new(Code::Application, format!("the application of {} is up", owner.label))
+    });
     findings.extend(first(&|path, _| path.is_in_service).or(running));
     findings
 }

@@ -8,7 +8,7 @@ use super::{
     names::plain_name,
     wording::{Subject, qualified, tenancy_flag},
 };
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 /// The reason why a peer supplied no facts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,7 +57,7 @@ impl NoReply {
         let entry = quoted(partition);
         let service = quoted(&destination.name);
         // Consul's `intention match` omits each source's peer, so the entry itself is read.
-        Finding::unknown("destination.unchecked", summary)
+        Finding::new(Code::DestinationUnchecked, summary)
             .detail(format!("In {peer}, check in the order of the commands:"))
             .detail("1. its name for this cluster;")
             .detail(format!("2. that {name} is exported to that name;"))

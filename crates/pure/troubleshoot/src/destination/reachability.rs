@@ -9,7 +9,11 @@ use model::NodeName;
 use serde::{Deserialize, Serialize};
 
 use super::{names::plain_name, proxies::Proxy};
-use crate::{address::shares_node_address, proxies::is_synthetic, report::Finding};
+use crate::{
+    address::shares_node_address,
+    proxies::is_synthetic,
+    report::{Code, Finding},
+};
 
 const MAX_GATEWAYS: usize = 8;
 const MAX_PROXIES: usize = 256;
@@ -175,19 +179,22 @@ impl Reachability {
         let on = |node: &NodeName| {
             if node.is_empty() { String::new() } else { format!(" on node {node}") }
         };
-        let frozen = |code: &str, proxy: String| {
+        let frozen = |code: Code, proxy: String| {
             let summary = format!("{proxy} accepts connections, but does not serve them");
-            Finding::broken(code, summary).detail(
+            Finding::new(code, summary).detail(
                 "It is frozen, overloaded or out of file descriptors, or another program has its \
                  port. See its log, or restart it.",
             )
         };
         if let Some(node) = &self.frozen_gateway {
-            return Some(frozen("gateway.unresponsive", format!("the mesh gateway{}", on(node))));
+            return Some(frozen(
+                Code::GatewayUnresponsive,
+                format!("the mesh gateway{}", on(node)),
+            ));
         }
         if let Some(it) = self.listed.iter().find(|it| it.result == DialResult::Unresponsive) {
             return Some(frozen(
-                "sidecar.unresponsive",
+                Code::SidecarUnresponsive,
                 format!("the proxy of {service}{}", on(&it.node)),
             ));
         }
@@ -204,7 +211,7 @@ impl Reachability {
                 on(&it.node)
             )
         });
-        let mut finding = Finding::broken("gateway.cannot-reach", lines.next()?);
+        let mut finding = Finding::new(Code::GatewayCannotReach, lines.next()?);
         finding.details.extend(lines.map(|line| format!("Also, {line}.")).chain(self.coverage()));
         Some(finding.detail(
             "The proxy passes its checks, so it still gets calls. Allow connections from the \

@@ -224,9 +224,9 @@ fn names_each_failing_check_and_keeps_its_text_from_the_peer() {
         east.sidecar(8080, "", &[alias.clone(), check(id, service, "critical")]);
         let own = east.own_view("");
         let theirs = east.peer_view();
-        assert_eq!((&*last(&own).code, last(&own).status), (code, Status::Broken));
+        assert_eq!((last(&own).code.as_str(), last(&own).status), (code, Status::Broken));
         assert!(last(&own).details.concat().contains(evidence), "{own:?}");
-        assert_eq!((&*last(&theirs).code, &*last(&theirs).actor), (code, "east"));
+        assert_eq!((last(&theirs).code.as_str(), &*last(&theirs).actor), (code, "east"));
         assert_eq!(last(&theirs).commands, last(&own).commands);
         for secret in ["10.9.", "disks", "envoy-7", "8080"] {
             assert!(!east.reply().contains(secret), "{}", east.reply());
@@ -476,7 +476,7 @@ fn offers_no_command_that_would_grant_more_than_the_call() {
     for peer in ["north,west", "*"] {
         let findings = east.own_view(peer);
         assert_eq!(
-            (&*last(&findings).code, &last(&findings).commands),
+            (last(&findings).code.as_str(), &last(&findings).commands),
             ("export.missing", &vec![])
         );
     }
@@ -484,7 +484,10 @@ fn offers_no_command_that_would_grant_more_than_the_call() {
     subject.source.service.name = "team/web".into();
     let query = DestinationQuery { source: subject.source.clone(), ..query("") };
     let findings = query.run(&Reader::new(&east.0), &east).findings(&subject);
-    assert_eq!((&*last(&findings).code, &last(&findings).commands), ("intention.missing", &vec![]));
+    assert_eq!(
+        (last(&findings).code.as_str(), &last(&findings).commands),
+        ("intention.missing", &vec![])
+    );
 }
 
 #[test]
@@ -518,7 +521,7 @@ fn hidden_rows_are_unknown() {
     assert!(!format!("{facts:?}").contains("n1"));
     let findings = facts.findings(&subject("", ""));
     assert_eq!(
-        (&*findings[0].code, Status::of(&findings)),
+        (findings[0].code.as_str(), Status::of(&findings)),
         ("destination.unreadable", Status::Unknown)
     );
 }

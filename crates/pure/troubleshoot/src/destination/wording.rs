@@ -12,7 +12,7 @@ use super::facts::{Fault, Path, PathKind};
 use crate::{
     extensions, maintenance,
     proxies::cause::{Cause, token_commands},
-    report::Finding,
+    report::{Code, Finding, Status},
 };
 
 pub(super) const AT_NODE: &str = "listens on the node's address, but its sidecar dials loopback";
@@ -61,10 +61,11 @@ impl PathKind {
         }
     }
 
-    pub(super) const fn hop(self) -> &'static str {
+    /// Returns the one of two codes that is about this kind of proxy.
+    pub(super) fn select(self, sidecar: Code, gateway: Code) -> Code {
         match self {
-            Self::Sidecar | Self::Native => "sidecar",
-            Self::TerminatingGateway | Self::MeshGateway => "gateway",
+            Self::Sidecar | Self::Native => sidecar,
+            Self::TerminatingGateway | Self::MeshGateway => gateway,
         }
     }
 }
@@ -72,11 +73,8 @@ impl PathKind {
 /// Returns a finding with the status `Broken`, or `Unknown` if the fault is inconclusive.
 pub(super) fn describe_fault(path: &Path, fault: Fault, owner: Owner<'_>) -> Finding {
     let (code, summary, advice) = describe(path, fault, owner.label);
-    let mut finding = if fault.is_inconclusive() {
-        Finding::unknown(code, summary)
-    } else {
-        Finding::broken(code, summary)
-    };
+    let status = if fault.is_inconclusive() { Status::Unknown } else { Status::Broken };
+    let mut finding = Finding::new(code, summary).with_status(status);
     finding.details.extend(path.internal.iter().flat_map(|it| it.evidence.iter().cloned()));
     match path.cause.filter(|_| fault != Fault::ListenerClosed) {
         Some(cause) => add_remedy(&mut finding, path, cause, owner),
@@ -106,21 +104,25 @@ fn add_remedy(finding: &mut Finding, path: &Path, cause: Cause, owner: Owner<'_>
 
 /// Returns the code and the summary for a proxy that fails its checks. A proxy whose status shows a
 /// cause is running, so it is not described as down.
-fn describe_down(path: &Path, proxy: &str, service: &str) -> (String, String) {
-    let hop = path.kind.hop();
+fn describe_down(path: &Path, proxy: &str, service: &str) -> (Code, String) {
+    let hop = path.kind;
     let own = if path.kind == PathKind::Sidecar { service } else { "the gateway's name" };
     match path.cause.map(|cause| cause.token_defect(own)) {
-        Some(Some(defect)) => {
-            (format!("{hop}.token"), format!("{proxy} does not listen: its token {defect}"))
-        }
-        Some(None) => (format!("{hop}.config"), format!("{proxy} has no working configuration")),
-        None => (format!("{hop}.down"), format!("{proxy} is down")),
+        Some(Some(defect)) => (
+            hop.select(Code::SidecarToken, Code::GatewayToken),
+            format!("{proxy} does not listen: its token {defect}"),
+        ),
+        Some(None) => (
+            hop.select(Code::SidecarConfig, Code::GatewayConfig),
+            format!("{proxy} has no working configuration"),
+        ),
+        None => (hop.select(Code::SidecarDown, Code::GatewayDown), format!("{proxy} is down")),
     }
 }
 
 /// Returns the code, the summary and the advice.
-fn describe(path: &Path, fault: Fault, service: &str) -> (String, String, String) {
-    let hop = path.kind.hop();
+fn describe(path: &Path, fault: Fault, service: &str) -> (Code, String, String) {
+    let hop = path.kind;
     let kind = path.kind.label();
     let (node, on_node) = match &*path.node {
         // Name both candidates, because a peer's reply does not say whether the service's node or
@@ -138,88 +140,88 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (String, String, String
     let application = format!("the application of {service}{on_node}");
     let is_agentless = path.internal.as_ref().is_some_and(|it| it.is_agentless);
     let control = if is_agentless { "the servers" } else { "its agent" };
-    let (code, summary): (String, String) = match fault {
+    let (code, summary) = match fault {
         Fault::NodeMaintenance => (
-            "node.maintenance".into(),
+            Code::NodeMaintenance,
             format!("{proxy} gets no calls, because {node} is in maintenance"),
         ),
         Fault::NodeDown => {
-            ("node.down".into(), format!("{proxy} gets no calls, because a check of {node} fails"))
+            (Code::NodeDown, format!("{proxy} gets no calls, because a check of {node} fails"))
         }
-        Fault::ProxyMaintenance => {
-            (format!("{hop}.maintenance"), format!("{proxy}{on_node} is in maintenance"))
-        }
+        Fault::ProxyMaintenance => (
+            hop.select(Code::SidecarMaintenance, Code::GatewayMaintenance),
+            format!("{proxy}{on_node} is in maintenance"),
+        ),
         Fault::ListenerClosed => {
-            ("listener.closed".into(), format!("{proxy}{on_node} closes every connection"))
+            (Code::ListenerClosed, format!("{proxy}{on_node} closes every connection"))
         }
-        Fault::ProxyConfig => {
-            (format!("{hop}.config"), format!("{proxy}{on_node} has no working configuration"))
-        }
+        Fault::ProxyConfig => (
+            hop.select(Code::SidecarConfig, Code::GatewayConfig),
+            format!("{proxy}{on_node} has no working configuration"),
+        ),
         Fault::ConfigWarning => (
-            format!("{hop}.config"),
+            hop.select(Code::SidecarConfig, Code::GatewayConfig),
             format!("{proxy}{on_node} serves only a part of its configuration"),
         ),
         Fault::ProxyDown => describe_down(path, &format!("{proxy}{on_node}"), service),
         Fault::Withdrawn => (
-            format!("{hop}.config"),
+            hop.select(Code::SidecarConfig, Code::GatewayConfig),
             format!("{proxy}{on_node} is out of service, because its token was rejected"),
         ),
         Fault::Unresponsive => (
-            format!("{hop}.unresponsive"),
+            hop.select(Code::SidecarUnresponsive, Code::GatewayUnresponsive),
             format!("{proxy}{on_node} gets calls, but does not respond to {control}"),
         ),
         Fault::Disconnected => (
-            format!("{hop}.disconnected"),
+            hop.select(Code::SidecarDisconnected, Code::GatewayDisconnected),
             format!("{proxy}{on_node} gets calls, but is disconnected from {control}"),
         ),
         Fault::BoundToLoopback => (
-            format!("{hop}.bind-address"),
+            hop.select(Code::SidecarBindAddress, Code::GatewayBindAddress),
             format!("{proxy}{on_node} listens on loopback, but is registered elsewhere"),
         ),
         Fault::Loopback => (
-            format!("{hop}.loopback"),
+            hop.select(Code::SidecarLoopback, Code::GatewayLoopback),
             format!("{proxy}{on_node} is exported with a loopback address"),
         ),
         Fault::Maintenance => {
-            ("application.maintenance".into(), format!("{service}{on_node} is in maintenance"))
+            (Code::ApplicationMaintenance, format!("{service}{on_node} is in maintenance"))
         }
         Fault::ApplicationDown => {
-            ("application.down".into(), format!("{application} fails its health check"))
+            (Code::ApplicationDown, format!("{application} fails its health check"))
         }
-        Fault::Refused => ("application.refused".into(), format!("{application} is not listening")),
-        Fault::NodeAddressOnly => {
-            ("application.refused".into(), format!("{application} {AT_NODE}"))
-        }
+        Fault::Refused => (Code::ApplicationRefused, format!("{application} is not listening")),
+        Fault::NodeAddressOnly => (Code::ApplicationRefused, format!("{application} {AT_NODE}")),
         Fault::NotServed => (
-            "gateway.config".into(),
+            Code::GatewayConfig,
             format!("the token of {proxy}{on_node} lacks service:write on that service"),
         ),
         Fault::WrongPort => (
-            "application.port".into(),
+            Code::ApplicationPort,
             format!("{proxy}{on_node} forwards to a closed port that is not the instance's"),
         ),
         Fault::NoCheck => (
-            "application.unchecked".into(),
+            Code::ApplicationUnchecked,
             format!("the state of {application} is unknown: it has no health check"),
         ),
         Fault::OtherAddress => (
-            "application.unchecked".into(),
+            Code::ApplicationUnchecked,
             format!("{proxy}{on_node} forwards to an address that no check is known to cover"),
         ),
         Fault::LeafExpired => (
-            "sidecar.leaf-expired".into(),
+            Code::SidecarLeafExpired,
             format!("{proxy}{on_node} gets calls, but its leaf certificate has expired"),
         ),
         Fault::Unreported => (
-            format!("{hop}.unreported"),
+            hop.select(Code::SidecarUnreported, Code::GatewayUnreported),
             format!("{proxy}{on_node} gets calls, but no server reports a stream from it"),
         ),
         Fault::Extension => (
-            "extension.inbound".into(),
+            Code::ExtensionInbound,
             format!("{proxy} runs an Envoy extension that can refuse calls"),
         ),
         Fault::Other => (
-            "destination.unchecked".into(),
+            Code::DestinationUnchecked,
             format!("{proxy}{on_node} has a problem that this version does not know"),
         ),
     };

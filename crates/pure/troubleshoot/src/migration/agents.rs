@@ -4,7 +4,7 @@ use consul_format::export::ConsulVersion;
 use model::NodeName;
 
 use super::facts::{Facts, listing};
-use crate::report::Finding;
+use crate::report::{Code, Finding, Status};
 
 /// First release that can reject writes after a reload, which is how a single server is fenced.
 const WRITE_LIMITS_VERSION: ConsulVersion = ConsulVersion::new(1, 15, 0);
@@ -42,45 +42,45 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
     };
     let found = [
         listing(
-            Finding::broken("migration.federated", "the cluster is federated with other datacenters; make it independent, and connect them with cluster peering"),
+            Finding::new(Code::MigrationFederated, "the cluster is federated with other datacenters; make it independent, and connect them with cluster peering"),
             facts.datacenters.iter().skip(1).chain(primaries.map(|it| &it.primary_datacenter)),
         ),
         (voters % 2 == 0).then(|| {
-            Finding::broken("migration.even-voters", format!("with {voters} voters, no single restart moves the majority; add or remove a server"))
+            Finding::new(Code::MigrationEvenVoters, format!("with {voters} voters, no single restart moves the majority; add or remove a server"))
         }),
         listing(
-            Finding::broken("migration.non-voter", "some servers do not vote; wait until they are promoted, or remove them"),
+            Finding::new(Code::MigrationNonVoter, "some servers do not vote; wait until they are promoted, or remove them"),
             facts.servers.iter().filter(|server| !server.voter).map(|server| &server.node),
         ),
         match &facts.health {
             Ok(health) => listing(
-                Finding::broken("migration.unhealthy-server", "some servers are unhealthy, and the cutover tolerates no failure; repair or remove them")
+                Finding::new(Code::MigrationUnhealthyServer, "some servers are unhealthy, and the cutover tolerates no failure; repair or remove them")
                     .command("consul operator autopilot state"),
                 facts.servers.iter().map(|server| &server.node).filter(|name| health.get(*name) != Some(&true)),
             ),
-            Err(cause) => Some(Finding::unknown("migration.health-unknown", "the health of the servers was not checked").detail(cause)),
+            Err(cause) => Some(Finding::new(Code::MigrationHealthUnknown, "the health of the servers was not checked").detail(cause)),
         },
         single_version.filter(|version| *version < WRITE_LIMITS_VERSION).map(|version| {
-            Finding::broken("migration.single-server", format!("a single server of Consul {version} cannot stop accepting writes during the copy; upgrade it to 1.15, or add two servers"))
+            Finding::new(Code::MigrationSingleServer, format!("a single server of Consul {version} cannot stop accepting writes during the copy; upgrade it to 1.15, or add two servers"))
         }),
         listing(
-            Finding::broken("migration.old-agent", "some agents are older than Consul 1.14; upgrade them"),
+            Finding::new(Code::MigrationOldAgent, "some agents are older than Consul 1.14; upgrade them"),
             old.map(|member| format!("{}: {}", member.name, member.build())),
         ),
         listing(
-            Finding::broken("migration.enterprise", "some agents run Consul Enterprise; move them to the community edition first"),
+            Finding::new(Code::MigrationEnterprise, "some agents run Consul Enterprise; move them to the community edition first"),
             members().filter(|member| member.build().contains("+ent") || member.tags.contains_key("ft_ns")).map(|member| &member.name),
         ),
         listing(
-            Finding::warning("migration.untested-release", "support for Consul 2.0 and 2.1 follows their source and was never run, and their new features are missing; rehearse on a copy of the cluster"),
+            Finding::new(Code::MigrationUntestedRelease, "support for Consul 2.0 and 2.1 follows their source and was never run, and their new features are missing; rehearse on a copy of the cluster"),
             untested(false),
         ),
         listing(
-            Finding::unknown("migration.untested-release", "some agents are newer than Consul 2.1, and this release does not know what they need; use a newer Proconsul, or rehearse on a copy of the cluster"),
+            Finding::new(Code::MigrationUntestedRelease, "some agents are newer than Consul 2.1, and this release does not know what they need; use a newer Proconsul, or rehearse on a copy of the cluster").with_status(Status::Unknown),
             untested(true),
         ),
         listing(
-            Finding::unknown("migration.version-unknown", "the releases of some agents were not checked; use a token with node:read on all nodes"),
+            Finding::new(Code::MigrationVersionUnknown, "the releases of some agents were not checked; use a token with node:read on all nodes"),
             unread,
         ),
     ];

@@ -10,7 +10,7 @@ use model::{
 use state::{Key, Restored};
 
 use super::facts::{Facts, listing};
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 /// Start of the name that Consul gives to a sidecar's default alias check.
 const SIDECAR_ALIAS_PREFIX: &str = "Connect Sidecar Aliasing ";
@@ -44,44 +44,44 @@ pub(super) fn findings(facts: &Facts, pause_secs: u64) -> Vec<Finding> {
         .filter(|check| &*check.kind == "alias" && !check.name.starts_with(SIDECAR_ALIAS_PREFIX));
     let found = [
         listing(
-            Finding::broken("migration.data-lost", "the import would lose data; change or delete it in Consul first"),
+            Finding::new(Code::MigrationDataLost, "the import would lose data; change or delete it in Consul first"),
             losses,
         ),
         (!facts.is_ca_usable || expired_root.is_some_and(|end| end < facts.now)).then(|| {
-            Finding::broken("migration.ca-unusable", "the CA's root has expired, or has a key that Proconsul cannot use, such as P-224; rotate it")
+            Finding::new(Code::MigrationCaUnusable, "the CA's root has expired, or has a key that Proconsul cannot use, such as P-224; rotate it")
                 .command("consul connect ca set-config")
         }),
         listing(
-            Finding::broken("migration.chain-invalid", "some discovery chains would not compile; change their config entries"),
+            Finding::new(Code::MigrationChainInvalid, "some discovery chains would not compile; change their config entries"),
             state::chain_warnings(store),
         ),
         listing(
-            Finding::warning("migration.data-changed", "some data will behave differently after the import"),
+            Finding::new(Code::MigrationDataChanged, "some data will behave differently after the import"),
             warnings.iter().filter(|warning| !losses.contains(warning)),
         ),
         listing(
-            Finding::warning("migration.node-locality", "Consul's snapshot omits the Locality of these external nodes; register them again after the migration"),
+            Finding::new(Code::MigrationNodeLocality, "Consul's snapshot omits the Locality of these external nodes; register them again after the migration"),
             located.map(|node| &node.node),
         ),
         listing(
-            Finding::warning("migration.alias-check", "any of these alias checks that names another node turns critical once its agent runs Proconsul; remove AliasNode first"),
+            Finding::new(Code::MigrationAliasCheck, "any of these alias checks that names another node turns critical once its agent runs Proconsul; remove AliasNode first"),
             aliases.map(|check| format!("{} on {}", check.check_id, check.node)),
         ),
         listing(
-            Finding::warning("migration.intention-spelling", "intentions will ignore letter case, so a rule for one of these spellings can decide the calls of the other; use one"),
+            Finding::new(Code::MigrationIntentionSpelling, "intentions will ignore letter case, so a rule for one of these spellings can decide the calls of the other; use one"),
             source_spellings(facts),
         ),
         rollback(facts),
         listing(
-            Finding::warning("migration.server-service", "services on server nodes are unavailable or unchecked until the cutover; move them to client agents"),
+            Finding::new(Code::MigrationServerService, "services on server nodes are unavailable or unchecked until the cutover; move them to client agents"),
             on_servers,
         ),
         listing(
-            Finding::warning("migration.server-session", "sessions on server nodes can end, and release their locks, when those restart; move their holders to client agents"),
+            Finding::new(Code::MigrationServerSession, "sessions on server nodes can end, and release their locks, when those restart; move their holders to client agents"),
             tables.sessions.rows().filter(|session| facts.is_server(&session.node)).map(describe),
         ),
         listing(
-            Finding::warning("migration.session-ttl", "some sessions have a TTL no longer than the pause, so their holders may give up their locks; raise the TTL"),
+            Finding::new(Code::MigrationSessionTtl, "some sessions have a TTL no longer than the pause, so their holders may give up their locks; raise the TTL"),
             tables.sessions.rows().filter(|session| session.ttl().is_some_and(|ttl| ttl.as_secs() <= pause_secs)).map(describe),
         ),
     ];
@@ -120,8 +120,8 @@ fn rollback(facts: &Facts) -> Option<Finding> {
     let error = Export::new(&facts.restored.store, &options).err()?;
     if error.protective.is_empty() {
         let summary = "a rollback would need -omit-unsupported, and leave out this data";
-        return listing(Finding::warning("migration.rollback-partial", summary), error.unsupported);
+        return listing(Finding::new(Code::MigrationRollbackPartial, summary), error.unsupported);
     }
     let summary = "a rollback would be refused; change or delete this data first";
-    listing(Finding::broken("migration.rollback-refused", summary), error.protective)
+    listing(Finding::new(Code::MigrationRollbackRefused, summary), error.protective)
 }

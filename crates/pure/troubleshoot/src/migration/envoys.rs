@@ -10,7 +10,7 @@ use model::{NodeName, ServiceKind, tenancy::DEFAULT};
 use state::Key;
 
 use super::facts::{Facts, listing};
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 /// First release that accepts no Envoy before 1.26, which cannot read the default bootstrap.
 const RECENT_ENVOYS_VERSION: ConsulVersion = ConsulVersion::new(1, 19, 0);
@@ -34,5 +34,5 @@ pub(super) fn finding(facts: &Facts) -> Option<Finding> {
     let summary = "proxies on these nodes may run an Envoy older than 1.26, which needs \
                    -envoy-version with `consul connect envoy -bootstrap` and lacks some features; \
                    check `envoy --version`, and see the manual's page on Envoy";
-    listing(Finding::warning("migration.old-envoy", summary), nodes)
+    listing(Finding::new(Code::MigrationOldEnvoy, summary), nodes)
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use state::query;
 
 use super::facts::{Facts, listing};
-use crate::report::{Finding, Status};
+use crate::report::{Code, Finding, Status};
 
 /// Settings that replace Envoy resources with JSON, which no plan applies.
 const JSON_OVERRIDES: [&str; 6] = [
@@ -45,8 +45,8 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
     let spellings = state::spelling::mixed_spellings(&facts.restored.store);
     let found = [
         listing(
-            Finding::warning(
-                "migration.jwt-enforced",
+            Finding::new(
+                Code::MigrationJwtEnforced,
                 "calls to these services will be denied wherever Consul ignores their JWT rules: under a default policy of allow, over TCP, and behind terminating gateways",
             ),
             intentions
@@ -55,29 +55,29 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
                 .map(|entry| &entry.name),
         ),
         listing(
-            Finding::warning(
-                "migration.intention-precedence",
+            Finding::new(
+                Code::MigrationIntentionPrecedence,
                 "Consul's Envoy admits these calls, although a denial for the destination takes precedence; add an intention for each that is wanted",
             ),
             overridden_calls(&intentions),
         ),
         listing(
-            Finding::warning(
-                "migration.gateway-permission",
+            Finding::new(
+                Code::MigrationGatewayPermission,
                 "a mesh gateway that registers again is used only if its token has a mesh permission; make sure that these have mesh:write",
             ),
             gateways.filter(|_| may_have_acls).map(|gateway| &gateway.service),
         ),
         listing(
-            Finding::warning(
-                "migration.forwarded-headers",
+            Finding::new(
+                Code::MigrationForwardedHeaders,
                 "these gateways will append to x-forwarded-for and overwrite x-forwarded-proto; behind a load balancer, set envoy_gateway_xff_num_trusted_hops",
             ),
             edges.map(|gateway| &gateway.service),
         ),
         listing(
-            Finding::warning(
-                "migration.name-spelling",
+            Finding::new(
+                Code::MigrationNameSpelling,
                 "these services differ only in letter case, and a write will need permission on each spelling; use one",
             ),
             spellings.iter().filter(|_| may_have_acls).map(|(_, names)| names.join(", ")),
@@ -146,18 +146,11 @@ fn peer_calls(facts: &Facts, intentions: &Intentions<'_>) -> [Option<Finding>; 2
     }
     [
         listing(
-            Finding::new(
-                status,
-                "migration.peer-intention",
-                "Proconsul denies calls from peers that match no intention; add one that allows or denies each of these",
-            ),
+            Finding::new(Code::MigrationPeerIntention, "Proconsul denies calls from peers that match no intention; add one that allows or denies each of these").with_status(status),
             uncovered,
         ),
         listing(
-            Finding::warning(
-                "migration.peer-intention-partial",
-                "calls from these peers will be denied unless an intention names the caller and matches the request",
-            ),
+            Finding::new(Code::MigrationPeerIntentionPartial, "calls from these peers will be denied unless an intention names the caller and matches the request"),
             partial,
         ),
     ]
@@ -207,15 +200,15 @@ fn proxy_features(facts: &Facts) -> [Option<Finding>; 2] {
     }
     [
         listing(
-            Finding::broken(
-                "migration.proxy-unsupported",
+            Finding::new(
+                Code::MigrationProxyUnsupported,
                 "proxies that the servers configure would lose these settings, or close their listeners; remove the settings",
             ),
             on_servers,
         ),
         listing(
-            Finding::warning(
-                "migration.proxy-needs-consul",
+            Finding::new(
+                Code::MigrationProxyNeedsConsul,
                 "these proxy settings work only on Consul's client agents; remove them before replacing those",
             ),
             on_clients,

@@ -4,7 +4,7 @@ use config::{AgentConfig, Warning};
 use model::peering::PeeringEnabled;
 
 use super::facts::{Facts, RuntimeSettings, listing};
-use crate::report::Finding;
+use crate::report::{Code, Finding, Status};
 
 /// Prefixes of the unimplemented settings that only tune Consul, or that matter only in a
 /// federation, which has its own finding. Any other unimplemented setting is a feature in use.
@@ -50,48 +50,48 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
         .partition(|warning| is_missing_feature(warning));
     let found = [
         listing(
-            Finding::broken("migration.leave-on-terminate", "a stopped server would leave, and so shrink Consul's quorum; remove leave_on_terminate and restart it"),
+            Finding::new(Code::MigrationLeaveOnTerminate, "a stopped server would leave, and so shrink Consul's quorum; remove leave_on_terminate and restart it"),
             matching(|it| it.leave_on_term, |it| it.leave.on_terminate),
         ),
         listing(
-            Finding::broken("migration.dev-mode", "a server in -dev mode has no data directory; restore its snapshot into a new cluster instead"),
+            Finding::new(Code::MigrationDevMode, "a server in -dev mode has no data directory; restore its snapshot into a new cluster instead"),
             matching(|it| it.dev_mode, |it| it.dev),
         ),
         listing(
-            Finding::broken("migration.peering-disabled", "the cluster has peerings, and Proconsul does not enable peering by default; set peering { enabled = true } on every server"),
+            Finding::new(Code::MigrationPeeringDisabled, "the cluster has peerings, and Proconsul does not enable peering by default; set peering { enabled = true } on every server"),
             matching(|it| !it.peering_enabled, |it| it.peering != PeeringEnabled::On).filter(|_| has_peerings),
         ),
         listing(
-            Finding::unknown("migration.settings-unknown", "the settings of some servers were not read; run the check there, or add -server-http-addr for each (needs agent:read)"),
+            Finding::new(Code::MigrationSettingsUnknown, "the settings of some servers were not read; run the check there, or add -server-http-addr for each (needs agent:read)"),
             unread.chain(facts.settings.iter().filter_map(|settings| settings.as_ref().err())),
         ),
         facts.is_raft_mounted.then(|| {
-            Finding::broken("migration.raft-mounted", "the cutover renames the raft directory, which is on its own mount; mount that at data_dir instead")
+            Finding::new(Code::MigrationRaftMounted, "the cutover renames the raft directory, which is on its own mount; mount that at data_dir instead")
         }),
         match &facts.files {
-            None => Some(Finding::unknown("migration.files-unknown", "no configuration files were checked; run the check on a server with -config-dir")),
-            Some(Err(cause)) => Some(Finding::broken("migration.config-invalid", "Proconsul would not start with these configuration files").detail(cause)),
+            None => Some(Finding::new(Code::MigrationFilesUnknown, "no configuration files were checked; run the check on a server with -config-dir")),
+            Some(Err(cause)) => Some(Finding::new(Code::MigrationConfigInvalid, "Proconsul would not start with these configuration files").detail(cause)),
             Some(Ok(_)) => None,
         },
         listing(
-            Finding::broken("migration.setting-unsupported", "the configuration uses features that Proconsul lacks; replace or remove these settings"),
+            Finding::new(Code::MigrationSettingUnsupported, "the configuration uses features that Proconsul lacks; replace or remove these settings"),
             lacking,
         ),
         match &facts.certificate_problems {
             Ok(problems) => listing(
-                Finding::broken("migration.certificate", "Proconsul would reject these certificates or keys; replace them while Consul runs"),
+                Finding::new(Code::MigrationCertificate, "Proconsul would reject these certificates or keys; replace them while Consul runs"),
                 problems,
             ),
-            Err(cause) => Some(Finding::unknown("migration.certificate", "the certificates were not checked; run the check on the server, as a user who may read them").detail(cause)),
+            Err(cause) => Some(Finding::new(Code::MigrationCertificate, "the certificates were not checked; run the check on the server, as a user who may read them").with_status(Status::Unknown).detail(cause)),
         },
         value_limit(facts, config),
-        listing(Finding::warning("migration.setting-warning", "Proconsul will warn about these settings"), ignored),
+        listing(Finding::new(Code::MigrationSettingWarning, "Proconsul will warn about these settings"), ignored),
         config.filter(|config| facts.servers.len() > 1 && needs_approval(config)).map(|_| {
-            Finding::warning("migration.admission", "with ACLs, servers that share no gossip key, server certificate or initial management token must be approved when they join")
+            Finding::new(Code::MigrationAdmission, "with ACLs, servers that share no gossip key, server certificate or initial management token must be approved when they join")
                 .command("consul operator raft approve-peer")
         }),
         config.filter(|config| facts.servers.len() > 1 && !authenticates_servers(config)).map(|_| {
-            Finding::warning("migration.unprotected", "any host that reaches the gossip and RPC ports can pose as a server, obtain your token and take over the standbys; set encrypt, or verify_incoming and verify_server_hostname, or restrict those ports")
+            Finding::new(Code::MigrationUnprotected, "any host that reaches the gossip and RPC ports can pose as a server, obtain your token and take over the standbys; set encrypt, or verify_incoming and verify_server_hostname, or restrict those ports")
         }),
     ];
     found.into_iter().flatten().collect()
@@ -110,8 +110,8 @@ fn value_limit(facts: &Facts, config: Option<&AgentConfig>) -> Option<Finding> {
         Some(format!("{} allows {size} bytes", agent.node_name))
     });
     listing(
-        Finding::warning(
-            "migration.value-limit",
+        Finding::new(
+            Code::MigrationValueLimit,
             format!(
                 "the servers will reject KV values above {limit} bytes, also from agents that allow more; raise limits.kv_max_value_size on every server"
             ),

@@ -89,7 +89,8 @@ fn intentions(name: &str, source: &Value) -> Record {
 /// Returns the exit code and the codes of the findings.
 fn verdict(facts: &Facts) -> String {
     let readiness = Readiness::evaluate(facts);
-    let codes = readiness.findings.iter().map(|finding| finding.code.replace("migration.", " "));
+    let codes =
+        readiness.findings.iter().map(|finding| finding.code.as_str().replace("migration.", " "));
     format!("{}{}", readiness.status.exit_code(), codes.collect::<String>())
 }
 

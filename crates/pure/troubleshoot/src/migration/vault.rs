@@ -1,6 +1,6 @@
 //! Findings about the Vault that the cluster's CA uses.
 
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 /// The result of trying the CA's settings for Vault.
 #[derive(Clone, Debug, Default)]
@@ -24,20 +24,20 @@ pub(super) fn findings(trial: &VaultTrial) -> Vec<Finding> {
     match trial {
         VaultTrial::NotNeeded => Vec::new(),
         VaultTrial::Skipped => vec![
-            Finding::unknown("migration.vault-unknown", "the CA's Vault was not tried; run the check on a server with -config-dir"),
+            Finding::new(Code::MigrationVaultUnknown, "the CA's Vault was not tried; run the check on a server with -config-dir"),
         ],
         VaultTrial::Failed(cause) => vec![
-            Finding::broken("migration.vault-failed", "the CA could not sign with Vault; fix the cause, or run the check with the server's user, VAULT_* and proxy variables")
+            Finding::new(Code::MigrationVaultFailed, "the CA could not sign with Vault; fix the cause, or run the check with the server's user, VAULT_* and proxy variables")
                 .detail(cause),
         ],
         VaultTrial::Signed { variables, can_renew } => {
             let found = [
                 (!variables.is_empty()).then(|| {
-                    Finding::warning("migration.vault-environment", "Vault was reached with these variables; keep those that Consul's servers have")
+                    Finding::new(Code::MigrationVaultEnvironment, "Vault was reached with these variables; keep those that Consul's servers have")
                         .detail(variables.join(", "))
                 }),
                 (!can_renew).then(|| {
-                    Finding::warning("migration.vault-root", "the intermediate could not be renewed, because the default issuer at RootPKIPath in Vault is not the cluster's root; restore it")
+                    Finding::new(Code::MigrationVaultRoot, "the intermediate could not be renewed, because the default issuer at RootPKIPath in Vault is not the cluster's root; restore it")
                 }),
             ];
             found.into_iter().flatten().collect()

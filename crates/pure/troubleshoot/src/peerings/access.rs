@@ -15,7 +15,7 @@ use state::{
 use syntax::shell::quoted;
 
 use super::report::peering_command;
-use crate::report::Finding;
+use crate::report::{Code, Finding, Status};
 
 /// The steps taken or planned, what may still keep calls from working, and the next step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,7 +51,7 @@ impl AccessSubject {
         findings.dedup();
         if has_callers && self.allows_by_default {
             let summary = format!("the other services of {peer} are allowed by default");
-            let finding = Finding::warning("intention.default-allow", summary);
+            let finding = Finding::new(Code::IntentionDefaultAllow, summary);
             findings.push(finding.detail("Set default_intention_policy = \"deny\"."));
         }
         let query = query::PeeringGet { partition: partition.clone(), name: peer.clone() };
@@ -61,7 +61,7 @@ impl AccessSubject {
         if !is_established && peer.matches(datacenter) {
             let summary = format!("the peer's name, {peer}, is also this cluster's");
             let delete = peering_command(store, "delete", partition, peer);
-            findings.push(Finding::warning("peering.own-name", summary).detail(format!(
+            findings.push(Finding::new(Code::PeeringOwnName, summary).detail(format!(
                 "-name names the other cluster. If this was the wrong host, run `{delete}`."
             )));
         }
@@ -81,14 +81,15 @@ impl AccessSubject {
         if !is_mesh_service(reader, partition, service) {
             if reader.exported_instances(partition, service).is_empty() {
                 let summary = format!("no service {service} is registered");
-                return Finding::warning("destination.unregistered", summary)
+                return Finding::new(Code::DestinationUnregistered, summary)
+                    .with_status(Status::Warning)
                     .detail("Check the name. The export takes effect once it is registered.");
             }
             if has_callers {
-                return Finding::warning("export.no-sidecar", format!("{service} has no sidecar"))
+                return Finding::new(Code::ExportNoSidecar, format!("{service} has no sidecar"))
                     .detail("The peer can discover it, but intentions apply only in the mesh.");
             }
-            return Finding::ok("export", format!("{service} is registered"));
+            return Finding::new(Code::Export, format!("{service} is registered"));
         }
         let chain = export_chain(reader, partition, service, &self.datacenter);
         let is_routed = chain.iter().flat_map(|chain| chain.targets.values()).any(|target| {
@@ -98,20 +99,20 @@ impl AccessSubject {
         });
         if has_callers && is_routed && has_mesh_gateway(reader, partition) {
             let summary = format!("calls to {service} can be routed to other services");
-            return Finding::warning("export.routed", summary)
+            return Finding::new(Code::ExportRouted, summary)
                 .detail("The callers need an intention for each service at which a call ends.");
         }
-        Finding::ok("export", format!("{service} is in the service mesh"))
+        Finding::new(Code::Export, format!("{service} is in the service mesh"))
     }
 }
 
 fn restriction(rule: &Rule) -> Finding {
     let (code, effect) = if !rule.source.permissions.is_empty() {
-        ("intention.l7", "keeps its L7 permissions")
+        (Code::IntentionL7, "keeps its L7 permissions")
     } else if rule.decides_requests() {
-        ("intention.jwt", "requires a JWT in each request")
+        (Code::IntentionJwt, "requires a JWT in each request")
     } else {
-        ("intention.denied", "remains denied")
+        (Code::IntentionDenied, "remains denied")
     };
-    Finding::warning(code, format!("{} {effect}", rule.short_name()))
+    Finding::new(code, format!("{} {effect}", rule.short_name())).with_status(Status::Warning)
 }

@@ -18,7 +18,7 @@ use super::{DiagnosisInput, Findings};
 use crate::{
     destination::{DestinationQuery, Facts, Inquiry, Subject, cached_peer_facts},
     pairs::{Pair, PairFlows, folded},
-    report::Status,
+    report::{Code, Status},
     traffic::{Assessment, Hop, assess},
 };
 
@@ -218,7 +218,7 @@ fn unattributed_failure(flows: &PairFlows, export: &FlowEnd) -> Option<Finding> 
 fn restriction(facts: &Facts, subject: &Subject) -> Option<Finding> {
     let mut hops = facts.findings(subject).into_iter();
     let hop = hops.find(|it| {
-        matches!(&*it.code, "intention.jwt" | "extension.inbound" | "listener.closed")
+        matches!(it.code, Code::IntentionJwt | Code::ExtensionInbound | Code::ListenerClosed)
     })?;
     Some(Finding::CallsRestricted {
         services: vec![subject.destination.name.clone().into()],

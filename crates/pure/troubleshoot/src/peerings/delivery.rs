@@ -7,7 +7,10 @@ use model::{Str, Tenancy, intention::Service, peering::Finding};
 use state::{Reader, exports::is_mesh_service};
 
 use super::{DiagnosisInput, Findings, intentions::requires_jwt, services::display_name};
-use crate::{destination::delivery_findings, report::Status};
+use crate::{
+    destination::delivery_findings,
+    report::{Group as Hop, Status},
+};
 
 /// Maximum number of causes that one finding lists.
 const MAX_CAUSES: usize = 5;
@@ -41,7 +44,6 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
     let explained: BTreeSet<&Str> = found.conclusive.iter().flat_map(failing_exports).collect();
     let mut all = found.conclusive.iter().chain(&found.inconclusive);
     let lists_proxies = all.any(|finding| matches!(finding, Finding::ProxiesCritical { .. }));
-    let is_proxy_hop = |code: &str| matches!(code.split('.').next(), Some("sidecar" | "gateway"));
     let mut broken = Group::default();
     let mut unknown = Group::default();
     let mut degraded = Group::default();
@@ -62,7 +64,7 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
             match hop.status {
                 Status::Broken => broken.add(&name, hop.summary),
                 Status::Unknown => unknown.add(&name, hop.summary),
-                _ if lists_proxies && is_proxy_hop(&hop.code) => {}
+                _ if lists_proxies && matches!(hop.code.group(), Hop::Sidecar | Hop::Gateway) => {}
                 _ => degraded.add(&name, hop.summary),
             }
         }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::upstreams::{ClusterHealth, OUTBOUND_LISTENER, Upstream, envoy_id, failover};
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 /// Returns the proxy's ID and namespace from `/config_dump`.
 pub fn proxy_id(dump: &Value) -> Option<(&str, &str)> {
@@ -56,15 +56,15 @@ pub fn certificates(certs: &Value, now: &str) -> Finding {
     let all =
         |kind: &'static str| items(&certs["certificates"]).flat_map(move |one| items(&one[kind]));
     if all("cert_chain").next().is_none() {
-        return Finding::broken("certificate.missing", "No certificates found").detail(ADVICE);
+        return Finding::new(Code::CertificateMissing, "No certificates found").detail(ADVICE);
     }
     for (kind, name) in [("cert_chain", "Certificate chain"), ("ca_cert", "CA certificate")] {
         if all(kind).any(|one| is_before(text(&one["expiration_time"]), now)) {
             let summary = format!("{name} is expired");
-            return Finding::broken("certificate.expired", summary).detail(ADVICE);
+            return Finding::new(Code::CertificateExpired, summary).detail(ADVICE);
         }
     }
-    Finding::ok("certificate", "Certificates are valid")
+    Finding::new(Code::Certificate, "Certificates are valid")
 }
 
 /// Returns `true` if `/certs` has a leaf certificate that expires at this RFC 3339 time in UTC.

@@ -9,7 +9,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 
 use super::cause::{Cause, lacks_listener_permission};
-use crate::report::{Finding, Status};
+use crate::report::{Code, Finding, Status};
 
 /// Divisor of a leaf certificate's lifetime that gives the remaining time below which its renewal
 /// is overdue. Renewal normally happens while at least a tenth of the lifetime is left.
@@ -58,13 +58,13 @@ pub(super) fn evaluate(facts: &Facts<'_>, now: Timestamp) -> Vec<Finding> {
     let warnings: Vec<String> = status.warnings.iter().filter(is_new).cloned().collect();
     if !warnings.is_empty() {
         let summary = format!("{} has settings that do not take effect", facts.subject);
-        let finding = Finding::warning("proxy.unsupported", summary);
+        let finding = Finding::new(Code::ProxyUnsupported, summary);
         findings.push(Finding { details: warnings, ..finding });
     }
     if !status.hidden_upstreams.is_empty() {
         let hidden = status.hidden_upstreams.join(", ");
         let summary = format!("the token of {} may not read {hidden}", facts.subject);
-        findings.push(Finding::warning("proxy.upstream-hidden", summary).detail(
+        findings.push(Finding::new(Code::ProxyUpstreamHidden, summary).detail(
             "It needs service:read on each upstream and its sidecar, and node:read on their nodes.",
         ));
     }
@@ -75,29 +75,29 @@ pub(super) fn evaluate(facts: &Facts<'_>, now: Timestamp) -> Vec<Finding> {
 fn silence(facts: &Facts<'_>) -> Finding {
     let (code, cause, advice) = match facts.silence {
         Some(Silence::Expired) if facts.is_agentless => (
-            "proxy.silent",
+            Code::ProxySilent,
             "its server has stopped reporting",
             "It should move to another server within a minute. If not, see the log of its \
              consul-dataplane.",
         ),
         Some(Silence::NotReported) | None if facts.is_agentless => (
-            "proxy.unreported",
+            Code::ProxyUnreported,
             "no server has reported a stream from it",
             "See the log of its consul-dataplane, which must reach the servers' gRPC port. After \
              all servers have restarted, reports arrive within a minute.",
         ),
         Some(Silence::AgentFailed) => (
-            "proxy.agent-failed",
+            Code::ProxyAgentFailed,
             "its agent has failed",
             "Start the agent on that node. Until then, the proxy gets no updates.",
         ),
         Some(Silence::Expired) => (
-            "proxy.silent",
+            Code::ProxySilent,
             "its agent has stopped reporting",
             "Check that the agent reaches the leader, and that its agent token has node:write.",
         ),
         Some(Silence::NotReported) | None => (
-            "proxy.unreported",
+            Code::ProxyUnreported,
             "no agent has reported it",
             "Only an agent on that node reports it, and its agent token needs node:write. After \
              all servers have restarted, reports arrive within a minute.",
@@ -106,8 +106,7 @@ fn silence(facts: &Facts<'_>) -> Finding {
     let summary = format!("the status of {} is unknown: {cause}", facts.subject);
     let last = facts.last_report.zip(facts.age);
     let last = last.map(|(last, age)| format!("Last reported {age} ago: {}.", last.state));
-    Finding { details: last.into_iter().collect(), ..Finding::unknown(code, summary) }
-        .detail(advice)
+    Finding { details: last.into_iter().collect(), ..Finding::new(code, summary) }.detail(advice)
 }
 
 /// Evaluates the configuration, and adds the remedy for the cause of its failure.
@@ -115,20 +114,20 @@ fn explained_configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
     let mut finding = configuration(facts, status);
     // Name no cause for a proxy that another agent configures, because it may work even if this
     // agent has denied its stream.
-    let Some(cause) = Cause::of(status).filter(|_| finding.code != "proxy.unmanaged") else {
+    let Some(cause) = Cause::of(status).filter(|_| finding.code != Code::ProxyUnmanaged) else {
         return finding;
     };
     if let Some(defect) = cause.token_defect(facts.service) {
         let subject = facts.subject;
         if lacks_listener_permission(status) {
             let summary = format!("{subject} opens no listener: its token {defect}");
-            finding = Finding::broken("proxy.token-insufficient", summary);
+            finding = Finding::new(Code::ProxyTokenInsufficient, summary);
             finding.details.clone_from(&status.warnings);
         } else if facts.is_agentless {
             return finding.detail(format!("The token of the latest stream {defect}."));
         } else if matches!(status.state, ConfigState::NeverConnected | ConfigState::Disconnected) {
             let summary = format!("{subject} gets no configuration: its token {defect}");
-            finding = Finding::broken("proxy.token-rejected", summary);
+            finding = Finding::new(Code::ProxyTokenRejected, summary);
         }
         finding.commands = (facts.token_commands)();
     }
@@ -146,77 +145,71 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
              token needs service:write on its service."
     };
     let severity = if status.problem_is_critical { Status::Broken } else { Status::Warning };
-    let new =
-        |status, code: &str, text: &str| Finding::new(status, code, format!("{subject} {text}"));
+    let new = |code: Code, text: &str| Finding::new(code, format!("{subject} {text}"));
     let mut finding = match status.state {
         ConfigState::NeverConnected if facts.passes_checks => {
-            new(Status::Unknown, "proxy.unmanaged", "passes its checks, but is not connected")
-                .detail(
-                    "Another agent configures it, it is a built-in proxy of an earlier release, or \
+            new(Code::ProxyUnmanaged, "passes its checks, but is not connected").detail(
+                "Another agent configures it, it is a built-in proxy of an earlier release, or \
                  another program has its port.",
-                )
+            )
         }
         ConfigState::NeverConnected => {
-            new(Status::Broken, "proxy.never-connected", "has never connected to its agent")
+            new(Code::ProxyNeverConnected, "has never connected to its agent")
                 .detail(start)
                 .detail(options)
                 .detail("If it runs already, see its log.")
         }
         ConfigState::Disconnected if facts.is_agentless => {
-            new(Status::Broken, "proxy.disconnected", "is disconnected from the servers")
+            new(Code::ProxyDisconnected, "is disconnected from the servers")
                 .detail("It has stopped, or runs without updates.")
                 .detail("See the log of its consul-dataplane, or restart it.")
         }
         ConfigState::Denied if facts.is_agentless => {
-            new(Status::Broken, "proxy.token-rejected", "has a rejected token")
+            new(Code::ProxyTokenRejected, "has a rejected token")
                 .detail("consul-dataplane logs in only when it starts, so restart it.")
         }
         ConfigState::Pending if facts.is_agentless && status.problem.is_none() => {
-            new(Status::Unknown, "proxy.pending", "may not run its latest configuration")
+            new(Code::ProxyPending, "may not run its latest configuration")
                 .detail("If this lasts, see the logs of its consul-dataplane and of its server.")
         }
-        ConfigState::Disconnected => {
-            new(Status::Broken, "proxy.disconnected", "is disconnected from its agent")
-                .detail("It has stopped, or runs without updates.")
-                .detail(start)
-                .detail(options)
-        }
-        ConfigState::Denied => new(Status::Broken, "proxy.token-rejected", "has a rejected token"),
+        ConfigState::Disconnected => new(Code::ProxyDisconnected, "is disconnected from its agent")
+            .detail("It has stopped, or runs without updates.")
+            .detail(start)
+            .detail(options),
+        ConfigState::Denied => new(Code::ProxyTokenRejected, "has a rejected token"),
         // The built-in proxy rejects only a listener that it cannot open, which has no check.
         ConfigState::Rejected if status.is_built_in() => {
             let details = status.last_rejection.iter().map(|one| one.message.clone()).collect();
-            return Finding { details, ..new(Status::Broken, "proxy.rejected", "cannot listen") };
+            return Finding { details, ..new(Code::ProxyRejected, "cannot listen") };
         }
         // A rejected listener fails the calls to its upstream, so report it as broken although the
         // proxy's health check only warns.
         ConfigState::Rejected
             if status.last_rejection.as_ref().is_some_and(|it| it.resource_type == "Listener") =>
         {
-            new(Status::Broken, "proxy.rejected", "rejected its configuration")
+            new(Code::ProxyRejected, "rejected its configuration")
         }
-        ConfigState::Rejected => new(severity, "proxy.rejected", "rejected its configuration"),
+        ConfigState::Rejected => {
+            new(Code::ProxyRejected, "rejected its configuration").with_status(severity)
+        }
         ConfigState::Unresponsive => {
-            new(Status::Broken, "proxy.unresponsive", "does not acknowledge its configuration")
+            new(Code::ProxyUnresponsive, "does not acknowledge its configuration")
                 .detail("It may be frozen or overloaded. See its log, or restart it.")
         }
         _ if status.problem.is_some() => {
-            new(severity, "proxy.closed", "cannot serve a part of its configuration")
+            new(Code::ProxyClosed, "cannot serve a part of its configuration").with_status(severity)
         }
-        ConfigState::Pending => {
-            new(Status::Unknown, "proxy.pending", "may not run its latest configuration")
-                .detail("It has yet to apply a change, or its agent cannot read from the servers.")
-                .detail("If this lasts, see the logs of the proxy and of its agent.")
-        }
+        ConfigState::Pending => new(Code::ProxyPending, "may not run its latest configuration")
+            .detail("It has yet to apply a change, or its agent cannot read from the servers.")
+            .detail("If this lasts, see the logs of the proxy and of its agent."),
         ConfigState::Unconfirmed => {
-            new(Status::Unknown, "proxy.unconfirmed", "does not confirm its configuration")
+            new(Code::ProxyUnconfirmed, "does not confirm its configuration")
                 .detail("Restart it with the same release as its agent.")
                 .detail("The agent's http_config must admit its writes to proxy-ack.")
         }
-        ConfigState::Current => new(
-            Status::Ok,
-            "proxy",
-            &format!("runs its current configuration ({})", status.software),
-        ),
+        ConfigState::Current => {
+            new(Code::Proxy, &format!("runs its current configuration ({})", status.software))
+        }
     };
     let rejection =
         status.last_rejection.as_ref().filter(|_| status.state == ConfigState::Rejected);
@@ -249,11 +242,11 @@ fn leaf_expiry(subject: &str, leaf: LeafValidity, now: Timestamp) -> Option<Find
     let finding = if remaining <= 0 {
         let ago = between(valid_before, now);
         let summary = format!("the leaf certificate of {subject} expired {ago} ago");
-        Finding::broken("proxy.leaf-expired", summary)
+        Finding::new(Code::ProxyLeafExpired, summary)
     } else if remaining < valid_before.0.saturating_sub(valid_after.0) / OVERDUE_DIVISOR {
         let left = between(now, valid_before);
         let summary = format!("the leaf certificate of {subject} expires in {left}");
-        Finding::warning("proxy.leaf-expiring", summary)
+        Finding::new(Code::ProxyLeafExpiring, summary)
     } else {
         return None;
     };
@@ -291,7 +284,7 @@ mod tests {
 
     fn worst(status: &ProxyStatus) -> (Status, String) {
         let finding = evaluate(&facts(status), NOW).swap_remove(0);
-        (finding.status, finding.code)
+        (finding.status, finding.code.to_string())
     }
 
     #[test]

@@ -8,7 +8,7 @@ use mesh::plan::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 /// Name of a transparent proxy's listener, without its address.
 pub(super) const OUTBOUND_LISTENER: &str = "outbound_listener";
@@ -132,12 +132,12 @@ pub fn validate(upstreams: &[Upstream], name: &str) -> Vec<Finding> {
         upstreams.iter().filter(is_selected).flat_map(|one| validate_one(one, name)).collect();
     if findings.is_empty() {
         let finding =
-            Finding::broken("listener.missing", format!("No listener for upstream {name:?}"))
+            Finding::new(Code::ListenerMissing, format!("No listener for upstream {name:?}"))
                 .detail("Run `consul troubleshoot upstreams` for the identifiers that exist")
                 .detail("Add the upstream to the sidecar, or for a transparent proxy an intention");
         findings.push(finding);
     } else if !findings.iter().any(Finding::is_broken) {
-        findings.push(Finding::ok("upstream", "Upstream resources are valid"));
+        findings.push(Finding::new(Code::Upstream, "Upstream resources are valid"));
     }
     findings
 }
@@ -147,34 +147,34 @@ fn validate_one(upstream: &Upstream, name: &str) -> Vec<Finding> {
     let of = format!("for upstream {name:?}");
     if let Some(reason) = &upstream.closed {
         let summary = format!("Listener {of} accepts no connections");
-        return vec![Finding::broken("listener.closed", summary).detail(reason)];
+        return vec![Finding::new(Code::ListenerClosed, summary).detail(reason)];
     }
-    let mut findings = vec![Finding::ok("listener", format!("Listener {of} found"))];
+    let mut findings = vec![Finding::new(Code::Listener, format!("Listener {of} found"))];
     match (upstream.is_http, upstream.clusters.is_empty()) {
-        (true, false) => findings.push(Finding::ok("route", format!("Route {of} found"))),
-        (true, true) => findings.push(Finding::broken("route.missing", format!("No route {of}"))),
+        (true, false) => findings.push(Finding::new(Code::Route, format!("Route {of} found"))),
+        (true, true) => findings.push(Finding::new(Code::RouteMissing, format!("No route {of}"))),
         (false, true) => {
-            findings.push(Finding::broken("cluster.missing", format!("No cluster {of}")));
+            findings.push(Finding::new(Code::ClusterMissing, format!("No cluster {of}")));
         }
         (false, false) => {}
     }
     for (cluster, health) in &upstream.clusters {
-        let found = Finding::ok("cluster", format!("Cluster {cluster:?} {of} found"));
+        let found = Finding::new(Code::Cluster, format!("Cluster {cluster:?} {of} found"));
         let endpoints = format!("endpoints for cluster {cluster:?} {of}");
         findings.extend(match health {
             ClusterHealth::Missing => {
                 let summary = format!("No cluster {cluster:?} {of}");
-                vec![Finding::broken("cluster.missing", summary).detail(TRACE)]
+                vec![Finding::new(Code::ClusterMissing, summary).detail(TRACE)]
             }
             ClusterHealth::Passthrough => {
                 let summary = format!("Cluster {cluster:?} is a passthrough cluster: no endpoints");
-                vec![found, Finding::ok("endpoints", summary)]
+                vec![found, Finding::new(Code::Endpoints, summary)]
             }
             ClusterHealth::Healthy => {
-                vec![found, Finding::ok("endpoints", format!("Healthy {endpoints} found"))]
+                vec![found, Finding::new(Code::Endpoints, format!("Healthy {endpoints} found"))]
             }
             ClusterHealth::Unavailable(reason) => {
-                let finding = Finding::broken("endpoints.none", format!("No healthy {endpoints}"));
+                let finding = Finding::new(Code::EndpointsNone, format!("No healthy {endpoints}"));
                 vec![found, finding.detail(reason).detail(TRACE)]
             }
         });
@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     fn codes(upstream: Upstream, name: &str) -> Vec<String> {
-        validate(&[upstream], name).into_iter().map(|finding| finding.code).collect()
+        validate(&[upstream], name).into_iter().map(|finding| finding.code.to_string()).collect()
     }
 
     #[test]

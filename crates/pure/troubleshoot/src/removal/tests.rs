@@ -155,7 +155,10 @@ fn removal_itself_shows_what_no_denial_covers() {
         assert_eq!(gaps(&known_gaps("web-1", &result, NOW)).join(" "), expected, "{result:?}");
     }
     let unknown = known_gaps("web-1", &HostRemoval::default(), NOW);
-    assert_eq!((unknown[0].status, &*unknown[0].code), (Status::Warning, "removal.unknown-host"));
+    assert_eq!(
+        (unknown[0].status, unknown[0].code.as_str()),
+        (Status::Warning, "removal.unknown-host")
+    );
 }
 
 #[test]

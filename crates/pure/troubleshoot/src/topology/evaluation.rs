@@ -17,7 +17,7 @@ use crate::{
     authorization::{Effect, Verdict},
     call::peering::Condition,
     health::Health,
-    report::Status,
+    report::{Code, Group, Status},
 };
 
 const PEER_DECIDES: &str = "Peer decides";
@@ -123,13 +123,13 @@ pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
 fn add_peer_reasons(call: &Call, reasons: &mut Vec<Reason>) {
     for finding in call.peer_decision.iter().flat_map(|it| it.faults.iter().rev()) {
         let state = state_of(call, finding.status);
-        let label = match &*finding.code {
-            "intention.l7" => "L7 rules",
-            "intention.jwt" => "Needs JWT",
-            "health.stale" => "Stale health",
-            "export.missing" => "Not exported",
+        let label = match &finding.code {
+            Code::IntentionL7 => "L7 rules",
+            Code::IntentionJwt => "Needs JWT",
+            Code::HealthStale => "Stale health",
+            Code::ExportMissing => "Not exported",
             _ if state == Unknown => "Unknown",
-            code if code.starts_with("intention") => "Denied",
+            code if code.group() == Group::Intention => "Denied",
             _ => "Fault at peer",
         };
         if reasons.iter().all(|it| it.state > state) {

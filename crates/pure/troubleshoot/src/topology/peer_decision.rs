@@ -8,7 +8,7 @@ use super::directory::ServiceRef;
 use crate::{
     authorization::Effect,
     destination::{Facts, Subject, cached_peer_facts},
-    report::{Finding, Status},
+    report::{Code, Finding, Group, Status},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,17 +38,21 @@ pub(super) fn peer_facts(
 
 impl PeerDecision {
     pub(super) fn of(findings: Vec<Finding>) -> Self {
-        let intentions = findings.iter().filter(|it| it.code.starts_with("intention"));
+        let intentions = findings.iter().filter(|it| it.code.group() == Group::Intention);
         let effect =
             intentions.max_by_key(|it| it.status.severity()).and_then(|it| match it.status {
                 Status::Ok => Some(Effect::Allow),
                 Status::Broken => Some(Effect::Deny),
-                _ => matches!(&*it.code, "intention.l7" | "intention.jwt").then_some(Effect::L7),
+                _ => {
+                    matches!(it.code, Code::IntentionL7 | Code::IntentionJwt).then_some(Effect::L7)
+                }
             });
         let faults = findings.into_iter().filter(|it| it.status != Status::Ok);
         Self {
             effect,
-            faults: faults.map(|it| Finding::new(it.status, it.code, it.summary)).collect(),
+            faults: faults
+                .map(|it| Finding::new(it.code, it.summary).with_status(it.status))
+                .collect(),
         }
     }
 }

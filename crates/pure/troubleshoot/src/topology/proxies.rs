@@ -13,7 +13,7 @@ use state::{
 use crate::{
     health::Health,
     proxies::{ProxyReport, ProxyStatusQuery},
-    report::{Finding, Status},
+    report::{Code, Finding, Status},
 };
 
 /// A local sidecar or gateway.
@@ -89,7 +89,7 @@ impl ProxyFault {
         // the finding means that a route is broken.
         let affects_calls = |finding: &Finding, kind: &ServiceKind| {
             finding.status != Status::Ok
-                && (finding.code != "proxy.unsupported" || *kind == ServiceKind::ApiGateway)
+                && (finding.code != Code::ProxyUnsupported || *kind == ServiceKind::ApiGateway)
         };
         // A known fault tells the operator more than an unknown status, so it ranks higher.
         let weight = |status: Status| (status != Status::Unknown, status.severity());

@@ -4,7 +4,7 @@ use askama::{Template, filters::HtmlSafe};
 use model::peering::{Diagnosis, Step};
 use troubleshoot::{
     peerings,
-    report::{Finding, Status},
+    report::{Code, Finding, Group, Status},
 };
 
 use crate::{
@@ -98,9 +98,9 @@ impl FindingList {
     /// Lists every hop of a call in the order of its path.
     pub(super) fn call(context: &RenderContext<'_>, hops: &[Finding]) -> Self {
         let status = if hops.is_empty() { Status::Unknown } else { Status::of(hops) };
-        let has_calls = hops.iter().any(|hop| match &*hop.code {
-            "traffic.idle" | "traffic.unreported" => false,
-            code => ["traffic", "request", "inbound"].iter().any(|it| code.starts_with(it)),
+        let has_calls = hops.iter().any(|hop| match &hop.code {
+            Code::TrafficIdle | Code::TrafficUnreported => false,
+            code => matches!(code.group(), Group::Traffic | Group::Request | Group::Inbound),
         });
         let headline = match status {
             Status::Ok if has_calls => "Yes. Every hop works, and real calls succeed.",

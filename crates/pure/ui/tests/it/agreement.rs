@@ -265,7 +265,7 @@ fn trace(sample: &SampleCluster, default_allow: bool) -> (Status, String) {
     let (subject, facts) = facts(sample, default_allow);
     let findings = facts.findings(&subject);
     let cause = findings.iter().find(|finding| finding.status != Status::Ok);
-    (Status::of(&findings), cause.map(|finding| finding.code.clone()).unwrap_or_default())
+    (Status::of(&findings), cause.map(|finding| finding.code.to_string()).unwrap_or_default())
 }
 
 fn doctor(sample: &SampleCluster, default_allow: bool) -> Diagnosis {

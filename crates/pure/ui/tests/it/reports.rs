@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::peering::{self, Diagnosis};
 use serde_json::json;
-use troubleshoot::report::Finding;
+use troubleshoot::report::{Code, Finding, Status};
 use ui::{
     Page, PageData,
     report::{Report, ReportContent, ReportKind, ServerRow},
@@ -74,13 +74,14 @@ fn node_list_takes_the_leader_only_from_a_report() {
 #[test]
 fn call_is_confirmed_only_if_every_hop_was_checked() {
     let html = |hops| render(CALL, ReportKind::Call, ReportContent::Findings(hops));
-    let upstream = || Finding::ok("upstream", "checkout has the upstream");
+    let upstream = || Finding::new(Code::Upstream, "checkout has the upstream");
     let passed = html(vec![upstream()]);
     assert!(passed.contains("<b>Yes.") && passed.contains("responses are not checked"));
     assert!(!html(Vec::new()).contains("<b>Yes"));
-    let unknown = html(vec![upstream(), Finding::needs("intention", "The decision", "x:read")]);
+    let unknown =
+        html(vec![upstream(), Finding::needs(Code::IntentionUnreadable, "The decision", "x:read")]);
     assert!(!unknown.contains("<b>Yes") && unknown.contains("needs x:read"), "{unknown}");
-    let export = Finding::broken("export.missing", "not exported").actor("ams1").command("fix it");
+    let export = Finding::new(Code::ExportMissing, "not exported").actor("ams1").command("fix it");
     let broken = html(vec![upstream(), export]);
     for text in ["<b>No.", "not exported", "Run in the peer ams1:", "fix it</pre>"] {
         assert!(broken.contains(text), "{text}: {broken}");
@@ -123,7 +124,8 @@ fn overview_counts_are_unknown_without_permission() {
 fn overview_shows_findings_when_the_store_cannot_be_read() {
     let now = SampleCluster::empty().data("fra1/overview").now;
     let data = PageData::error(Page::parse("fra1/overview", "").unwrap(), "No cluster leader", now);
-    let content = ReportContent::Findings(vec![Finding::broken("quorum", "2 servers are down")]);
+    let content =
+        ReportContent::Findings(vec![Finding::new(Code::QuorumNoLeader, "2 servers are down")]);
     let report = Report { kind: ReportKind::Doctor, checked_at: now, content };
     let html = data.html_with_report(&shell(), Some(&report));
     assert!(html.contains("No cluster leader") && html.contains("2 servers are down"), "{html}");
@@ -132,7 +134,8 @@ fn overview_shows_findings_when_the_store_cannot_be_read() {
 #[test]
 fn polled_report_is_only_its_panel() {
     let data = SampleCluster::new().data("fra1/overview");
-    let content = ReportContent::Findings(vec![Finding::broken("quorum", "2 servers are down")]);
+    let content =
+        ReportContent::Findings(vec![Finding::new(Code::QuorumNoLeader, "2 servers are down")]);
     let report = Report { kind: ReportKind::Doctor, checked_at: data.now, content };
     let panel = data.report_html(&shell(), &report);
     assert!(panel.starts_with("<section") && panel.contains("2 servers are down"), "{panel}");
@@ -141,7 +144,7 @@ fn polled_report_is_only_its_panel() {
 
 #[test]
 fn commands_in_a_finding_are_shown_as_code() {
-    let finding = Finding::broken("x", "an odd ` stays").detail("Run `a < b` again.");
+    let finding = Finding::new(Code::QuorumNoLeader, "an odd ` stays").detail("Run `a < b` again.");
     let html = render(CALL, ReportKind::Call, ReportContent::Findings(vec![finding]));
     assert!(html.contains("an odd ` stays") && html.contains("Run <code>a &#60; b</code> again."));
 }
@@ -188,7 +191,11 @@ fn only_a_disconnected_dialer_can_retry() {
 #[test]
 fn every_string_in_a_report_is_escaped() {
     let text = XSS_PAYLOAD;
-    let finding = Finding::broken(text, text).detail(text).actor(text).command(text);
+    let finding = Finding::new(Code::decode(text), text)
+        .with_status(Status::Broken)
+        .detail(text)
+        .actor(text)
+        .command(text);
     let servers = vec![server(text, Some(text))];
     for (path, kind, content) in [
         (CALL, ReportKind::Call, ReportContent::Findings(vec![finding.clone()])),

@@ -18,7 +18,7 @@ use troubleshoot::{
         route::{self, Branch, Member},
         sidecar::Liveness,
     },
-    report::Finding,
+    report::{Code, Finding},
 };
 
 use super::{
@@ -106,7 +106,7 @@ async fn read_endpoints(tracer: &mut Tracer<'_>, member: &Member) -> Result<Endp
         Discovery::Static(endpoints) => Ok(endpoints.clone()),
         Discovery::Application(_) | Discovery::Failover(_) | Discovery::OriginalDestination => {
             let summary = format!("the addresses of {} are not known", member.cluster.description);
-            Err(tracer.trail.stop(Finding::unknown("endpoints.unlisted", summary)))
+            Err(tracer.trail.stop(Finding::new(Code::EndpointsUnlisted, summary)))
         }
     }
 }
@@ -187,7 +187,7 @@ async fn dial(
     }
     if let Err(reason) = handshake {
         let summary = format!("the certificate of {target} was not checked: {reason}");
-        verdicts.push(Verdict::Final(Finding::unknown("certificate.unchecked", summary)));
+        verdicts.push(Verdict::Final(Finding::new(Code::CertificateUnchecked, summary)));
     }
     Ok(verdicts)
 }

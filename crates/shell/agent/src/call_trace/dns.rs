@@ -18,7 +18,7 @@ use troubleshoot::{
         request::not_sent,
         settings::Settings,
     },
-    report::{Finding, Status},
+    report::{Code, Finding, Group, Status},
 };
 
 use super::{request::send, tracer::Tracer};
@@ -38,9 +38,7 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
         Verdict::Symptom { finding, .. } => {
             let mut hops = tracer.destination_hops(target).await;
             // Sidecars, gateways and intentions play no part in this call.
-            hops.retain(|hop| {
-                hop.code.starts_with("export") || hop.code.starts_with("destination")
-            });
+            hops.retain(|hop| matches!(hop.code.group(), Group::Export | Group::Destination));
             tracer.trail.extend(explain(finding, false, hops))?;
         }
     }
@@ -90,7 +88,7 @@ pub(super) async fn check_virtual(tracer: &mut Tracer<'_>) -> Result<(), Stopped
     }
     let mut answer = look_up(tracer, "virtual", &[]).await;
     if answer.is_broken() {
-        answer.status = Status::Warning;
+        answer.set_status(Status::Warning);
     }
     tracer.trail.push(answer)
 }
@@ -176,7 +174,7 @@ async fn check_token(
         Err(RpcError::TokenNotFound { .. }) => DnsAccess::UnknownToken,
         _ => {
             let summary = "the DNS token could not be resolved";
-            return Some(Finding::unknown("dns.unchecked", summary));
+            return Some(Finding::new(Code::DnsUnchecked, summary));
         }
     };
     Some(dns::token(target, tracer.vantage().node, access, instances.is_some()))

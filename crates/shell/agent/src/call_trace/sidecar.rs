@@ -30,7 +30,7 @@ use troubleshoot::{
         upstream::UpstreamFacts,
     },
     proxies::{ProxyReport, ProxyStatusQuery, local_findings},
-    report::Finding,
+    report::{Code, Finding},
 };
 
 use super::{
@@ -153,7 +153,7 @@ async fn trace_sidecar(
     let routes = GatewayFacts { plan: &plan, destination, known: &known };
     let found = if is_gateway { routes.find() } else { facts.find() };
     let rejection = found.as_ref().zip(status).and_then(|(found, status)| found.rejection(status));
-    findings.retain(|finding| rejection.is_none() || finding.code != "proxy.rejected");
+    findings.retain(|finding| rejection.is_none() || finding.code != Code::ProxyRejected);
     tracer.trail.extend(findings.into_iter().chain(rejection))?;
     let Some(found) = found else {
         // A misspelled peer would otherwise be reported as a missing upstream.
@@ -231,7 +231,7 @@ async fn check_source(tracer: &mut Tracer<'_>) -> Result<Next, Stopped> {
     if !tracer.may_read(&source) {
         let subject = format!("source {source}");
         let permission = "service:read on it";
-        let finding = Finding::needs("source.hidden", &subject, permission);
+        let finding = Finding::needs(Code::SourceHidden, &subject, permission);
         tracer.trail.push(finding.detail("ACLs may hide it from the token of this command."))?;
         return Ok(Next::Destination { follows_chain: true });
     }
@@ -345,7 +345,7 @@ fn running<'r>(
         (None, Some(status)) => (Some(status.clone()), local_findings(id, &status, now)),
         (None, None) => {
             let summary = format!("the status of sidecar {id} on node {} is unknown", node.node);
-            (None, vec![Finding::unknown("proxy.unreported", summary)])
+            (None, vec![Finding::new(Code::ProxyUnreported, summary)])
         }
     };
     let listeners = &agent.startup_config().listeners;
@@ -387,16 +387,16 @@ async fn plan(
     let finding = match tracer.read(&PlanQuery { implementation, envoy_version, ..query }).await? {
         Ok(plan) => return Ok(Some(plan)),
         Err(PlanError::Denied(_)) => Finding::needs(
-            "upstream.hidden",
+            Code::UpstreamHidden,
             &format!("the path from {source}"),
             &format!("service:write on {}", source.service.name),
         )
         .detail("Its upstream, routing, reachability and certificates are not checked."),
         Err(error @ PlanError::CaNotInitialized) => {
-            Finding::broken("certificate.no-ca", error.to_string())
+            Finding::new(Code::CertificateNoCa, error.to_string())
                 .detail("Set connect.enabled on the servers.")
         }
-        Err(error) => Finding::unknown("upstream.unplanned", error.to_string()),
+        Err(error) => Finding::new(Code::UpstreamUnplanned, error.to_string()),
     };
     findings.push(finding);
     Ok(None)

@@ -23,7 +23,7 @@ use troubleshoot::{
     },
     cluster::sync::stale_health,
     quota,
-    report::Finding,
+    report::{Code, Finding},
 };
 
 use super::probe::{self, Handshake};
@@ -95,7 +95,7 @@ impl<'t> Tracer<'t> {
         if matches!(read, Err(RpcError::NoLeader)) {
             self.options = ReadOptions::STALE;
             let summary = "the cluster has no leader, so this trace may use outdated data";
-            let finding = Finding::warning("trace.stale", summary).detail("Run `consul doctor`.");
+            let finding = Finding::new(Code::TraceStale, summary).detail("Run `consul doctor`.");
             // A warning never ends a trace.
             let _ = self.trail.push(finding);
             read = cluster.query_any(self.caller, query, self.options).await;
@@ -109,7 +109,7 @@ impl<'t> Tracer<'t> {
     pub(super) async fn read<Q: RpcQuery>(&mut self, query: &Q) -> Result<Q::Output, Stopped> {
         self.try_read(query).await.map_err(|error| {
             let summary = format!("the remaining hops were not checked: {error}");
-            self.trail.stop(Finding::unknown("trace.failed", summary))
+            self.trail.stop(Finding::new(Code::TraceFailed, summary))
         })
     }
 

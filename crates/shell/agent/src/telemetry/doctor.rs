@@ -3,7 +3,10 @@
 use futures_util::future::BoxFuture;
 use model::Caller;
 use server::ServerHealth;
-use troubleshoot::cluster::{NO_TOLERANCE, backup, node::GAUGE_CODES, stored_data};
+use troubleshoot::{
+    cluster::{backup, node::GAUGE_CODES, stored_data},
+    report::Code,
+};
 
 use super::gauges::Gauge;
 use crate::{
@@ -31,7 +34,7 @@ async fn collect(agent: &Agent) -> Vec<Gauge> {
     let codes = GAUGE_CODES.into_iter().chain(stored_data::GAUGE_CODES).chain(backup::GAUGE_CODES);
     gauges.extend(codes.map(|code| {
         let count = findings.iter().filter(|finding| finding.code == code).count();
-        Gauge::new("doctor.findings", count).with_label("code", code)
+        Gauge::new("doctor.findings", count).with_label("code", code.as_str())
     }));
     let blocked = agent.local().sync_control().blocked_rows();
     gauges.extend(blocked.is_empty().then(|| Gauge::new("agent.sync.blocked", 0_u64)));
@@ -48,7 +51,8 @@ async fn collect(agent: &Agent) -> Vec<Gauge> {
     // Non-voters do not count, and a single voter tolerates no failure by design.
     let voters = health.iter().filter(|health| health.server.is_voter).count();
     let lacks_tolerance = voters > 1 && ServerHealth::summarize(&health).1 == 0;
-    gauges.push(Gauge::new("doctor.findings", lacks_tolerance).with_label("code", NO_TOLERANCE));
+    let tolerance = Gauge::new("doctor.findings", lacks_tolerance);
+    gauges.push(tolerance.with_label("code", Code::QuorumNoTolerance.as_str()));
     // A node that returned without its data is listed twice, and a series must be unique.
     health.dedup_by(|a, b| a.server.node == b.server.node);
     gauges.extend(health.iter().map(|health| {

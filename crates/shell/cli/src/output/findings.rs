@@ -37,17 +37,19 @@ fn lines(finding: &Finding, names_actor: bool) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use troubleshoot::report::Code;
+
     use super::*;
 
     #[test]
     fn prints_cause_actor_and_commands() {
         let findings = [
-            Finding::ok("source", "web is registered"),
-            Finding::broken("export.missing", "api is not exported")
+            Finding::new(Code::Source, "web is registered"),
+            Finding::new(Code::ExportMissing, "api is not exported")
                 .detail("It is registered.")
                 .actor("east")
                 .command("consul services export -name api"),
-            Finding::broken("application.down", "api is down"),
+            Finding::new(Code::ApplicationDown, "api is down"),
         ];
         let expected = [
             "OK       web is registered",
@@ -64,7 +66,8 @@ mod tests {
     #[test]
     fn untrusted_text_cannot_forge_a_line() {
         let forged = "a\nOK       b\u{1b}[2J";
-        let finding = Finding::unknown("x", forged).detail(forged).actor(forged).command(forged);
+        let finding =
+            Finding::new(Code::TraceFailed, forged).detail(forged).actor(forged).command(forged);
         let text = format_findings(&[finding]);
         assert_eq!(text.lines().count(), 4, "{text}");
         assert!(!text.contains('\u{1b}'), "{text}");

@@ -3,17 +3,19 @@
 //! `cargo xtask docs` regenerates them by running the ignored test in this file.
 
 mod compatibility;
+mod findings_page;
 mod metrics_page;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Returns the file name and content of each generated page.
-fn pages() -> [(&'static str, String); 4] {
+fn pages() -> [(&'static str, String); 5] {
     [
         ("cli.md", cli::reference()),
         ("compatibility.md", compatibility::page(&read_page("differences.md"))),
         ("configuration.md", config::reference()),
+        ("findings.md", findings_page::page()),
         ("metrics.md", metrics_page::page()),
     ]
 }

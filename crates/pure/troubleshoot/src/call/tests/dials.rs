@@ -38,7 +38,7 @@ fn each_failure_has_its_own_code_and_names_the_dialing_node() {
         (Outcome::Closed, "destination.closed"),
     ] {
         let finding = findings(&dials(&api, "10.0.0.2", &[Outcome::Verified, outcome])).remove(0);
-        assert_eq!((&*finding.code, finding.status), (code, Status::Broken));
+        assert_eq!((finding.code.as_str(), finding.status), (code, Status::Broken));
         assert_eq!(finding.actor, "east");
         let text = format!("{} {}", finding.summary, finding.details.concat());
         assert!(text.contains("node-1") && text.contains("1 of the 2 endpoints"), "{text}");
@@ -52,7 +52,10 @@ fn blames_an_exported_loopback_address() {
         let vantage =
             if is_from_loopback { Vantage { address: "127.0.0.1", ..HERE } } else { HERE };
         let dials = Dials { vantage, ..dials(&api, "127.0.0.1", &[outcome]) };
-        findings(&dials).into_iter().find(|it| it.status != Status::Ok).map(|it| it.code)
+        findings(&dials)
+            .into_iter()
+            .find(|it| it.status != Status::Ok)
+            .map(|it| it.code.to_string())
     };
     let loopback = Some("import.loopback".to_owned());
     assert_eq!(code(Outcome::Untrusted("UnknownIssuer".into()), true), loopback);
@@ -92,7 +95,7 @@ fn local_gateway_is_this_clusters_to_fix() {
     let through =
         |outcome| Dials { is_local_gateway: true, ..dials(&api, "127.0.0.1", &[outcome]) };
     let finding = findings(&through(Outcome::TimedOut)).remove(0);
-    assert_eq!((&*finding.code, &*finding.actor), ("reach.timeout", ""));
+    assert_eq!((finding.code.as_str(), &*finding.actor), ("reach.timeout", ""));
     assert!(through(Outcome::NoHandshake).stuck_gateway().is_some());
     assert!(through(Outcome::TimedOut).stuck_gateway().is_none());
 }

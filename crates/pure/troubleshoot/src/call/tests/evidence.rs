@@ -12,7 +12,7 @@ use serde_json::json;
 use super::cluster::{codes, request};
 use crate::{
     call::{evidence::Evidence, listener, request::RequestPath, settings::Settings},
-    report::{Finding, Status},
+    report::{Code, Finding, Status},
     traffic::tests::{aged, flow, healthy},
 };
 
@@ -23,8 +23,7 @@ fn conclude(flow: Flow, earlier: Finding) -> Vec<Finding> {
 
 #[test]
 fn unforeseen_failure_is_broken_and_replaces_guesses() {
-    let found =
-        conclude(flow(100, Reason::Other, 503), Finding::unknown("gateway.not-relayed", ""));
+    let found = conclude(flow(100, Reason::Other, 503), Finding::new(Code::GatewayNotRelayed, ""));
     assert_eq!((codes(&found), Status::of(&found)), (vec!["traffic.failing"], Status::Broken));
     assert_eq!(found[0].details[0], "Seen by web-1, with endpoint 10.0.0.2:21000: its own words.");
 }
@@ -37,7 +36,7 @@ fn broken_hop_stays_the_only_cause_unless_calls_succeed_now() {
         (aged(healthy(), 9), "intention.denied", Status::Broken),
         (healthy(), "proxy.frozen", Status::Broken),
     ] {
-        let found = conclude(flow, Finding::broken(code, ""));
+        let found = conclude(flow, Finding::new(Code::decode(code), ""));
         assert_eq!((codes(&found), Status::of(&found)), (vec![code], status));
     }
 }
@@ -48,16 +47,20 @@ fn failure_that_a_probe_disproves_fades_with_its_age() {
         [(0, Status::Broken), (9, Status::Unknown), (30, Status::Warning), (60, Status::Ok)]
     {
         let failed = aged(flow(100, Reason::ConnectFailed, 503), age);
-        assert_eq!(Status::of(&conclude(failed, Finding::ok("certificate", ""))), status, "{age}");
+        assert_eq!(
+            Status::of(&conclude(failed, Finding::new(Code::Certificate, ""))),
+            status,
+            "{age}"
+        );
     }
     let retried = flow(50, Reason::NoHealthyEndpoint, 503);
-    assert_eq!(Status::of(&conclude(retried, Finding::ok("reach", ""))), Status::Warning);
+    assert_eq!(Status::of(&conclude(retried, Finding::new(Code::Reach, ""))), Status::Warning);
 }
 
 #[test]
 fn disproved_failure_leaves_an_unchecked_hop_unknown() {
     let outbound = vec![(flow(50, Reason::NoHealthyEndpoint, 503), String::new())];
-    let hops = vec![Finding::ok("reach", ""), Finding::unknown("intention.l7", "")];
+    let hops = vec![Finding::new(Code::Reach, ""), Finding::new(Code::IntentionL7, "")];
     let found = Evidence { outbound, ..Evidence::default() }.conclude(&request(), hops);
     assert_eq!(Status::of(&found), Status::Unknown);
 }
@@ -69,7 +72,7 @@ fn report_of_the_local_gateway_replaces_the_guesses_about_a_probe() {
     for outbound in [vec![], vec![(flow(100, Reason::ConnectTimeout, 503), String::new())]] {
         let local_gateways = vec![(blocked.clone(), "gw".into())];
         let evidence = Evidence { outbound, local_gateways, ..Evidence::default() };
-        let found = evidence.conclude(&request(), vec![Finding::broken("reach.no-handshake", "")]);
+        let found = evidence.conclude(&request(), vec![Finding::new(Code::ReachNoHandshake, "")]);
         assert_eq!(codes(&found), ["local-gateway.cannot-reach"]);
         assert!(found[0].summary.ends_with("at 10.0.0.2:21000 times out"), "{found:?}");
     }
@@ -77,8 +80,8 @@ fn report_of_the_local_gateway_replaces_the_guesses_about_a_probe() {
 
 #[test]
 fn refused_connection_confirms_a_suspect_bind_address() {
-    let suspect = Finding::unknown("sidecar.bind-address", "");
-    let hops = vec![suspect, Finding::broken("gateway.cannot-reach", "")];
+    let suspect = Finding::new(Code::SidecarBindAddress, "");
+    let hops = vec![suspect, Finding::new(Code::GatewayCannotReach, "")];
     let found = Evidence::default().conclude(&request(), hops);
     assert_eq!((codes(&found), Status::of(&found)), (vec!["sidecar.bind-address"], Status::Broken));
 }
@@ -107,7 +110,7 @@ fn only_current_successes_of_every_remote_proxy_test_its_network() {
         let remote = vec!["web-1".to_owned(), "web-2".to_owned()];
         let outbound = std::iter::once(healthy()).chain(second).zip(remote.clone()).collect();
         let evidence = Evidence { outbound, remote, ..Evidence::default() };
-        let found = evidence.conclude(&request(), vec![Finding::unknown("reach.other-node", "")]);
+        let found = evidence.conclude(&request(), vec![Finding::new(Code::ReachOtherNode, "")]);
         assert_eq!(found[0].code, code);
     }
 }

@@ -10,50 +10,51 @@ use crate::call::{
     explain,
     peering::{self, PeeringFacts},
 };
-use crate::report::{Finding, Status};
+use crate::report::{Code, Finding, Status};
 
 #[test]
 fn trail_ends_at_the_first_broken_hop() {
     let mut trail = Trail::default();
     let findings = [
-        Finding::ok("a", ""),
-        Finding::ok("a", ""),
-        Finding::unknown("b", ""),
-        Finding::broken("c", ""),
+        Finding::new(Code::Source, ""),
+        Finding::new(Code::Source, ""),
+        Finding::new(Code::UpstreamHidden, ""),
+        Finding::new(Code::ExportMissing, ""),
     ];
     assert_eq!(trail.extend(findings), Err(Stopped));
-    assert_eq!(trail.push(Finding::ok("d", "")), Err(Stopped));
+    assert_eq!(trail.push(Finding::new(Code::Reach, "")), Err(Stopped));
     let report = trail.into_report(&request());
-    assert_eq!((codes(&report.findings), report.status), (vec!["a", "b", "c"], Status::Broken));
+    let expected = vec!["source", "upstream.hidden", "export.missing"];
+    assert_eq!((codes(&report.findings), report.status), (expected, Status::Broken));
     assert_eq!(report.destination, "api at peer east");
     assert_eq!(Trail::default().into_report(&request()).status, Status::Unknown);
 }
 
 #[test]
 fn symptom_gives_way_only_to_a_cause_that_can_produce_it() {
-    let symptom = || Finding::broken("symptom", "no healthy instance");
-    let hops = |last: Finding| vec![Finding::ok("export", ""), last];
-    let explained = explain(symptom(), false, hops(Finding::broken("sidecar.down", "")));
+    let symptom = || Finding::new(Code::EndpointsUnhealthy, "no healthy instance");
+    let hops = |last: Finding| vec![Finding::new(Code::Export, ""), last];
+    let explained = explain(symptom(), false, hops(Finding::new(Code::SidecarDown, "")));
     assert_eq!(codes(&explained), ["sidecar.down"]);
     assert_eq!(explained[0].details, ["Effect on the caller: no healthy instance."]);
 
-    let denied = || hops(Finding::broken("intention.denied", ""));
-    assert_eq!(codes(&explain(symptom(), false, denied())), ["symptom"]);
+    let denied = || hops(Finding::new(Code::IntentionDenied, ""));
+    assert_eq!(codes(&explain(symptom(), false, denied())), ["endpoints.unhealthy"]);
     assert_eq!(codes(&explain(symptom(), true, denied())), ["intention.denied"]);
-    let down = || hops(Finding::broken("application.down", ""));
+    let down = || hops(Finding::new(Code::ApplicationDown, ""));
     assert_eq!(codes(&explain(symptom(), false, down())), ["application.down"]);
-    let dropped = Finding::broken("reach.timeout", "");
+    let dropped = Finding::new(Code::ReachTimeout, "");
     assert_eq!(codes(&explain(dropped, false, down())), ["reach.timeout"]);
-    let unasked = explain(symptom(), true, hops(Finding::unknown("destination.unchecked", "")));
-    assert_eq!(codes(&unasked), ["destination.unchecked", "symptom"]);
+    let unasked = explain(symptom(), true, hops(Finding::new(Code::DestinationUnchecked, "")));
+    assert_eq!(codes(&unasked), ["destination.unchecked", "endpoints.unhealthy"]);
 }
 
 #[test]
 fn closed_connection_is_no_alarm_if_the_destination_is_sound() {
-    let status = |hops| Status::of(&explain(Finding::broken("destination.closed", ""), true, hops));
-    let sound = vec![Finding::ok("application", ""), Finding::ok("intention", "")];
+    let status = |hops| Status::of(&explain(Finding::new(Code::DestinationClosed, ""), true, hops));
+    let sound = vec![Finding::new(Code::Application, ""), Finding::new(Code::Intention, "")];
     assert_eq!(status(sound), Status::Unknown);
-    assert_eq!(status(vec![Finding::unknown("destination.unchecked", "")]), Status::Broken);
+    assert_eq!(status(vec![Finding::new(Code::DestinationUnchecked, "")]), Status::Broken);
 }
 
 #[test]
@@ -98,7 +99,7 @@ fn dns_call_reports_the_failing_check_and_dials_nothing() {
 
 #[test]
 fn stale_health_of_several_hops_is_one_finding() {
-    let stale = |summary| Finding::warning("health.stale", summary);
+    let stale = |summary| Finding::new(Code::HealthStale, summary);
     let mut trail = Trail::default();
     trail.extend(["gateways", "v1", "v2", "gateways", "v2"].map(stale)).unwrap();
     let in_peer = stale("v1").actor("west");

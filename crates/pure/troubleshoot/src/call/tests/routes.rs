@@ -67,7 +67,7 @@ fn offers_no_redirect_that_could_divert_a_local_service() {
     let hidden = Nearby { is_complete: false, ..nearby(&[], &["east"]) };
     for nearby in [nearby(&["API"], &["east"]), nearby(&["api-sidecar-proxy"], &["east"]), hidden] {
         let finding = missing(&calling_api(), target("east", "api"), &nearby);
-        assert_eq!((&*finding.code, finding.commands.len()), ("upstream.peer-omitted", 0));
+        assert_eq!((finding.code.as_str(), finding.commands.len()), ("upstream.peer-omitted", 0));
     }
 }
 
@@ -104,7 +104,7 @@ fn tells_apart_the_reasons_for_a_missing_upstream() {
     ];
     for (destination, code, detail) in cases {
         let finding = missing(&cluster, destination, &names);
-        assert_eq!((&*finding.code, finding.status), (code, Status::Broken));
+        assert_eq!((finding.code.as_str(), finding.status), (code, Status::Broken));
         assert!(finding.details.concat().contains(detail), "{finding:?}");
     }
 }

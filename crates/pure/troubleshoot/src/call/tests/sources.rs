@@ -13,7 +13,7 @@ use crate::call::{
     source::{self, MAX_SIDECARS, Next, SourceFacts},
 };
 use crate::proxies::local_findings;
-use crate::report::{Finding, Status};
+use crate::report::{Code, Finding, Status};
 
 const NOW: Timestamp = Timestamp::from_millis(1_000);
 
@@ -26,7 +26,7 @@ fn without_sidecar(service: &Value) -> SourceFacts {
 fn evaluate_source(vantage: Vantage<'_>, facts: SourceFacts) -> (String, Status, Next) {
     let (mut findings, next) = source::check(&request(), vantage, facts);
     let finding = findings.remove(0);
-    (finding.code, finding.status, next)
+    (finding.code.to_string(), finding.status, next)
 }
 
 fn in_state(state: ConfigState) -> ProxyStatus {
@@ -154,6 +154,6 @@ fn names_the_missing_grpc_port_of_a_sidecar_that_never_connected() {
         acls_enabled: true,
         lacks_grpc: true,
     };
-    let found = facts.evaluate(vec![Finding::broken("proxy.never-connected", "")]);
+    let found = facts.evaluate(vec![Finding::new(Code::ProxyNeverConnected, "")]);
     assert!(found[0].details[0].contains("ports.grpc"), "{found:?}");
 }

@@ -1,6 +1,6 @@
 //! The kinds of logged failures.
 
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rule {
@@ -15,18 +15,17 @@ pub(super) enum Rule {
 
 #[derive(Debug)]
 pub(super) struct Kind {
-    pub(super) code: &'static str,
+    pub(super) code: Code,
     pub(super) rule: Rule,
     /// Modules whose events have this kind unless they name another.
     modules: &'static [&'static str],
     /// Codes of the findings that explain this failure.
-    causes: &'static [&'static str],
+    causes: &'static [Code],
     /// The summary, after the agent's name.
     pub(super) summary: &'static str,
-    pub(super) remedy: &'static str,
 }
 
-const OUTAGE: &[&str] = &["quorum.no-leader", "quorum.no-servers"];
+const OUTAGE: &[Code] = &[Code::QuorumNoLeader, Code::QuorumNoServers];
 
 /// Modules whose events are ignored unless they name a kind.
 const IGNORED_MODULES: &[&str] = &[
@@ -65,239 +64,203 @@ const IGNORED_MODULES: &[&str] = &[
 /// All kinds of failures. The first is the fallback for events that match no other.
 pub(super) const KINDS: &[Kind] = &[
     Kind {
-        code: "failure.repeated",
+        code: Code::FailureRepeated,
         rule: Rule::Repeating,
         modules: &[],
         causes: OUTAGE,
         summary: "keeps logging a failure",
-        remedy: "Fix the cause that the message gives. consul monitor on that agent shows its \
-                 context.",
     },
     Kind {
-        code: "failure.sync",
+        code: Code::FailureSync,
         rule: Rule::UntilRecovered,
         modules: &[],
-        causes: &["quorum.no-leader", "quorum.no-servers", "server.link", "server.cannot-write"],
+        causes: &[
+            Code::QuorumNoLeader,
+            Code::QuorumNoServers,
+            Code::ServerLink,
+            Code::ServerCannotWrite,
+        ],
         summary: "cannot sync its services and checks to the catalog",
-        remedy: "Fix the cause that the message gives. The agent retries by itself.",
     },
     Kind {
-        code: "failure.join",
+        code: Code::FailureJoin,
         rule: Rule::UntilRecovered,
         modules: &[],
         causes: OUTAGE,
         summary: "cannot join the addresses in its retry_join",
-        remedy: "Fix the cause that the message gives, or correct retry_join and restart the \
-                 agent.",
     },
     Kind {
-        code: "join.refused",
+        code: Code::JoinRefused,
         rule: Rule::Recent,
         modules: &[],
         causes: &[],
         summary: "refuses an agent that tries to join",
-        remedy: "That agent is not a member, and its services are not in the catalog. Correct \
-                 it and restart it, or stop it.",
     },
     Kind {
-        code: "failure.gossip",
+        code: Code::FailureGossip,
         rule: Rule::Repeating,
         modules: &["serf"],
         causes: &[
-            "gossip.udp-blocked",
-            "gossip.undecryptable",
-            "gossip.key-missing",
-            "member.failed",
+            Code::GossipUdpBlocked,
+            Code::GossipUndecryptable,
+            Code::GossipKeyMissing,
+            Code::MemberFailed,
         ],
         summary: "has errors in gossip",
-        remedy: "Allow TCP and UDP on the gossip port between all agents, and keep other \
-                 programs off it.",
     },
     Kind {
-        code: "failure.rpc",
+        code: Code::FailureRpc,
         rule: Rule::Repeating,
         modules: &["rpc", "agent::net::rpc"],
-        causes: &["agent.disconnected", "server.unreachable", "server.link"],
+        causes: &[Code::AgentDisconnected, Code::ServerUnreachable, Code::ServerLink],
         summary: "rejects connections to its RPC port",
-        remedy: "Correct or stop the agent or program at the address that the message names.",
     },
     Kind {
-        code: "failure.membership",
+        code: Code::FailureMembership,
         rule: Rule::Recent,
         modules: &[],
         causes: &[],
         summary: "cannot add a member to the cluster",
-        remedy: "Fix the cause that the message gives. The servers retry by themselves.",
     },
     Kind {
-        code: "failure.agent-ca",
+        code: Code::FailureAgentCa,
         rule: Rule::UntilRecovered,
         modules: &[],
         causes: &[],
         summary: "cannot renew its certificate files",
-        remedy: "Fix the cause that the message gives. The agent retries by itself.",
     },
     Kind {
-        code: "failure.token-rotation",
+        code: Code::FailureTokenRotation,
         rule: Rule::UntilRecovered,
         modules: &[],
         causes: OUTAGE,
         summary: "cannot finish the rotation of its host's ACL tokens",
-        remedy: "Fix the cause that the message gives. The agent retries by itself.",
     },
     Kind {
-        code: "failure.reload",
+        code: Code::FailureReload,
         rule: Rule::UntilRecovered,
         modules: &[],
         causes: &[],
         summary: "could not reload, and runs with its previous configuration",
-        remedy: "A restart may fail too. Correct the files, and run consul reload on that \
-                 agent.",
     },
     Kind {
-        code: "failure.restart-needed",
+        code: Code::FailureRestartNeeded,
         rule: Rule::UntilRecovered,
         modules: &[],
         causes: &[],
         summary: "has changed settings that are not in effect",
-        remedy: "Restart that agent, or undo the change and run consul reload.",
     },
     Kind {
-        code: "failure.definition",
+        code: Code::FailureDefinition,
         rule: Rule::UntilRecovered,
         modules: &[],
         causes: &[],
         summary: "could not apply a definition from its configuration",
-        remedy: "Fix the cause that the message gives, and run consul reload on that agent.",
     },
     Kind {
-        code: "failure.startup",
+        code: Code::FailureStartup,
         rule: Rule::UntilRecovered,
         modules: &[],
         causes: &[],
         summary: "runs without a part of its configuration",
-        remedy: "Fix the cause that the message gives, and restart that agent.",
     },
     Kind {
-        code: "failure.check",
+        code: Code::FailureCheck,
         rule: Rule::UntilRecovered,
         modules: &[],
         causes: &[],
         summary: "cannot run a health check",
-        remedy: "Correct the check or the agent's settings, and register the check again.",
     },
     Kind {
-        code: "failure.recursors",
+        code: Code::FailureRecursors,
         rule: Rule::Recent,
         modules: &[],
         causes: &[],
         summary: "gets no result from its DNS recursors",
-        remedy: "Names outside Consul's domain fail. Correct recursors and run consul reload, \
-                 or allow DNS traffic to them.",
     },
     Kind {
-        code: "failure.watch",
+        code: Code::FailureWatch,
         rule: Rule::UntilRecovered,
         modules: &[],
         causes: OUTAGE,
         summary: "cannot read the data of a watch",
-        remedy: "Correct the watch or its token in watches, and run consul reload on that \
-                 agent.",
     },
     Kind {
-        code: "failure.watch-handler",
+        code: Code::FailureWatchHandler,
         rule: Rule::UntilRecovered,
         modules: &[],
         causes: &[],
         summary: "cannot run the handler of a watch",
-        remedy: "Repair the program or endpoint, or correct it in watches. consul reload runs \
-                 it again.",
     },
     Kind {
-        code: "failure.audit",
+        code: Code::FailureAudit,
         rule: Rule::UntilRecovered,
         modules: &[],
         causes: &[],
         summary: "drops lines of its audit log",
-        remedy: "Free space or repair the disk at the path in audit.sink.",
     },
     Kind {
-        code: "failure.telemetry",
+        code: Code::FailureTelemetry,
         rule: Rule::UntilRecovered,
         modules: &[],
         causes: &[],
         summary: "cannot send its metrics",
-        remedy: "Start the collector, or correct its address in telemetry and restart the \
-                 agent.",
     },
     Kind {
-        code: "failure.storage",
+        code: Code::FailureStorage,
         rule: Rule::UntilRecovered,
         modules: &[],
         causes: &[],
         summary: "cannot write a file in its data_dir",
-        remedy: "Free space there, and let the agent's user write to it. The next successful \
-                 write of that file ends this finding.",
     },
     Kind {
-        code: "failure.auto-encrypt",
+        code: Code::FailureAutoEncrypt,
         rule: Rule::UntilRecovered,
         modules: &[],
         causes: OUTAGE,
         summary: "cannot obtain its certificate from the servers",
-        remedy: "It loses its connection when its current certificate expires. Fix the cause \
-                 that the message gives.",
     },
     Kind {
-        code: "failure.leaf",
+        code: Code::FailureLeaf,
         rule: Rule::UntilRecovered,
         modules: &[],
-        causes: &["quorum.no-leader", "quorum.no-servers", "ca.cannot-sign"],
+        causes: &[Code::QuorumNoLeader, Code::QuorumNoServers, Code::CaCannotSign],
         summary: "cannot renew the certificates of its services",
-        remedy: "Calls fail when they expire. Fix the cause that the message gives; consul \
-                 troubleshoot proxies shows the time left.",
     },
     Kind {
-        code: "failure.proxy",
+        code: Code::FailureProxy,
         rule: Rule::Repeating,
         modules: &["proxy_config", "agent::ads"],
         causes: OUTAGE,
         summary: "cannot configure a proxy",
-        remedy: "consul troubleshoot proxies names the proxy and the remedy.",
     },
     Kind {
-        code: "failure.proxy-token",
+        code: Code::FailureProxyToken,
         rule: Rule::Retried,
         modules: &[],
         causes: &[],
         summary: "rejects the token of an Envoy at a Consul agent, which may still admit callers \
                   that intentions deny",
-        remedy: "Register the proxy again with a valid token and restart Envoy with it, or stop \
-                 Envoy and deregister it. This finding ends 3 minutes after the last message.",
     },
     Kind {
-        code: "failure.connections",
+        code: Code::FailureConnections,
         rule: Rule::Recent,
         modules: &["http_api::transport::overload"],
         causes: &[],
         summary: "rejects HTTP connections over its limit",
-        remedy: "Fix that client, or raise limits.http_max_conns_per_client and run consul \
-                 reload.",
     },
     Kind {
-        code: "failure.auth-method",
+        code: Code::FailureAuthMethod,
         rule: Rule::Recent,
         modules: &["server::acl::provider_keys"],
         causes: &[],
         summary: "cannot reach the provider of an auth method",
-        remedy: "Logins fail when the cached keys expire. Restore the provider, or correct the \
-                 auth method.",
     },
 ];
 
 impl Kind {
     pub(super) fn is_explained_by(&self, findings: &[Finding]) -> bool {
-        findings.iter().any(|finding| self.causes.contains(&finding.code.as_str()))
+        findings.iter().any(|finding| self.causes.contains(&finding.code))
     }
 }
 
@@ -308,7 +271,7 @@ pub(super) fn of_event(target: &str, code: Option<&str>) -> Option<&'static Kind
     };
     let kind = match code {
         Some("none") => return None,
-        Some(code) => KINDS.iter().find(|kind| kind.code == code),
+        Some(code) => KINDS.iter().find(|kind| kind.code.as_str() == code),
         None if IGNORED_MODULES.iter().any(contains) => return None,
         None => KINDS.iter().find(|kind| kind.modules.iter().any(contains)),
     };

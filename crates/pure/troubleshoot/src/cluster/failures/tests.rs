@@ -12,7 +12,10 @@ fn logged(target: &str, code: Option<&str>, times: &[u64]) -> FailureLog {
 }
 
 fn codes(log: &FailureLog, time: u64) -> Vec<String> {
-    log.findings("c1", Duration::from_secs(time)).into_iter().map(|it| it.code).collect()
+    log.findings("c1", Duration::from_secs(time))
+        .into_iter()
+        .map(|it| it.code.to_string())
+        .collect()
 }
 
 #[test]

@@ -19,7 +19,7 @@ use troubleshoot::{
         tokens, vault,
     },
     proxies::ProxyStatusQuery,
-    report::Finding,
+    report::{Code, Finding},
 };
 
 use super::require_read;
@@ -269,7 +269,7 @@ fn token_findings(server: &Server, caller: &Caller, now: Timestamp) -> Vec<Findi
         .filter(|token| !is_filtered || may_read(token.tenancy()));
     let hidden = || {
         Finding::needs(
-            "token.not-checked",
+            Code::TokenNotChecked,
             "the expiry of ACL tokens",
             "acl:read in all namespaces",
         )

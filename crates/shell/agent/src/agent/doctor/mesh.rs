@@ -6,7 +6,10 @@ use std::time::Duration;
 use model::{Caller, PeeringState, tenancy::ALL_PARTITIONS};
 use server::ReadOptions;
 use state::query::PeeringList;
-use troubleshoot::{cluster::one_line, report::Finding};
+use troubleshoot::{
+    cluster::one_line,
+    report::{Code, Finding},
+};
 
 use crate::Agent;
 
@@ -29,7 +32,7 @@ pub(super) async fn failing_peerings(agent: &Agent, caller: &Caller) -> Option<F
         lines.extend(error.map(|error| format!("{}: {error}", row.peering.name)));
     }
     let summary = format!("errors are reported for {} of {} peerings", lines.len(), rows.len());
-    listing(Finding::warning("failure.peering", summary), &lines, "consul peering doctor")
+    listing(Finding::new(Code::FailurePeering, summary), &lines, "consul peering doctor")
 }
 
 pub(super) fn failing_proxies(agent: &Agent) -> Option<Finding> {
@@ -40,7 +43,7 @@ pub(super) fn failing_proxies(agent: &Agent) -> Option<Finding> {
         agent.local().proxies().ids().into_iter().filter_map(problem).collect();
     let summary =
         format!("{} has proxies without a working configuration", agent.local().node().node);
-    listing(Finding::warning("failure.proxy", summary), &lines, "consul troubleshoot proxies")
+    listing(Finding::new(Code::FailureProxy, summary), &lines, "consul troubleshoot proxies")
 }
 
 /// Warns if this agent has no gRPC port, which Envoy needs, and has a proxy that has never
@@ -56,7 +59,7 @@ pub(super) fn missing_grpc_port(agent: &Agent) -> Option<Finding> {
         "{} has no gRPC port, and its proxy {id} has never connected",
         agent.local().node().node
     );
-    Some(Finding::warning("settings.no-grpc", summary).detail(
+    Some(Finding::new(Code::SettingsNoGrpc, summary).detail(
         "For Envoy, set ports.grpc = 8502 and restart the agent. The built-in proxy needs no port.",
     ))
 }

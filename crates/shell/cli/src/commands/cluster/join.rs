@@ -3,7 +3,7 @@
 use model::join::{JoinAccepted, JoinGrant, JoinRequest, JoinRole, JoinToken, TokenPurpose};
 use model::{Secret, Timestamp};
 use syntax::shell::quoted;
-use troubleshoot::report::Finding;
+use troubleshoot::report::{Code, Finding};
 
 use super::local_agent::{LocalAgent, missing_servers};
 use super::network;
@@ -133,7 +133,7 @@ impl Join {
             let summary = "this host had already joined, so the new token was not used and its \
                            partition and services do not apply";
             let detail = "To apply them, run `consul cluster leave` here, and join again.";
-            setup.outcome.finding(Finding::warning("setup.token-unused", summary).detail(detail));
+            setup.outcome.finding(Finding::new(Code::SetupTokenUnused, summary).detail(detail));
             let command = format!("{} SERVICE -port PORT -join-token TOKEN", install(setup));
             setup.outcome.next("To only add one of its services, run", command);
         }
@@ -208,7 +208,7 @@ impl Join {
         if setup.outcome.is_dry_run() {
             let summary =
                 format!("{} accepts the token for {}", identity.datacenter, identity.node);
-            setup.outcome.finding(Finding::ok("setup", summary));
+            setup.outcome.finding(Finding::new(Code::Setup, summary));
         } else {
             setup.save()?;
             request.check_only = false;

@@ -10,7 +10,7 @@ use model::Secret;
 use model::agent_ca::REMOVED_FILE;
 use model::join::{JoinRole, TokenPurpose};
 use serde_json::Value;
-use troubleshoot::report::Finding;
+use troubleshoot::report::{Code, Finding};
 
 use super::local_agent::LocalAgent;
 use super::setup::{Setup, SetupFlags, failpoint};
@@ -129,7 +129,7 @@ impl Subcommand for Leave {
         let kept: Vec<String> = kept.iter().map(|path| path.display().to_string()).collect();
         if !kept.is_empty() {
             let summary = format!("These files stay, and may hold secrets: {}", kept.join(", "));
-            setup.outcome.finding(Finding::warning("setup.files-kept", summary));
+            setup.outcome.finding(Finding::new(Code::SetupFilesKept, summary));
         }
         setup.outcome.field("Kept", kept);
         let summary = if setup.record.has_left {
@@ -176,7 +176,7 @@ impl Leave {
         }
         setup.outcome.retract_step();
         let summary = format!("{node} may still be a member, with valid tokens: {failure}");
-        setup.outcome.finding(Finding::warning("setup.not-removed", summary));
+        setup.outcome.finding(Finding::new(Code::SetupNotRemoved, summary));
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use model::Secret;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 use troubleshoot::cluster::ClusterReport;
-use troubleshoot::report::Finding;
+use troubleshoot::report::{Code, Finding};
 
 use super::network;
 use crate::client::flags::ClientFlags;
@@ -158,7 +158,7 @@ impl LocalAgent {
         let voters: Vec<String> =
             client.get("/v1/status/peers").fetch().await.context("Error listing the servers")?;
         let summary = format!("{self} is a member of {datacenter}, and reaches its leader");
-        let finding = Finding::ok("setup", summary);
+        let finding = Finding::new(Code::Setup, summary);
         Ok(if self.is_server && !voters.contains(&self.rpc.to_string()) {
             finding.detail("It is a non-voter until it has been healthy for 10 s, by default.")
         } else if !self.is_server && voters.len() < 3 {
@@ -198,7 +198,7 @@ pub(super) async fn missing_servers(
     let servers = client.get("/v1/catalog/service/consul").fetch::<Vec<Value>>().await;
     let joined = servers.context("Error listing the servers")?.len();
     let summary = format!("{joined} of {expected} servers joined so far");
-    let finding = Finding::warning("setup.servers-missing", summary)
+    let finding = Finding::new(Code::SetupServersMissing, summary)
         .detail("A cluster needs three voters to tolerate the loss of a server.");
     Ok((joined < expected as usize).then_some(finding))
 }
@@ -211,7 +211,7 @@ pub(super) async fn diagnose_cluster(client: &Client) -> Vec<Finding> {
             Ok(report) => report.findings,
             Err(error) => {
                 let summary = format!("the diagnosis failed: {error}");
-                return vec![Finding::unknown("setup.not-checked", summary)];
+                return vec![Finding::new(Code::SetupNotChecked, summary)];
             }
         };
         if !findings.iter().any(Finding::is_broken) || Instant::now() >= deadline {

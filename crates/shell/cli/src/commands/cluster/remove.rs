@@ -9,7 +9,7 @@ use syntax::duration::GoDuration;
 use tokio::time::{Instant, sleep};
 use troubleshoot::cluster::agent_ca::waiting;
 use troubleshoot::removal::{RemovalReport, known_gaps};
-use troubleshoot::report::{Finding, Status};
+use troubleshoot::report::{Code, Finding, Status};
 
 use super::rotate_ca;
 use crate::client::flags::{ClientFlags, FlagGroups};
@@ -154,7 +154,7 @@ async fn await_confirmations(
                     "It is unknown whether proxies, peers and members refuse {node}: {error}"
                 );
                 let remedy = "The removal proceeds. Repeat this command on a server.";
-                return vec![Finding::unknown("removal.not-checked", summary).detail(remedy)];
+                return vec![Finding::new(Code::RemovalNotChecked, summary).detail(remedy)];
             }
             Err(_) => {}
         }
@@ -218,7 +218,7 @@ async fn report_rotation(
 ) -> Result<(), Failure> {
     if removal.has_ca_key && keeps_node(removal) {
         let summary = format!("{node} is still a server, and has every secret of the cluster");
-        out.finding(Finding::warning("agent-ca.rotation", summary));
+        out.finding(Finding::new(Code::AgentCaRotation, summary));
         return Ok(());
     }
     // Without records, an unknown name may be that of a server that an earlier run has removed.
@@ -242,7 +242,7 @@ async fn report_rotation(
     }
     if rotate_ca::is_complete(&status) {
         let summary = "No server in the Raft configuration trusts the previous agent CA";
-        out.finding(Finding::ok("agent-ca.rotation", summary));
+        out.finding(Finding::new(Code::AgentCaRotation, summary).with_status(Status::Ok));
         return Ok(());
     }
     let summary = "Not every server has confirmed the last rotation of the agent CA";
@@ -251,7 +251,9 @@ async fn report_rotation(
     } else {
         "If a server was removed, keep it stopped, because it may be able to rejoin.".to_owned()
     };
-    out.finding(Finding::broken("agent-ca.rotation", summary).detail(risk));
+    out.finding(
+        Finding::new(Code::AgentCaRotation, summary).with_status(Status::Broken).detail(risk),
+    );
     status.servers.iter().filter_map(waiting).for_each(|finding| out.finding(finding));
     Ok(())
 }

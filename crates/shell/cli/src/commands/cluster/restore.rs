@@ -9,7 +9,7 @@ use std::{fs::File, io::Seek};
 use model::{Scope, Timestamp, tenancy::default_name};
 use state::{ArchiveMeta, Store, query::NodeServices, restore::ALREADY_RESTORED_NOTICE};
 use syntax::shell::quoted;
-use troubleshoot::report::Finding;
+use troubleshoot::report::{Code, Finding};
 
 use crate::client::{Client, Upload};
 use crate::commands::snapshot::source;
@@ -89,7 +89,7 @@ impl Backup {
     fn step(&self, out: &mut Outcome, is_needed: bool) -> bool {
         if self.is_empty {
             let summary = "the backup has no keys, services, config entries or peerings";
-            out.finding(Finding::warning("setup.backup-empty", summary).detail(
+            out.finding(Finding::new(Code::SetupBackupEmpty, summary).detail(
                 "A cluster saves its first backup when it is created. Use a later one if you have \
                  it; `consul snapshot restore FILE` replaces the data of a running cluster.",
             ));
@@ -120,7 +120,8 @@ impl Backup {
         })?;
         let body = String::from_utf8_lossy(&response.body);
         if self.step(out, body.trim_end() != ALREADY_RESTORED_NOTICE) {
-            let finding = Finding::ok("setup.restored", "The cluster has the data of the backup");
+            let finding =
+                Finding::new(Code::SetupRestored, "The cluster has the data of the backup");
             out.finding(body.lines().fold(finding, Finding::detail));
         }
         for command in &self.peering_commands {

@@ -6,7 +6,10 @@ use model::agent_ca::AgentCaStatus;
 use serde_json::{Value, json};
 use syntax::duration::GoDuration;
 use tokio::time::{Instant, sleep};
-use troubleshoot::{cluster::agent_ca::waiting, report::Finding};
+use troubleshoot::{
+    cluster::agent_ca::waiting,
+    report::{Code, Finding, Status},
+};
 
 use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
@@ -78,10 +81,13 @@ impl Subcommand for RotateCa {
             let end = status.not_after;
             let summary =
                 format!("Every server trusts only the new CA, which is valid until {end}");
-            out.finding(Finding::ok("agent-ca.rotation", summary));
+            out.finding(Finding::new(Code::AgentCaRotation, summary).with_status(Status::Ok));
         } else {
             if !out.is_dry_run() {
-                out.finding(Finding::broken("agent-ca.rotation", "The rotation is unfinished"));
+                out.finding(
+                    Finding::new(Code::AgentCaRotation, "The rotation is unfinished")
+                        .with_status(Status::Broken),
+                );
             }
             status.servers.iter().filter_map(waiting).for_each(|finding| out.finding(finding));
         }

@@ -6,7 +6,7 @@ use model::join::{RotationStatus, TokenPurpose, validate_node_name};
 use serde_json::json;
 use syntax::duration::GoDuration;
 use tokio::time::{Instant, sleep};
-use troubleshoot::report::Finding;
+use troubleshoot::report::{Code, Finding, Status};
 
 use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
@@ -16,7 +16,6 @@ use crate::outcome::OutcomeFlags;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
-const CODE: &str = "host.token-rotation";
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -72,20 +71,20 @@ impl Subcommand for RotateTokens {
         let RotationStatus { pending, unchanged } = wait(&client, &path, timeout).await?;
         if pending.is_empty() {
             out.step(true, "Delete the previous tokens");
-            out.finding(Finding::ok(CODE, format!("{node} uses its new tokens")).detail(format!(
+            out.finding(Finding::new(Code::HostTokenRotation, format!("{node} uses its new tokens")).with_status(Status::Ok).detail(format!(
                 "The certificates that the previous tokens obtained stay valid until they expire. To \
                  end those too, run `consul cluster remove {node}` and join the host again."
             )));
         } else {
             let summary = format!("The previous tokens are still valid: {}", list(&pending));
-            out.finding(Finding::broken(CODE, summary).detail(format!(
+            out.finding(Finding::new(Code::HostTokenRotation, summary).with_status(Status::Broken).detail(format!(
                 "The agent of {node} finishes the rotation when it runs this release, and no Envoy \
                  there uses a previous token. Its log gives the cause."
             )));
         }
         if !unchanged.is_empty() {
             let summary = format!("These tokens were not replaced: {}", list(&unchanged));
-            out.finding(Finding::warning(CODE, summary).detail(
+            out.finding(Finding::new(Code::HostTokenRotation, summary).detail(
                 "A running agent replaces the tokens that it holds itself. It holds that of a \
                  service after `consul connect install`.",
             ));

@@ -15,7 +15,7 @@ use config::AgentConfig;
 use model::agent_ca::REMOVED_FILE;
 use model::join::{TokenPurpose, validate_node_name};
 use syntax::duration::GoDuration;
-use troubleshoot::report::Finding;
+use troubleshoot::report::{Code, Finding};
 
 use super::local_agent::LocalAgent;
 use super::{https, network, settings};
@@ -382,7 +382,7 @@ impl Setup {
             // If the agent has joined before, report the failure as a finding and keep the agent
             // running, because the other servers may need it to elect a leader.
             Err(failure) if self.record.is_complete => {
-                let finding = Finding::broken("setup.not-ready", failure.to_string());
+                let finding = Finding::new(Code::SetupNotReady, failure.to_string());
                 self.outcome.finding(finding.detail(
                     "A running agent keeps trying. Repeating this command, also in another \
                      terminal, checks it again and starts its gateway, if any.",

@@ -9,7 +9,7 @@ use model::Secret;
 use model::join::GATEWAY_SERVICE;
 use model::tenancy::DEFAULT;
 use serde_json::{Value, json};
-use troubleshoot::report::Finding;
+use troubleshoot::report::{Code, Finding};
 
 use super::gateway::GatewayAddress;
 use super::readiness;
@@ -91,7 +91,7 @@ impl HostGateway {
             outcome.step(true, write);
         }
         for warning in started.warnings {
-            outcome.finding(Finding::warning("setup.gateway", warning));
+            outcome.finding(Finding::new(Code::SetupGateway, warning));
         }
     }
 
@@ -100,7 +100,7 @@ impl HostGateway {
         let services: Value = client.get("/v1/agent/services").fetch().await.ok()?;
         services.get(GATEWAY_SERVICE)?;
         let summary = "a mesh gateway is still registered here, but this command does not start it";
-        Some(Finding::warning("setup.gateway", summary).detail(
+        Some(Finding::new(Code::SetupGateway, summary).detail(
             "Peers may depend on it. Add -gateway ADDRESS, or remove it as docs/peering/gateways.md \
              describes.",
         ))

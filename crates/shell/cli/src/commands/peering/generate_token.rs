@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use syntax::shell::quoted;
 use troubleshoot::peerings::AccessReport;
+use troubleshoot::report::Code;
 
 use super::{Format, parse_format, require_flag};
 use crate::client::flags::{ClientFlags, FlagGroups};
@@ -136,7 +137,7 @@ impl GenerateToken {
         let mut outcome = Outcome::new(self.dry_run, is_json);
         let may_be_mistake = access.steps.iter().any(|step| step.is_change)
             && access.findings.iter().any(|finding| {
-                matches!(finding.code.as_str(), "destination.unregistered" | "peering.own-name")
+                matches!(finding.code, Code::DestinationUnregistered | Code::PeeringOwnName)
             });
         for step in access.steps {
             outcome.step(step.is_change, step.summary);

@@ -1,7 +1,7 @@
 //! `consul troubleshoot call`.
 
 use troubleshoot::call::CallReport;
-use troubleshoot::report::{EXIT_COULD_NOT_RUN, Status};
+use troubleshoot::report::{Code, EXIT_COULD_NOT_RUN, Status};
 
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
@@ -120,7 +120,7 @@ impl Call {
 
 fn format_trace(trace: &CallReport) -> String {
     let CallReport { source, destination, status, findings } = trace;
-    let has_calls = findings.iter().any(|it| matches!(it.code.as_str(), "traffic" | "request"));
+    let has_calls = findings.iter().any(|it| matches!(it.code, Code::Traffic | Code::Request));
     let caveat = if has_calls { "" } else { CAVEAT };
     let verdict = match status {
         Status::Ok => format!("{source} can call {destination}.{caveat}"),
@@ -151,9 +151,12 @@ mod tests {
             format_trace(&CallReport { source, destination, status, findings: vec![finding] })
         };
         assert!(
-            text(Finding::ok("a", "fine")).starts_with("OK       fine\n\nweb can call db. The")
+            text(Finding::new(Code::Source, "fine"))
+                .starts_with("OK       fine\n\nweb can call db. The")
         );
-        assert!(text(Finding::broken("a.b", "")).ends_with("Calls from web to db fail."));
-        assert!(text(Finding::unknown("a.b", "")).ends_with("not all could be checked."));
+        assert!(
+            text(Finding::new(Code::ExportMissing, "")).ends_with("Calls from web to db fail.")
+        );
+        assert!(text(Finding::new(Code::TraceFailed, "")).ends_with("not all could be checked."));
     }
 }

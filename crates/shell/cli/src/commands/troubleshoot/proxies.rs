@@ -3,7 +3,7 @@
 use model::Elapsed;
 use model::agent::ScopedId;
 use troubleshoot::proxies::ProxyDiagnosis;
-use troubleshoot::report::{EXIT_COULD_NOT_RUN, Finding, Status};
+use troubleshoot::report::{Code, EXIT_COULD_NOT_RUN, Finding, Status};
 
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Response, flag_or_env};
@@ -94,14 +94,14 @@ impl Proxies {
     fn omission(&self, response: &Response, has_token: bool, is_empty: bool) -> Option<Finding> {
         let may_hide = !has_token && response.header("x-consul-default-acl-policy") == Some("deny");
         if response.header("x-consul-results-filtered-by-acls").is_some() {
-            Some(Finding::needs("proxy.unreadable", "the status of some proxies", PERMISSIONS))
+            Some(Finding::needs(Code::ProxyUnreadable, "the status of some proxies", PERMISSIONS))
         } else if may_hide {
             let summary = "ACLs may hide proxies, which a request without a token is not told";
             let advice = format!("Use a token with {PERMISSIONS}.");
-            Some(Finding::unknown("proxy.unreadable", summary).detail(advice))
+            Some(Finding::new(Code::ProxyUnreadable, summary).detail(advice))
         } else if is_empty && !self.service.is_empty() {
             let summary = format!("no sidecar or gateway is registered for {}", self.service);
-            Some(Finding::broken("proxy.missing", summary))
+            Some(Finding::new(Code::ProxyMissing, summary))
         } else {
             None
         }

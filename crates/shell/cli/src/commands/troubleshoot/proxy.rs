@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use model::Timestamp;
 use model::mesh::proxy_status::{ConfigState, ProxyStatus};
 use troubleshoot::proxies::{envoy, local_findings, upstreams};
-use troubleshoot::report::{Finding, Status};
+use troubleshoot::report::{Code, Finding, Status};
 
 use super::source::{EnvoyAdmin, Source, SourceFlags, agent_status, agent_upstreams};
 use crate::client::{Client, flag_or_env};
@@ -109,18 +109,18 @@ async fn check_envoy(
     findings.push(rejections(envoy::total(&stats, REJECTIONS), status.as_ref().ok()));
     let failures = envoy::total(&stats, CONNECT_FAILURES);
     let summary = format!("Envoy has detected {failures} connection failure(s)");
-    findings.push(Finding::ok("connections", summary));
+    findings.push(Finding::new(Code::Connections, summary));
     let is_disconnected = envoy::values(&stats, CONNECTED).any(|value| value == 0);
     findings.extend(match &status {
         Ok(status) if !(is_disconnected && status.connected) => local_findings(id, status, now()),
         Err(reason) if !is_disconnected => {
             let summary = "The agent could not confirm that the configuration is current";
-            vec![Finding::unknown("proxy.unreadable", summary).detail(reason)]
+            vec![Finding::new(Code::ProxyUnreadable, summary).detail(reason)]
         }
         _ => {
             let summary = "Envoy is not connected to its agent, so it gets no updates";
             let advice = "Check that the agent runs, and see Envoy's log";
-            vec![Finding::broken("proxy.disconnected", summary).detail(advice)]
+            vec![Finding::new(Code::ProxyDisconnected, summary).detail(advice)]
         }
     });
     findings.extend(upstreams::validate(&listed, upstream));
@@ -131,11 +131,12 @@ async fn check_envoy(
 fn rejections(count: u64, status: Option<&ProxyStatus>) -> Finding {
     let summary = format!("Envoy has {count} rejected configurations");
     match status {
-        _ if count == 0 => Finding::ok("rejections", summary),
-        Some(status) if status.state == ConfigState::Current => {
-            Finding::ok("rejections", format!("{summary}, and has since accepted a complete one"))
-        }
-        _ => Finding::warning("rejections.counted", summary)
+        _ if count == 0 => Finding::new(Code::Rejections, summary),
+        Some(status) if status.state == ConfigState::Current => Finding::new(
+            Code::Rejections,
+            format!("{summary}, and has since accepted a complete one"),
+        ),
+        _ => Finding::new(Code::RejectionsCounted, summary)
             .detail("`consul troubleshoot proxies` and the agent's log give the reason"),
     }
 }
@@ -148,7 +149,7 @@ async fn check_through_agent(
     let status = agent_status(client, id, "").await.context("Error reading the proxy's status")?;
     let mut findings = local_findings(id, &status, now());
     if status.leaf.is_some_and(|leaf| leaf.valid_before > now()) {
-        findings.insert(0, Finding::ok("certificate", "Certificates are valid"));
+        findings.insert(0, Finding::new(Code::Certificate, "Certificates are valid"));
     }
     findings.extend(match agent_upstreams(client, id).await? {
         Some(listed) if status.state == ConfigState::Current => {
@@ -158,7 +159,7 @@ async fn check_through_agent(
         listed => {
             let sent = listed.iter().flat_map(|listed| upstreams::validate(listed, upstream));
             let summary = format!("Whether the proxy serves upstream {upstream:?} is unknown");
-            let unknown = Finding::unknown("upstream.unconfirmed", summary);
+            let unknown = Finding::new(Code::UpstreamUnconfirmed, summary);
             sent.filter(Finding::is_broken).chain([unknown]).collect()
         }
     });
@@ -204,7 +205,8 @@ mod tests {
 
     #[test]
     fn marks_each_finding_like_consul() {
-        let findings = [Finding::ok("", "a"), Finding::broken("", "b").detail("c")];
+        let findings =
+            [Finding::new(Code::Listener, "a"), Finding::new(Code::RouteMissing, "b").detail("c")];
         assert_eq!(format_validation(&findings), ["==> Validation", " ✓ a", " ! b", "  -> c"]);
     }
 }

@@ -2,7 +2,7 @@
 
 use syntax::shell::{quote_arguments, quoted};
 use troubleshoot::pairs::{PairTraffic, TrafficList};
-use troubleshoot::report::{EXIT_COULD_NOT_RUN, Finding, Status};
+use troubleshoot::report::{Code, EXIT_COULD_NOT_RUN, Finding, Status};
 
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Response, flag_or_env};
@@ -106,11 +106,9 @@ impl Traffic {
 
     fn describe(&self, pair: &PairTraffic) -> Finding {
         let names = [&pair.source, &pair.destination].map(|it| it.as_deref().unwrap_or(UNKNOWN));
-        let finding = Finding::new(
-            pair.status,
-            "traffic",
-            format!("{}: {}", names.join(" to "), pair.summary),
-        );
+        let finding =
+            Finding::new(Code::Traffic, format!("{}: {}", names.join(" to "), pair.summary))
+                .with_status(pair.status);
         if pair.source.is_none() || pair.destination.is_none() {
             return finding;
         }
@@ -135,7 +133,7 @@ fn omissions(list: &TrafficList, response: &Response, has_token: bool) -> Vec<Fi
     let may_hide = !has_token && response.header("x-consul-default-acl-policy") == Some("deny");
     if may_hide || response.header("x-consul-results-filtered-by-acls").is_some() {
         findings.push(
-            Finding::unknown("proxy.unreadable", "ACLs may hide some calls").detail(
+            Finding::new(Code::ProxyUnreadable, "ACLs may hide some calls").detail(
                 "Use a token with service:read on the services and proxies, and node:read.",
             ),
         );
@@ -143,14 +141,14 @@ fn omissions(list: &TrafficList, response: &Response, has_token: bool) -> Vec<Fi
     let TrafficList { proxies, proxies_not_reporting: silent, omitted_pairs, .. } = list;
     if *silent > 0 {
         let summary = format!("{silent} of {proxies} proxies do not report all of their calls");
-        findings.push(Finding::unknown("proxy.unreported", summary).detail(
+        findings.push(Finding::new(Code::ProxyUnreported, summary).detail(
             "They are stopped, were started by an earlier release, have report_traffic = false, or \
              exceed a limit. See `consul troubleshoot proxies`.",
         ));
     }
     if *omitted_pairs > 0 {
         let summary = format!("{omitted_pairs} more pairs are not listed; select with -service");
-        findings.push(Finding::warning("traffic", summary));
+        findings.push(Finding::new(Code::Traffic, summary).with_status(Status::Warning));
     }
     findings
 }

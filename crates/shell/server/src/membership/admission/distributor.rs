@@ -14,7 +14,7 @@ use raft::{ClusterId, OpenError, ServerInfo, rt};
 use rpc::{CallError, Nonce, RejectionKind};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use throttle::KeyedLogThrottle;
-use troubleshoot::report::Finding;
+use troubleshoot::report::{Code, Finding};
 
 use super::{
     credentials::Challenge,
@@ -183,8 +183,8 @@ impl ServerAdmission {
             "It has shown no credential."
         };
         let waiting = |(address, name): (&SocketAddr, &Str)| {
-            Finding::warning(
-                "admission.waiting",
+            Finding::new(
+                Code::AdmissionWaiting,
                 format!("server {name:?} at {address} waits for approval"),
             )
             .detail(format!("{cause} Approval gives it all data, including tokens."))
@@ -217,11 +217,11 @@ impl ServerAdmission {
             self.replica.consensus().configuration().into_iter().filter_map(cause).collect();
         if !causes.is_empty() {
             let summary = "a host without a credential can act as a server, which bypasses ACLs";
-            let finding = Finding::warning("admission.off", summary);
+            let finding = Finding::new(Code::AdmissionOff, summary);
             findings.push(causes.into_iter().fold(finding, Finding::detail));
         } else if !options.links.gossip.keys().is_empty() {
             let summary = "the gossip key admits a server, and client agents hold that key too";
-            findings.push(Finding::warning("admission.gossip-key", summary).detail(
+            findings.push(Finding::new(Code::AdmissionGossipKey, summary).detail(
                 "Set verify_incoming, verify_outgoing and verify_server_hostname in \
                  tls.internal_rpc, so that only a server certificate is proof.",
             ));

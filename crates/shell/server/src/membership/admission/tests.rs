@@ -105,7 +105,7 @@ fn has_data(cluster: &TestCluster, number: u8) -> bool {
 
 async fn codes(cluster: &TestCluster) -> Vec<String> {
     let findings = cluster.server(cluster.leader().await).admission_findings();
-    findings.into_iter().map(|finding| finding.code).collect()
+    findings.into_iter().map(|finding| finding.code.to_string()).collect()
 }
 
 async fn operator_token(cluster: &TestCluster, access: &str) -> Secret<String> {

@@ -6,7 +6,7 @@ use serde_json::Value;
 use syntax::shell::quoted;
 use tokio::time::{Instant, sleep};
 use troubleshoot::call::CallReport;
-use troubleshoot::report::{Finding, Status};
+use troubleshoot::report::{Code, Finding, Status};
 
 use super::registration::{Ports, Upstream, node_without_port, sidecar_id};
 use crate::client::Client;
@@ -31,12 +31,13 @@ pub(super) async fn diagnose(
     outcome.finding(match critical {
         None if port == 0 => {
             let summary = format!("the sidecar of {name} is healthy; without -port, it only calls");
-            Finding::ok("application", summary)
+            Finding::new(Code::Application, summary)
         }
-        None => Finding::ok("application", format!("{name} and its sidecar are healthy")),
+        None => Finding::new(Code::Application, format!("{name} and its sidecar are healthy")),
         Some(check) => {
             let summary = format!("{name} gets no calls until the check {:?} passes", check.name);
-            let mut finding = Finding::warning("application.down", summary);
+            let mut finding =
+                Finding::new(Code::ApplicationDown, summary).with_status(Status::Warning);
             finding.details.extend(check.output.lines().take(1).map(str::to_owned));
             if check.name == format!("{name} listening") {
                 finding = finding.detail(format!("Start the application on {}.", ports.target()));
@@ -47,7 +48,11 @@ pub(super) async fn diagnose(
     if let Some(node) = node_without_port(client, name).await {
         let summary = format!("{name} has no port on node {node}, so the calls sent there fail");
         let advice = "Repeat `consul connect install` or `run` there with -port and -replace.";
-        outcome.finding(Finding::warning("application.port", summary).detail(advice));
+        outcome.finding(
+            Finding::new(Code::ApplicationPort, summary)
+                .with_status(Status::Warning)
+                .detail(advice),
+        );
     }
     let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
     let mut reported = Vec::new();
@@ -105,13 +110,13 @@ async fn trace(
             Ok(CallReport { findings, .. }) => findings,
             Err(error) => {
                 let summary = format!("the call to {destination} was not traced: {error}");
-                vec![Finding::unknown("upstream.unknown", summary)]
+                vec![Finding::new(Code::UpstreamUnknown, summary)]
             }
         };
         // Drop the finding that the peer's side is unreadable. It is expected, because a service's
         // token may not send inquiries to a peer.
         let is_peers_side = |finding: &Finding| {
-            !upstream.destination_peer.is_empty() && finding.code == "destination.unreadable"
+            !upstream.destination_peer.is_empty() && finding.code == Code::DestinationUnreadable
         };
         let is_partial = findings.iter().any(is_peers_side);
         findings.retain(|finding| finding.status != Status::Ok && !is_peers_side(finding));
@@ -119,7 +124,7 @@ async fn trace(
             return vec![without_peers_side(client, name, upstream).await];
         }
         if findings.is_empty() {
-            return vec![Finding::ok("upstream", format!("{name} can call {destination}"))];
+            return vec![Finding::new(Code::Upstream, format!("{name} can call {destination}"))];
         }
         if Instant::now() >= deadline {
             return findings;
@@ -137,10 +142,13 @@ async fn without_peers_side(client: &Client, name: &str, upstream: &Upstream) ->
     let instances = request.query("peer", &upstream.destination_peer).fetch::<Vec<Value>>().await;
     let is_tcp = |it: &Value| it["Service"]["Connect"]["PeerMeta"]["Protocol"] == "tcp";
     let finding = if instances.is_ok_and(|all| !all.is_empty() && all.iter().all(is_tcp)) {
-        Finding::ok("upstream", format!("{destination} accepted a test connection from {name}"))
+        Finding::new(
+            Code::Upstream,
+            format!("{destination} accepted a test connection from {name}"),
+        )
     } else {
         let summary = format!("{destination} accepts connections, but may deny {name}'s requests");
-        Finding::unknown("upstream.unknown", summary)
+        Finding::new(Code::UpstreamUnknown, summary)
     };
     finding
         .detail("To check the peer's intentions, run this where the management token is saved:")

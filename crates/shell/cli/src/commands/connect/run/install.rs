@@ -7,7 +7,7 @@ use model::Secret;
 use model::join::{JoinToken, split_service};
 use model::tenancy::DEFAULT;
 use serde_json::Value;
-use troubleshoot::report::Finding;
+use troubleshoot::report::{Code, Finding};
 
 use super::diagnosis::diagnose;
 use super::flags::{ServiceFlags, service_argument};
@@ -108,7 +108,7 @@ impl Subcommand for Install {
                 "the token of {name} was not issued to this host, so it is not rotated, and stays \
                  valid after the host leaves or is removed; to replace it, add -join-token"
             );
-            outcome.finding(Finding::warning("setup.token-kept", summary));
+            outcome.finding(Finding::new(Code::SetupTokenKept, summary));
         }
         let arguments = self.arguments(&service, &sidecar, token.is_some(), call)?;
         let client = call.client(&with_token(&self.shared.http, token.as_ref()))?;

@@ -10,7 +10,7 @@ use model::agent::SIDECAR_LISTENING_CHECK_NAME;
 use model::catalog::SIDECAR_SUFFIX;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use troubleshoot::report::Finding;
+use troubleshoot::report::{Code, Finding};
 
 use crate::client::{Client, ClientError};
 use crate::commands::connect::proxy::from_flags::parse_upstream;
@@ -300,7 +300,7 @@ impl Request<'_> {
         for destination in &self.change.removed {
             if current.upstreams.iter().all(|upstream| upstream.destination() != *destination) {
                 let summary = format!("{name} has no upstream {destination} to remove");
-                outcome.finding(Finding::warning("setup.upstream-absent", summary));
+                outcome.finding(Finding::new(Code::SetupUpstreamAbsent, summary));
             }
         }
         let exists = !service.is_null() || !sidecar.is_null();

@@ -6,7 +6,7 @@
 use model::Secret;
 use model::join::split_service;
 use serde_json::Value;
-use troubleshoot::report::Finding;
+use troubleshoot::report::{Code, Finding};
 
 use super::flags::service_argument;
 use super::registration::sidecar_id;
@@ -151,7 +151,7 @@ async fn deregister(
     let ids: Vec<&String> = ids.iter().filter(|id| !services[id.as_str()].is_null()).collect();
     if ids.is_empty() && agent.is_none() && reader.acl_notice(&response).is_some() {
         let summary = format!("ACLs may hide a registration of {name}; repeat with -token-file");
-        outcome.finding(Finding::unknown("setup.not-checked", summary));
+        outcome.finding(Finding::new(Code::SetupNotChecked, summary));
     }
     if outcome.step(!ids.is_empty(), format!("Deregister {name}")) {
         for id in ids {
@@ -168,7 +168,7 @@ pub(crate) async fn warn_of_kept_token(client: &Client, name: &str, outcome: &mu
     let token: Value = client.get("/v1/acl/token/self").fetch().await.unwrap_or_default();
     let Some(accessor) = token["AccessorID"].as_str() else { return };
     let summary = format!("a token of {name} stays valid, because this host may not delete it");
-    outcome.finding(Finding::warning("setup.token-kept", summary));
+    outcome.finding(Finding::new(Code::SetupTokenKept, summary));
     let command = format!("consul acl token delete -accessor-id {accessor}");
     outcome.next("If no other host uses it, delete it with an operator's token", command);
 }
