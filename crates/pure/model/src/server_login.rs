@@ -16,6 +16,9 @@ pub const LOGIN_TTL: GoDuration = GoDuration(12 * 3_600 * 1_000_000_000);
 /// Time for which a proof is valid, in nanoseconds. Both ends have the same clock.
 const VALIDITY_NANOS: u64 = 60 * 1_000_000_000;
 const MAX_USER_BYTES: usize = 64;
+/// The fixed parts of a token's description. They are stored, so they must not change.
+const BEFORE_USER: &str = "Login of ";
+const BEFORE_SERVER: &str = " on server ";
 
 /// The body of `PUT /v1/cluster/login`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -39,7 +42,7 @@ impl ServerLogin {
 
     /// Returns the token's description, by which [`is_login_on`] recognizes it.
     pub fn description(&self, server: &str) -> Str {
-        format!("Login of {} on server {server}", self.user).into()
+        format!("{BEFORE_USER}{}{BEFORE_SERVER}{server}", self.user).into()
     }
 
     fn digest(&self, key: &Secret<String>, purpose: &str) -> [u8; 32] {
@@ -69,8 +72,8 @@ impl ServerLogin {
 
 /// Returns `true` if `token` has the description of a login on `server`, and expires like one.
 pub fn is_login_on(token: &Token, server: &str) -> bool {
-    let login = token.description.strip_prefix("Login of ");
-    let parts = login.and_then(|it| it.rsplit_once(" on server "));
+    let login = token.description.strip_prefix(BEFORE_USER);
+    let parts = login.and_then(|it| it.rsplit_once(BEFORE_SERVER));
     token.expiration_time.is_some() && parts.is_some_and(|(_, it)| it.eq_ignore_ascii_case(server))
 }
 

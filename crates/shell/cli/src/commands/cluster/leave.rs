@@ -105,7 +105,7 @@ impl Subcommand for Leave {
                 setup.record.has_left = true;
                 setup.save()?;
             }
-            Err(reason) => self.override_refusal(reason, &mut setup, &node)?,
+            Err(reason) => self.override_rejection(reason, &mut setup, &node)?,
         }
         let what =
             if host.uses_systemd() { "and disable the agent and its proxies" } else { "the agent" };
@@ -146,7 +146,7 @@ impl Subcommand for Leave {
 
 impl Leave {
     /// Fails unless `-force` allows deleting the files of a host that was not removed.
-    fn override_refusal(
+    fn override_rejection(
         &self,
         reason: NotRemoved,
         setup: &mut Setup,
