@@ -48,9 +48,11 @@ impl Finding {
             .with_status(Status::Unknown)
     }
 
-    /// Selects another status. A debug build panics unless the code [permits](Code::permits) it.
+    /// Selects another status, which the code should [permit](Code::permits). Only this crate's
+    /// tests enforce that, because a status can come from a peer, and must not stop an agent.
     pub fn set_status(&mut self, status: Status) {
-        debug_assert!(self.code.permits(status), "the row of {} lacks {status}", self.code);
+        #[cfg(test)]
+        assert!(self.code.permits(status), "the row of {} lacks {status}", self.code);
         self.status = status;
     }
 
@@ -65,6 +67,22 @@ impl Finding {
     pub fn detail(mut self, line: impl Into<String>) -> Self {
         self.details.push(line.into());
         self
+    }
+
+    /// Adds the remedy of the table as a detail.
+    #[must_use]
+    pub fn with_remedy(mut self) -> Self {
+        self.details.extend(Some(self.code.advice()).filter(|it| !it.is_empty()));
+        self
+    }
+
+    /// Returns the lines to show below the summary: the details, or the remedy of the table for a
+    /// problem that has neither details nor commands.
+    pub fn explanation(&self) -> Vec<String> {
+        if self.status == Status::Ok || !self.details.is_empty() || !self.commands.is_empty() {
+            return self.details.clone();
+        }
+        self.clone().with_remedy().details
     }
 
     #[must_use]
@@ -129,6 +147,16 @@ mod tests {
         let finding: Finding = serde_json::from_value(sent.clone()).unwrap();
         assert_eq!(finding.code.group(), Group::Intention);
         assert_eq!(serde_json::to_value(finding).unwrap(), sent);
+    }
+
+    #[test]
+    fn problem_without_advice_is_explained_by_the_table() {
+        let bare = Finding::new(Code::DestinationCannotWrite, "");
+        assert_eq!(bare.explanation(), ["Free space in the peer."]);
+        assert_eq!(bare.clone().detail("own").explanation(), ["own"]);
+        assert!(bare.command("fix").explanation().is_empty());
+        assert!(Finding::new(Code::Traffic, "").explanation().is_empty());
+        assert!(Finding::new(Code::decode("later"), "").explanation().is_empty());
     }
 
     #[test]

@@ -139,6 +139,17 @@ impl Code {
         self.row().remedy
     }
 
+    /// Returns the remedy with each link reduced to its text.
+    pub fn advice(&self) -> String {
+        let mut text = String::new();
+        let mut rest = self.remedy();
+        while let Some((before, target)) = rest.split_once("](") {
+            text.extend(before.rsplit_once('[').into_iter().flat_map(<[&str; 2]>::from));
+            rest = target.split_once(')').map_or("", |(_, after)| after);
+        }
+        text + rest
+    }
+
     /// Returns the group. It follows from the text, so that an unlisted code has one too.
     pub fn group(&self) -> Group {
         match self.as_str().split('.').next().unwrap_or_default() {
