@@ -6,9 +6,11 @@
 mod batch;
 mod flow;
 mod histogram;
+mod history;
 mod window;
 
 pub use batch::{Batch, Report, response_failure};
 pub use flow::{PROBE_USER_AGENT, caller};
 pub use histogram::Histogram;
+pub use history::{Histories, Observation, Survey};
 pub use window::Window;

@@ -5,5 +5,6 @@ pub mod central_config;
 pub mod config_graph;
 pub mod discovery_chain;
 pub mod gateway_service;
+pub mod history;
 pub mod proxy_status;
 pub mod traffic;

@@ -46,13 +46,17 @@ pub mod shared_ca;
 mod tenancy;
 mod visibility;
 
-use std::{collections::BTreeMap, fmt::Debug, hash::Hash, sync::Arc};
+use std::{collections::BTreeMap, fmt::Debug, hash::Hash, sync::Arc, time::Duration};
 
 use model::{
     CheckServiceNode, Secret, ServiceName, Str, Timestamp,
     acl::{Authorizer, Required},
     agent::ScopedId,
-    mesh::{proxy_status::ReportedStatus, traffic::Traffic},
+    mesh::{
+        history::PairHistory,
+        proxy_status::ReportedStatus,
+        traffic::{FlowEnd, Traffic},
+    },
     peering::StoredPeering,
 };
 
@@ -309,6 +313,18 @@ pub trait LeaderView {
     /// neither validated nor filtered by ACLs.
     fn proxy_traffic(&self, _proxy: &CheckServiceNode) -> Option<Traffic> {
         None
+    }
+
+    /// Returns the time since a call of the pair succeeded, if this server saw one in the last
+    /// hour. It is accurate to about a minute, and is not filtered by ACLs.
+    fn last_success_age(&self, _source: &FlowEnd, _destination: &FlowEnd) -> Option<Duration> {
+        None
+    }
+
+    /// Returns the last hour of each pair that has `service` at one end. It is not filtered by
+    /// ACLs.
+    fn histories(&self, _service: &FlowEnd) -> Vec<PairHistory> {
+        Vec::new()
     }
 
     /// Returns a peer's recent reply to the encoded `inquiry`, if there is one. The call also makes

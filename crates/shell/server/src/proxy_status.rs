@@ -13,6 +13,7 @@
 //! A proxy without an agent is reported by each server that has held its stream. The leader keeps
 //! the report of the newest stream.
 
+mod history;
 mod table;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -39,7 +40,10 @@ use state::{
     query::{NodeServices, has_proxies},
 };
 
-use self::table::{ProxyKey, Row, Table};
+use self::{
+    history::History,
+    table::{ProxyKey, Row, Table},
+};
 use crate::{
     RpcError,
     forward::{Failure, Forwarder, Leader, LeaderRoute, Route},
@@ -113,12 +117,13 @@ pub(crate) struct ProxyStatuses {
     table: Mutex<Table>,
     /// The table's last sequence number.
     sequence: watch::Sender<u64>,
+    pub(crate) history: History,
 }
 
 impl ProxyStatuses {
     pub(crate) fn new(replica: Replica, readers: StreamOverlay) -> Self {
         let (table, sequence) = Default::default();
-        Self { replica, readers, changed: Notify::new(), table, sequence }
+        Self { replica, readers, changed: Notify::new(), table, sequence, history: History::new() }
     }
 
     pub(crate) fn get(&self, proxy: &CheckServiceNode) -> Option<ReportedStatus> {
@@ -258,8 +263,8 @@ impl ProxyStatuses {
         Ok(Changes { next: Cursor { term, sequence }, rows })
     }
 
-    /// Notifies readers of changes, and copies the leader's table while this server is a follower
-    /// and proxies exist. Returns when the server stops.
+    /// Notifies readers of changes, samples the history, and copies the leader's table while this
+    /// server is a follower and proxies exist. Returns when the server stops.
     pub(crate) async fn run(&self, forwarder: &Forwarder, tasks: &Tasks) {
         let mut proxies = self.replica.consensus().subscribe_to(&[TableId::ServicesByKind]);
         let mut leadership = self.replica.consensus().leadership();
@@ -294,6 +299,7 @@ impl ProxyStatuses {
             biased;
             () = following => {}
             () = notifying => {}
+            () = history::run(self) => {}
             () = tasks.stopping() => {}
         }
     }

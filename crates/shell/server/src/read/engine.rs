@@ -14,7 +14,11 @@ use model::{
     CheckServiceNode, Str, Timestamp,
     acl::Authorizer,
     agent::ScopedId,
-    mesh::{proxy_status::ReportedStatus, traffic::Traffic},
+    mesh::{
+        history::PairHistory,
+        proxy_status::ReportedStatus,
+        traffic::{FlowEnd, Traffic},
+    },
     peering::StoredPeering,
 };
 use raft::rt;
@@ -157,6 +161,14 @@ impl LeaderView for Overlay {
 
     fn proxy_traffic(&self, proxy: &CheckServiceNode) -> Option<Traffic> {
         self.proxies.traffic(proxy)
+    }
+
+    fn last_success_age(&self, source: &FlowEnd, destination: &FlowEnd) -> Option<Duration> {
+        self.proxies.history.last_success_age(source, destination)
+    }
+
+    fn histories(&self, service: &FlowEnd) -> Vec<PairHistory> {
+        self.proxies.history.of_service(service)
     }
 
     fn peer_reply(&self, peering_id: &Str, inquiry: &[u8]) -> Option<Arc<[u8]>> {
