@@ -1,8 +1,9 @@
 //! The recent calls that a proxy has observed. They are never stored, and hold no paths, headers or
 //! bodies.
 //!
-//! A call is an HTTP request, or a connection of a TCP service. Times are reported as ages instead
-//! of timestamps, so that a difference between two hosts' clocks cannot change a diagnosis.
+//! A call is an HTTP request, or a connection of a TCP service. A call that is stalled counts as
+//! failed for as long as the stall lasts. Times are reported as ages instead of timestamps, so that
+//! a difference between two hosts' clocks cannot change a diagnosis.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -72,12 +73,52 @@ pub struct Flow {
     /// Length of the time that `recent` covers; at most [`WINDOW`].
     pub period: Duration,
     /// The calls of the [`LATEST_PERIOD`] that ends with the last call. They decide the state, so
-    /// that both a fault and its repair show quickly.
+    /// that both a fault and its repair show quickly. They include the calls that are stalled, and
+    /// the open connections whose data was just answered.
     pub latest: Counts,
     pub last_call_age: Duration,
     /// Time to the response's headers, or to an established connection.
     pub latency: Option<Latency>,
     pub last_error: Option<LastError>,
+    /// The addresses that the proxy cannot reach, even if the calls then succeed at another one.
+    /// Never sent to a peer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed_dials: Vec<FailedDial>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slowdown: Option<Slowdown>,
+    #[serde(default)]
+    pub coverage: Coverage,
+}
+
+/// An address whose last dial failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct FailedDial {
+    pub endpoint: Str,
+    pub reason: Reason,
+    /// Number of the flow's dials that have failed since the address was last reached.
+    pub count: u64,
+}
+
+/// The median response times of a flow that is much slower than before, in microseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Slowdown {
+    pub usual: u32,
+    pub current: u32,
+}
+
+/// The faults that a proxy can observe in a flow. The default, which is none of them, describes the
+/// proxies and agents of release 0.4.0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Coverage {
+    /// Calls that the caller abandons after their response has begun.
+    pub abandoned_calls: bool,
+    /// Calls that are stalled and still open.
+    pub open_calls: bool,
+    /// Failed dials of calls that then succeed at another address.
+    pub retried_dials: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,6 +193,18 @@ pub enum Reason {
     ErrorResponse,
     /// The application responded with a 5xx status, or with its gRPC equivalent.
     Application,
+    /// The response began, and then stopped before its end.
+    Stalled,
+    /// A request, or the data on an open connection, gets no response.
+    Unanswered,
+    /// The proxy has run out of file descriptors.
+    FileLimit,
+    /// The proxy cannot fetch the key set of a `jwt-provider`.
+    KeySet,
+    /// The server of an `ext-authz` extension is unreachable, or fails.
+    AuthorizationServer,
+    /// A Wasm plugin did not download or load, or has stopped.
+    Wasm,
     /// Any other failure, including a reason that only a later version knows.
     #[serde(other)]
     Other,
@@ -163,7 +216,7 @@ pub enum Reason {
 pub enum FlowState {
     Idle,
     Succeeding,
-    /// A small share of the latest calls failed.
+    /// A small share of the latest calls failed, an address is unreachable, or the calls are slow.
     Degraded,
     /// The mesh delivers the calls, and the application fails many of them.
     ApplicationErrors,
@@ -202,6 +255,11 @@ impl Traffic {
         }
         self.flows.shrink_to_fit();
         self.is_truncated |= self.flows.len() < count;
+        for flow in &mut self.flows {
+            flow.failed_dials.retain(|dial| dial.endpoint.len() <= Self::MAX_TEXT_BYTES);
+            flow.failed_dials.truncate(Flow::MAX_FAILED_DIALS);
+            flow.failed_dials.shrink_to_fit();
+        }
         let errors = self.flows.iter_mut().filter_map(|flow| flow.last_error.as_mut());
         let texts = errors.flat_map(|error| [&mut error.endpoint, &mut error.detail]);
         for text in texts.filter(|text| text.len() > Self::MAX_TEXT_BYTES) {
@@ -292,14 +350,67 @@ impl Counts {
     }
 }
 
+impl Coverage {
+    pub const FULL: Self = Self { abandoned_calls: true, open_calls: true, retried_dials: true };
+
+    /// Returns the faults that both can observe.
+    #[must_use]
+    pub const fn intersection(self, other: Self) -> Self {
+        Self {
+            abandoned_calls: self.abandoned_calls && other.abandoned_calls,
+            open_calls: self.open_calls && other.open_calls,
+            retried_dials: self.retried_dials && other.retried_dials,
+        }
+    }
+
+    /// Returns the faults that either can observe.
+    #[must_use]
+    pub const fn union(self, other: Self) -> Self {
+        Self {
+            abandoned_calls: self.abandoned_calls || other.abandoned_calls,
+            open_calls: self.open_calls || other.open_calls,
+            retried_dials: self.retried_dials || other.retried_dials,
+        }
+    }
+
+    /// Describes each fault that the proxy cannot observe, as a noun phrase.
+    pub fn gaps(self) -> impl Iterator<Item = &'static str> {
+        let faults = [
+            (self.abandoned_calls, "responses that never finish"),
+            (self.open_calls, "open calls that hang"),
+            (self.retried_dials, "failed dials that a retry hides"),
+        ];
+        faults.into_iter().filter(|(is_covered, _)| !is_covered).map(|(_, fault)| fault)
+    }
+}
+
 impl Flow {
+    pub const MAX_FAILED_DIALS: usize = 4;
+
+    /// Returns a flow without calls, of a proxy that can observe every fault.
+    pub fn new(key: FlowKey, is_http: bool) -> Self {
+        Self {
+            key,
+            is_http,
+            recent: Counts::default(),
+            period: Duration::ZERO,
+            latest: Counts::default(),
+            last_call_age: Duration::ZERO,
+            latency: None,
+            last_error: None,
+            failed_dials: Vec::new(),
+            slowdown: None,
+            coverage: Coverage::FULL,
+        }
+    }
+
     pub fn state(&self) -> FlowState {
         let Counts { calls, .. } = self.latest;
         let is_many = |failed: u64| failed.saturating_mul(100 / FAILING_PERCENT) >= calls;
         let failed = self.latest.failed();
         if calls == 0 || self.last_call_age >= WINDOW {
             FlowState::Idle
-        } else if failed == 0 {
+        } else if failed == 0 && self.failed_dials.is_empty() && self.slowdown.is_none() {
             FlowState::Succeeding
         } else if !is_many(failed) {
             FlowState::Degraded

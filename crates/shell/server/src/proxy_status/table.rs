@@ -66,9 +66,11 @@ pub(super) struct Row {
 
 fn flow_bytes(flow: &Flow) -> usize {
     let error = flow.last_error.iter().flat_map(|it| [&*it.endpoint, &*it.detail]);
-    let texts: usize = flow.key.names().chain(error).map(|it| TEXT_BYTES + it.len()).sum();
+    let dials = flow.failed_dials.iter().map(|it| &*it.endpoint);
+    let texts = flow.key.names().chain(error).chain(dials);
+    let texts: usize = texts.map(|it| TEXT_BYTES + it.len()).sum();
     let nodes = flow.recent.failures.len().div_ceil(5) + flow.latest.failures.len().div_ceil(5);
-    size_of::<Flow>() + texts + nodes * FAILURES_BYTES
+    size_of::<Flow>() + size_of_val(&*flow.failed_dials) + texts + nodes * FAILURES_BYTES
 }
 
 impl Row {
@@ -342,16 +344,9 @@ mod tests {
         use model::mesh::traffic::{Counts, Direction, FlowEnd, Reason};
         let end = Some(FlowEnd::new(&"".into(), "default", "default", "some-service"));
         let counts = Counts { calls: 100, ..Counts::default() };
-        let flow = Flow {
-            key: FlowKey { direction: Direction::Outbound, source: end.clone(), destination: end },
-            is_http: true,
-            recent: counts.clone(),
-            period: WINDOW,
-            latest: counts,
-            last_call_age: Duration::ZERO,
-            latency: None,
-            last_error: None,
-        };
+        let key = FlowKey { direction: Direction::Outbound, source: end.clone(), destination: end };
+        let flow =
+            Flow { recent: counts.clone(), period: WINDOW, latest: counts, ..Flow::new(key, true) };
         let mut flows = vec![flow; flows];
         flows.last_mut().unwrap().latest.failures.insert(Reason::Reset, failed);
         Row { traffic: Some(Arc::new(Traffic { flows, is_truncated: false })), ..row(id, "a") }

@@ -158,16 +158,9 @@ mod tests {
     fn traffic(failed: u64) -> Traffic {
         let latest =
             Counts { calls: 10, failures: [(Reason::Reset, failed)].into(), ..Counts::default() };
-        let flow = Flow {
-            key: FlowKey { direction: Direction::Inbound, source: None, destination: None },
-            is_http: true,
-            recent: latest.clone(),
-            period: MIN_REFRESH,
-            latest,
-            last_call_age: Duration::ZERO,
-            latency: None,
-            last_error: None,
-        };
+        let key = FlowKey { direction: Direction::Inbound, source: None, destination: None };
+        let flow =
+            Flow { recent: latest.clone(), period: MIN_REFRESH, latest, ..Flow::new(key, true) };
         Traffic { flows: vec![flow; 200], is_truncated: false }
     }
 
