@@ -24,6 +24,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("ui", &["syntax", "model", "state", "mesh", "troubleshoot"]),
     ("gossip", &["syntax", "model"]),
     ("log-lines", &["syntax"]),
+    ("failures", &[]),
     ("connector", &[]),
     ("profiles", &[]),
     ("wire-grpc", &["wire"]),
@@ -33,9 +34,9 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("proxy", &["throttle", "model", "mesh", "connector", "pki"]),
     ("proxy-session", &["throttle", "model", "mesh", "proxy"]),
     ("metrics", &[]),
-    ("rpc", &["throttle", "model", "pki"]),
-    ("serf", &["throttle", "model", "gossip", "metrics"]),
-    ("raft", &["throttle", "model", "state", "metrics"]),
+    ("rpc", &["throttle", "model", "pki", "failures"]),
+    ("serf", &["throttle", "model", "gossip", "metrics", "failures"]),
+    ("raft", &["throttle", "model", "state", "metrics", "failures"]),
     (
         "server",
         &[
@@ -57,9 +58,10 @@ const LAYERS: &[(&str, &[&str])] = &[
             "metrics",
             "rpc",
             "raft",
+            "failures",
         ],
     ),
-    ("checks", &["syntax", "model", "config", "connector", "pki"]),
+    ("checks", &["syntax", "model", "config", "connector", "pki", "failures"]),
     (
         "proxy-config",
         &[
@@ -74,6 +76,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "metrics",
             "server",
             "checks",
+            "failures",
         ],
     ),
     (
@@ -103,6 +106,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "server",
             "checks",
             "proxy-config",
+            "failures",
         ],
     ),
     (
@@ -123,6 +127,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "checks",
             "proxy-config",
             "agent",
+            "failures",
         ],
     ),
     (
@@ -144,6 +149,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "server",
             "agent",
             "http-api",
+            "failures",
         ],
     ),
     (

@@ -23,6 +23,7 @@ use std::{
     time::Duration,
 };
 
+use failures::Failure;
 use futures_util::{
     FutureExt, StreamExt,
     future::BoxFuture,
@@ -326,7 +327,7 @@ impl AdsContext {
 
     fn warn(&self, message: &str) {
         if self.warnings.is_due(message, Instant::now()) {
-            tracing::warn!("{message}");
+            failures::raise!(warn, Failure::Proxy, "", "{message}");
         }
     }
 
@@ -354,7 +355,7 @@ impl AdsContext {
         // Throttle by address only. The client chooses the proxy ID, and could vary it to flood the
         // log.
         if self.warnings.is_due(&client.to_string(), Instant::now()) {
-            tracing::warn!("xDS stream rejected: {text}");
+            failures::raise!(warn, Failure::Proxy, "", "xDS stream rejected: {text}");
         }
         Err(Status::permission_denied(text))
     }

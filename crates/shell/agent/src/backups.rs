@@ -15,6 +15,7 @@ mod series;
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use config::{AgentConfig, BackupConfig};
+use failures::Failure;
 use futures_util::StreamExt;
 use model::{Caller, Secret};
 use parking_lot::Mutex;
@@ -110,7 +111,7 @@ impl Backups {
                 None => Ok(()),
             };
             let wait = if let Err(error) = &result {
-                tracing::error!(doctor.code = "none", %error, "backup.command failed");
+                failures::notice!(error, %error, "backup.command failed");
                 failures = failures.saturating_add(1);
                 COPY_RETRY.delay(failures - 1)
             } else {
@@ -179,7 +180,7 @@ impl Backups {
                     }
                     Err(BackupError::NoLeader) => POLL_INTERVAL,
                     Err(BackupError::Storage(error)) => {
-                        tracing::error!(doctor.code = "none", %error, "failed to save a backup");
+                        failures::notice!(error, %error, "failed to save a backup");
                         failures = failures.saturating_add(1);
                         RETRY.delay(failures - 1).min(settings.interval)
                     }
@@ -252,11 +253,14 @@ impl Backups {
         let retention =
             Retention { newest: settings.retain.saturating_add(extra), days: settings.retain_days };
         match run_blocking(&series, move |series| series.prune(retention, &damaged)).await {
-            Err(BackupError::Storage(error)) => tracing::warn!(
-                doctor.code = "failure.storage", doctor.subject = "backup", %error,
+            Err(BackupError::Storage(error)) => failures::raise!(
+                warn,
+                Failure::Storage,
+                "backup",
+                %error,
                 "failed to delete an old backup"
             ),
-            _ => tracing::info!(target: "recovered", code = "failure.storage", subject = "backup"),
+            _ => Failure::Storage.clear("backup"),
         }
         Ok(Duration::ZERO)
     }

@@ -222,7 +222,9 @@ impl LanPool {
             *self.0.join_error.lock() = joined.as_ref().err().map(|error| error.0.join("; "));
             match &joined {
                 Ok(number_of_nodes) => tracing::info!(number_of_nodes, "(LAN) joined"),
-                Err(error) => tracing::warn!(error = error.0.join("; "), "(LAN) couldn't join"),
+                Err(error) => {
+                    failures::notice!(warn, error = error.0.join("; "), "(LAN) couldn't join")
+                }
             }
             joined.map(drop)
         })
@@ -271,7 +273,11 @@ impl LanPool {
             if local.is_empty() {
                 return Err(JoinFailure(errors));
             }
-            tracing::warn!(error = errors.join("; "), "(LAN) reached no agent but this one");
+            failures::notice!(
+                warn,
+                error = errors.join("; "),
+                "(LAN) reached no agent but this one"
+            );
         }
         Ok(joined + local.len())
     }
@@ -376,7 +382,7 @@ impl server::Gossip for LanPool {
 
     fn fire_event(&self, name: &str, payload: &[u8]) {
         if let Err(error) = self.0.serf.user_event(name, payload) {
-            tracing::warn!(event = name, %error, "failed to broadcast event");
+            failures::notice!(warn, event = name, %error, "failed to broadcast event");
         }
     }
 }

@@ -6,6 +6,7 @@ mod handler;
 use std::sync::Arc;
 
 use config::watch::{ChangeTracker, Watch, backoff};
+use failures::Failure;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
@@ -65,7 +66,7 @@ async fn run_watch(watch: Watch, source: Arc<dyn WatchSource>, replaced: Cancell
         match response {
             Ok((index, response)) => {
                 if std::mem::take(&mut failures) > 0 {
-                    tracing::info!(target: "recovered", code = "failure.watch", subject = id);
+                    Failure::Watch.clear(id);
                 }
                 if let Some(update) = tracker.observe(&watch.query, index, response) {
                     handler::invoke(&watch, id, index, &update).await;
@@ -75,21 +76,22 @@ async fn run_watch(watch: Watch, source: Arc<dyn WatchSource>, replaced: Cancell
                 failures = failures.saturating_add(1);
                 tracker.reset_index();
                 let retry = backoff(failures);
-                tracing::error!(
-                    doctor.code = "failure.watch",
-                    doctor.subject = id,
+                failures::raise!(
+                    error,
+                    Failure::Watch,
+                    id,
                     watch = watch.kind,
                     error,
                     ?retry,
                     "Watch errored"
                 );
-                replaced.run_until_cancelled(tokio::time::sleep(retry)).await;
+                replaced.run_until_cancelled(failures::sleep_until_retry(retry)).await;
             }
         }
     }
     // Clear the failures of the replaced watch only now, after its last handler has finished.
-    tracing::info!(target: "recovered", code = "failure.watch", subject = id);
-    tracing::info!(target: "recovered", code = "failure.watch-handler", subject = id);
+    Failure::Watch.clear(id);
+    Failure::WatchHandler.clear(id);
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use failures::Failure;
 use model::{CheckStatus, agent::ScopedId};
 use parking_lot::Mutex;
 use tokio::{
@@ -57,7 +58,7 @@ impl Runners {
         let runner = Runner { stop: self.stop.child_token(), wake: Arc::default() };
         self.replace(id, Some(runner.clone()));
         if let Some(reason) = plan.unavailable_reason() {
-            tracing::warn!(doctor.code = "failure.check", doctor.subject = %id, check = %id, "check will always fail: {reason}");
+            failures::raise!(warn, Failure::Check, id, check = %id, "check will always fail: {reason}");
         }
         let (id, Runner { stop, wake }) = (id.clone(), runner);
         self.tasks.spawn(stop.run_until_cancelled_owned(async move {
@@ -96,7 +97,7 @@ impl Runners {
             None => running.remove(id),
         };
         if let Some(previous) = previous {
-            tracing::info!(target: "recovered", code = "failure.check", subject = %id);
+            Failure::Check.clear(id);
             previous.stop.cancel();
         }
     }

@@ -49,7 +49,7 @@ impl<S> Filter<S> for MonitorFilter {
 /// libraries are limited to the same levels as in the main log.
 fn is_enabled(target: &str, level: Level, requested: LevelFilter) -> bool {
     let name = target.split("::").next().unwrap_or(target);
-    let cap = if name == agent::LoggedFailures::RECOVERED {
+    let cap = if name == agent::LoggedFailures::CLEARED {
         LevelFilter::OFF
     } else if name == RAFT_CRATE {
         LevelFilter::ERROR

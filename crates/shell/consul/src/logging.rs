@@ -76,8 +76,10 @@ pub(crate) fn init(config: &LogConfig) -> Result<LogHandle, LogError> {
     let (filter, handle) = reload::Layer::new(targets_for_level(config.level));
     let feed = LogFeed::default();
     let monitor = MonitorLayer(feed.clone()).with_filter(MonitorFilter(feed.clone()));
-    let failures =
-        targets_for_level(LogLevel::Warn).with_target(LoggedFailures::RECOVERED, LevelFilter::INFO);
+    // A diagnosis reads the state of Raft itself, and needs none of that crate's messages.
+    let failures = targets_for_level(LogLevel::Warn)
+        .with_target(RAFT_CRATE, LevelFilter::OFF)
+        .with_target(LoggedFailures::CLEARED, LevelFilter::INFO);
     let failures = FailureLayer(feed.failures().clone()).with_filter(failures);
     tracing_subscriber::registry()
         .with(output.with_filter(filter))
@@ -102,6 +104,6 @@ fn targets_for_level(level: LogLevel) -> Targets {
     Targets::new()
         .with_default(level)
         .with_targets(capped_targets)
-        .with_target(LoggedFailures::RECOVERED, LevelFilter::OFF)
+        .with_target(LoggedFailures::CLEARED, LevelFilter::OFF)
         .with_target(RAFT_CRATE, level.min(LevelFilter::ERROR))
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use agent::Agent;
 use bytes::Bytes;
+use failures::Failure;
 use futures_util::future::Either;
 use http::{HeaderName, HeaderValue, Request, Response, header::VARY};
 use hyper::body::Body;
@@ -168,9 +169,10 @@ fn parse_header(name: &str, value: &str) -> Option<(HeaderName, HeaderValue)> {
     match (name.parse(), value.parse()) {
         (Ok(name), Ok(value)) => Some((name, value)),
         _ => {
-            tracing::warn!(
-                doctor.code = "failure.startup",
-                doctor.subject = name,
+            failures::raise!(
+                warn,
+                Failure::Startup,
+                name,
                 header = name,
                 "ignoring invalid header in http_config.response_headers"
             );

@@ -170,7 +170,8 @@ impl HttpApi {
         let requested_tenancy = RequestedTenancy::parse(&params, &parts.headers)?;
         let token = token::find(&params, &parts.headers).map(|token| {
             if token.in_query {
-                tracing::warn!(
+                failures::notice!(
+                    warn,
                     path = endpoint.path,
                     "request passed its token in the query string, which may be logged; use the X-Consul-Token header instead"
                 );

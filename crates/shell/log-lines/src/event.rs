@@ -11,19 +11,8 @@ use tracing::{
 
 use crate::{Line, module};
 
-/// The fields `doctor.code` and `doctor.subject`, which classify a failure and are not printed.
-#[derive(Debug, Default)]
-pub struct Annotations {
-    pub code: Option<String>,
-    pub subject: Option<String>,
-}
-
 /// Converts an event to a log line, using the current time as its timestamp.
 pub fn line_from_event(event: &Event<'_>) -> Line {
-    line_with_annotations(event).0
-}
-
-pub fn line_with_annotations(event: &Event<'_>) -> (Line, Annotations) {
     let metadata = event.metadata();
     let mut line = Line {
         timestamp: SystemTime::now(),
@@ -32,17 +21,19 @@ pub fn line_with_annotations(event: &Event<'_>) -> (Line, Annotations) {
         message: String::new(),
         fields: Vec::new(),
     };
-    let mut annotations = Annotations::default();
-    event.record(&mut FieldVisitor(&mut line, &mut annotations));
-    (line, annotations)
+    event.record(&mut FieldVisitor(&mut line));
+    line
 }
 
 /// Visitor that records an event's fields into a line.
-struct FieldVisitor<'a>(&'a mut Line, &'a mut Annotations);
+struct FieldVisitor<'a>(&'a mut Line);
 
 impl FieldVisitor<'_> {
     fn push_field(&mut self, field: &Field, value: Value) {
-        self.0.fields.push((field.name(), value));
+        // The `failures` crate classifies an event with these fields.
+        if !field.name().starts_with("doctor.") {
+            self.0.fields.push((field.name(), value));
+        }
     }
 }
 
@@ -51,8 +42,6 @@ impl Visit for FieldVisitor<'_> {
         let value = &*redact_tokens(value);
         match field.name() {
             "message" => value.clone_into(&mut self.0.message),
-            "doctor.code" => self.1.code = Some(value.to_owned()),
-            "doctor.subject" => self.1.subject = Some(value.to_owned()),
             // Events bridged from the `log` crate carry their source location in `log.*` fields.
             "log.target" => self.0.module = module::logger_name(value),
             name if name.starts_with("log.") => {}

@@ -12,7 +12,7 @@ mod syslog;
 mod event;
 mod output;
 
-pub use event::{Annotations, line_from_event, line_with_annotations};
+pub use event::line_from_event;
 pub use journal::{is_journal, with_priority};
 pub use line::Line;
 pub use output::OutputLayer;

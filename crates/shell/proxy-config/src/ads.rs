@@ -12,6 +12,7 @@ mod turns;
 use std::{fmt, sync::Arc, time::Duration};
 
 use checks::Outcome;
+use failures::Failure;
 use futures_util::future::{BoxFuture, OptionFuture};
 use mesh::plan::{StreamError, Update};
 use metrics::Metrics;
@@ -302,9 +303,9 @@ impl AdsStream {
         let is_discovered = self.release.has(Feature::DiscoveredFilters);
         let denial = if is_discovered { ResourceType::Extension } else { ResourceType::Listener };
         if !self.session.is_accepted(denial) {
-            tracing::error!(proxy = %self.proxy, "Envoy did not confirm that it denies all callers; stop it");
+            failures::raise!(error, Failure::Proxy, "", proxy = %self.proxy, "Envoy did not confirm that it denies all callers; stop it");
         } else if !self.session.is_accepted(ResourceType::Listener) {
-            tracing::warn!(proxy = %self.proxy, "Envoy denies new callers, but may keep its open connections; restart it");
+            failures::raise!(warn, Failure::Proxy, "", proxy = %self.proxy, "Envoy denies new callers, but may keep its open connections; restart it");
         }
     }
 
@@ -376,7 +377,7 @@ impl AdsStream {
             }
             Ok(Some(Receipt::Rejected(Rejection { kind, message }))) => {
                 if self.calls.as_mut().is_some_and(|calls| calls.reject(&message)) {
-                    tracing::warn!(proxy = %self.proxy, "this Envoy cannot report its calls, and runs without reporting; upgrade it");
+                    failures::raise!(warn, Failure::Proxy, "", proxy = %self.proxy, "this Envoy cannot report its calls, and runs without reporting; upgrade it");
                 }
                 self.watch.record_rejection(format!("{kind:?}"), message);
             }

@@ -91,7 +91,8 @@ impl Clock {
         }
         let step = max_offset.saturating_sub(self.offset.swap(max_offset, Ordering::Relaxed));
         if step.unsigned_abs() >= MIN_LOGGED_STEP_MS {
-            tracing::warn!(
+            failures::notice!(
+                warn,
                 seconds = step.saturating_add(500 * step.signum()) / 1_000,
                 "the system clock was stepped; token expiration and timestamps follow it, TTLs and lock delays do not"
             );

@@ -44,7 +44,8 @@ impl HealthTracker {
         self.0.send_if_modified(|health| {
             let is_first = !matches!(health, Health::Failed { .. });
             if is_first {
-                tracing::error!(
+                failures::notice!(
+                    error,
                     reason,
                     "Raft failed; writes are disabled until the agent restarts"
                 );
@@ -69,7 +70,7 @@ impl HealthTracker {
                 Health::Failed { .. } => false,
             };
             if is_new {
-                tracing::error!(reason, "writes are disabled until the disk recovers");
+                failures::notice!(error, reason, "writes are disabled until the disk recovers");
                 *health = Health::Degraded { reason: reason.into() };
             }
             is_new

@@ -138,7 +138,7 @@ impl Connection {
         });
         if is_new == Some(true) {
             let ServerInfo { name, address, .. } = &self.target;
-            tracing::warn!(server = %name, %address, error = reason, "failed to replicate the Raft log");
+            failures::notice!(warn, server = %name, %address, error = reason, "failed to replicate the Raft log");
         }
         Unreachable::from_string(reason)
     }
@@ -165,7 +165,7 @@ impl Connection {
         let before = self.network.vote_errors.lock().insert(self.target.raft_id, reason.clone());
         if before.as_ref() != Some(&reason) {
             let ServerInfo { name, address, .. } = &self.target;
-            tracing::warn!(server = %name, %address, error = reason, "failed to request a vote");
+            failures::notice!(warn, server = %name, %address, error = reason, "failed to request a vote");
         }
         Err(Unreachable::from_string(reason).into())
     }
@@ -249,7 +249,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
                 return Err(self.failed(term, UNEXPECTED_RESPONSE).into());
             }
             ResponseBody::Conflict if request.prev_log_id <= matched => {
-                tracing::warn!(
+                failures::notice!(
+                    warn,
                     server = %self.target.name,
                     "a server has lost log entries that it had acknowledged, as after the restore of a disk image; replicating them again"
                 );

@@ -411,10 +411,9 @@ impl Pool {
             Ok(Ok(established)) => Ok(established),
             Ok(Err(ConnectError::Unreachable(reason))) => Err(reason),
             Ok(Err(ConnectError::Handshake(reason))) => {
-                // The code `none` hides this warning from `consul doctor`, which tests outgoing
-                // connections itself.
+                // This raises no failure, because `consul doctor` tests outgoing connections.
                 self.handshake_warnings.warn_as(
-                    "none",
+                    None,
                     format_args!("failed to connect to the server at {address}: {reason}"),
                 );
                 Err(reason)

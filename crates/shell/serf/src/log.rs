@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, fmt, net::SocketAddr, time::Duration};
 
+use failures::{Failure, raise};
 use gossip::{Notice, Rejection, codec::Alive};
 use model::{
     escaped,
@@ -30,7 +31,7 @@ macro_rules! log {
 /// Logs a change under the names that Consul uses, for which operators search.
 pub(crate) fn member_changed(is_wan: bool, old: Option<&Member>, new: &Member) {
     if new.status == MemberStatus::Alive {
-        tracing::info!(target: "recovered", code = "join.refused", subject = %new.address);
+        Failure::JoinRefused.clear(new.address);
     }
     let event = match (old.map(|old| old.status), new.status) {
         (_, MemberStatus::Failed) => "EventMemberFailed",
@@ -80,21 +81,23 @@ impl Warnings {
         };
         let joiner = format!("the joining agent is {name:?} at {address}");
         let text = format_args!("rejected a request from {source}: {reason}{fix} ({joiner})");
-        self.log("join.refused", &address.to_string(), text);
+        self.log(Some(Failure::JoinRefused), &address.to_string(), text);
     }
 
     pub(crate) fn warn(&self, text: fmt::Arguments<'_>) {
-        self.log("failure.gossip", "", text);
+        self.log(Some(Failure::Gossip), "", text);
     }
 
     /// Logs a warning, or a debug line once the window's limit is reached.
-    fn log(&self, code: &str, subject: &str, text: fmt::Arguments<'_>) {
+    fn log(&self, failure: Option<Failure>, subject: &str, text: fmt::Arguments<'_>) {
         let text: String = text.to_string().chars().filter(|c| !c.is_control()).collect();
         let text = if self.is_wan { format!("(WAN) {}", reword_for_wan(&text)) } else { text };
-        if self.throttle.admit(Instant::now()).is_some() {
-            log!(warn, self.is_wan, { doctor.code = code, doctor.subject = subject }, "memberlist: {text}");
-        } else {
+        if self.throttle.admit(Instant::now()).is_none() {
             log!(debug, self.is_wan, "memberlist: {text}");
+        } else if self.is_wan {
+            raise!(warn, target: "serf::wan", failure, subject, "memberlist: {text}");
+        } else {
+            raise!(warn, failure, subject, "memberlist: {text}");
         }
     }
 
@@ -114,7 +117,7 @@ impl Warnings {
                 failures.truncate(UDP_FAILURE_PROBES as usize);
                 let fix = "allow UDP on the LAN gossip port";
                 self.log(
-                    "none",
+                    None,
                     "",
                     format_args!("{name} responds over TCP but not over UDP; {fix}"),
                 );

@@ -258,8 +258,8 @@ impl PeeringManager {
 
     pub(crate) fn warn_if_implicitly_enabled(&self) {
         if self.replica.options().peering == PeeringEnabled::Unset && self.peering_enabled() {
-            tracing::warn!(
-                target: "server::leader_tasks",
+            failures::notice!(
+                warn,
                 "peering.enabled is not set, but peering is enabled because the store contains peerings; set peering {{ enabled = true }} to silence this warning"
             );
         }

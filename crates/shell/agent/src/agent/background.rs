@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use failures::Failure;
 use model::{ConfigEntry, member::MemberStatus};
 
 use super::{Agent, coordinate, event_delivery::deliver_events, proxy_reports};
@@ -130,16 +131,16 @@ pub(super) fn spawn_last_seen_updates(agent: &Agent) {
             let directory = directory.clone();
             let record = move || last_seen::record(&directory, has_peers, unix_seconds());
             if let Ok(Err(error)) = tokio::task::spawn_blocking(record).await {
-                tracing::warn!(doctor.code = "failure.storage", doctor.subject = "last-seen", %error, "failed to record that this server is running");
+                failures::raise!(warn, Failure::Storage, "last-seen", %error, "failed to record that this server is running");
             } else {
-                tracing::info!(target: "recovered", code = "failure.storage", subject = "last-seen");
+                Failure::Storage.clear("last-seen");
             }
             if agent.stopping().is_cancelled() {
                 return;
             }
             agent
                 .stopping()
-                .run_until_cancelled(tokio::time::sleep(last_seen::UPDATE_INTERVAL))
+                .run_until_cancelled(failures::sleep_until_retry(last_seen::UPDATE_INTERVAL))
                 .await;
         }
     });

@@ -27,7 +27,8 @@ pub(super) async fn run(agent: &Agent) {
         }
         match agent.cluster().operate(&agent.own_caller(), UpdateCoordinate(row)).await {
             Ok(()) => {}
-            Err(server::RpcError::PermissionDenied(_)) => tracing::warn!(
+            Err(server::RpcError::PermissionDenied(_)) => failures::notice!(
+                warn,
                 "Coordinate update blocked by ACLs; give the agent token write permission on this \
                  node"
             ),

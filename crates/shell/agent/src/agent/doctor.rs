@@ -200,9 +200,9 @@ fn own_report<'a>(
         // reading the log does.
         if require_read(agent, caller, Resource::Agent).is_ok() {
             let name = agent.local().node().node.as_str();
-            report
-                .findings
-                .extend(agent.log().into_iter().flat_map(|it| it.failures().findings(name)));
+            if let Some(log) = agent.log() {
+                report.findings.extend(log.failures().findings(name).await);
+            }
             report.findings.extend(mesh::failing_proxies(agent));
             report.findings.extend(mesh::missing_grpc_port(agent));
             report.udp_failures = agent.pool().serf().udp_failures();

@@ -6,6 +6,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
+use failures::Failure;
 use futures_util::future::BoxFuture;
 use model::{
     Caller, Str,
@@ -84,9 +85,10 @@ pub(super) async fn follow(agent: &Agent) {
                 // Other components report that no server responds. A single denial is normal when
                 // the agent token is replaced during the wait.
                 if let Some(error) = denial.filter(|_| delay == BACKOFF.max) {
-                    tracing::warn!(
-                        doctor.code = "failure.gossip",
-                        doctor.subject = "keyring",
+                    failures::raise!(
+                        warn,
+                        Failure::Gossip,
+                        "keyring",
                         "keyring: this agent will lose gossip with the next key: {error}"
                     );
                 }
@@ -201,12 +203,11 @@ impl Follower<'_> {
         let installed = self.agent.pool().serf().manage(keys, excluded).await;
         self.applied = revision;
         match marked.and(installed) {
-            Ok(()) => {
-                tracing::info!(target: "recovered", code = "failure.gossip", subject = "keyring")
-            }
-            Err(error) => tracing::warn!(
-                doctor.code = "failure.gossip",
-                doctor.subject = "keyring",
+            Ok(()) => Failure::Gossip.clear("keyring"),
+            Err(error) => failures::raise!(
+                warn,
+                Failure::Gossip,
+                "keyring",
                 "keyring: failed to save the gossip keys; will retry: {error}"
             ),
         }

@@ -61,7 +61,10 @@ async fn report_local_proxies(agent: &Agent) {
         let result = send(agent, due, VALID_INTERVALS * interval).await;
         let cause = result.as_ref().err().and_then(lasting_cause);
         if let Some(cause) = cause.as_ref().filter(|_| !has_warned) {
-            tracing::warn!("the status of this node's proxies is unknown to other agents: {cause}");
+            failures::notice!(
+                warn,
+                "the status of this node's proxies is unknown to other agents: {cause}"
+            );
         }
         has_warned = cause.is_some() || has_warned && result.is_err();
         configs.set_cut_off(result.is_err() && cause.is_none());

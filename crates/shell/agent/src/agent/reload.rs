@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use config::FileDefinitions;
+use failures::Failure;
 use futures_util::future::BoxFuture;
 use tls_files::{CertificateUses, TlsFiles};
 
@@ -19,9 +20,9 @@ impl Agent {
         Box::pin(async move {
             let result = self.apply_files().await;
             match &result {
-                Ok(()) => tracing::info!(target: "recovered", code = "failure.reload"),
+                Ok(()) => Failure::Reload.clear_all(),
                 Err(error) => {
-                    tracing::error!(doctor.code = "failure.reload", %error, "reload failed; keeping the previous configuration")
+                    failures::raise!(error, Failure::Reload, "", %error, "reload failed; keeping the previous configuration")
                 }
             }
             result
@@ -57,12 +58,12 @@ impl Agent {
             let FileDefinitions { services, checks, config_entries, .. } = definitions;
             let warnings = warnings.iter().chain(&definitions.warnings).map(ToString::to_string);
             for warning in warnings.chain(tls.warnings.iter().cloned()) {
-                tracing::warn!("{warning}");
+                failures::notice!(warn, "{warning}");
             }
-            tracing::info!(target: "recovered", code = "failure.definition");
-            tracing::info!(target: "recovered", code = "failure.restart-needed");
+            Failure::Definition.clear_all();
+            Failure::RestartNeeded.clear_all();
             for restart in config::needs_restart(self.startup_config(), &next) {
-                tracing::warn!(doctor.code = "failure.restart-needed", doctor.subject = %restart, "{restart}");
+                failures::raise!(warn, Failure::RestartNeeded, restart, "{restart}");
             }
             self.shared
                 .dns
@@ -90,7 +91,7 @@ impl Agent {
             // that requested the reload disconnects.
             let registering = self.shared.tasks.spawn(async move {
                 for problem in local.register_file_definitions(services, checks).await {
-                    tracing::error!(doctor.code = "failure.definition", doctor.subject = %problem, "{problem}");
+                    failures::raise!(error, Failure::Definition, problem, "{problem}");
                 }
             });
             registering.await.map_err(|_| LoadError::Stopping)?;

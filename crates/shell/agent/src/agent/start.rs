@@ -6,6 +6,7 @@ use std::{
 };
 
 use config::{AgentArgs, AgentConfig, FileDefinitions};
+use failures::Failure;
 use futures_util::future::BoxFuture;
 use metrics::Metrics;
 use parking_lot::Mutex;
@@ -322,7 +323,7 @@ async fn start_local_state(agent: &Agent, definitions: FileDefinitions) -> Resul
             // A storage error, such as a full disk, fails only this registration and does not
             // prevent startup.
             LocalError::Store(_) => {
-                tracing::error!(doctor.code = "failure.definition", doctor.subject = %problem, "{problem}")
+                failures::raise!(error, Failure::Definition, problem, "{problem}")
             }
             _ => return Err(problem.into()),
         }

@@ -10,6 +10,7 @@ use std::{
 };
 
 use config::AgentTokenKind;
+use failures::Failure;
 use model::{
     Caller, Secret, Str,
     acl::fingerprint,
@@ -49,12 +50,14 @@ pub(super) async fn run(agent: &Agent) {
         };
         let result = advance(agent, data_dir, &tokens).await;
         match &result {
-            Err(error) if failure.as_ref() != Some(error) => tracing::warn!(
-                doctor.code = "failure.token-rotation",
+            Err(error) if failure.as_ref() != Some(error) => failures::raise!(
+                warn,
+                Failure::TokenRotation,
+                "",
                 "the host's previous ACL tokens stay valid: {error}"
             ),
             Ok(()) if failure.is_some() => {
-                tracing::info!(target: "recovered", code = "failure.token-rotation");
+                Failure::TokenRotation.clear_all();
             }
             _ => {}
         }

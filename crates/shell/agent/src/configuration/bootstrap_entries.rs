@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use failures::Failure;
 use model::{Caller, ConfigEntry, Str, Tenancy};
 use server::{ClusterClient, RpcError};
 use state::{Accepted, ApplyError, Command, query};
@@ -58,7 +59,7 @@ impl PendingEntry {
         }
         match cluster.command(&Caller::Agent, command.clone()).await {
             Ok(accepted) => {
-                tracing::info!(target: "recovered", code = "failure.definition", subject = %format_args!("{kind}/{name}"));
+                Failure::Definition.clear(format_args!("{kind}/{name}"));
                 if !matches!(accepted, Accepted::Bool(false)) {
                     tracing::info!(%kind, %name, "wrote a bootstrap config entry");
                 }
@@ -67,7 +68,7 @@ impl PendingEntry {
             // registration is also waiting for.
             Err(RpcError::Rejected(ApplyError::UnknownPartition(partition))) => {
                 if !std::mem::replace(has_warned, true) {
-                    tracing::warn!(doctor.code = "failure.definition", doctor.subject = %format_args!("{kind}/{name}"), %kind, %name, %partition, "an entry of config_entries.bootstrap is waiting for its partition to be created");
+                    failures::raise!(warn, Failure::Definition, format_args!("{kind}/{name}"), %kind, %name, %partition, "an entry of config_entries.bootstrap is waiting for its partition to be created");
                 }
                 return false;
             }
@@ -83,7 +84,7 @@ impl PendingEntry {
             // The write is a check-and-set, so it is safe to retry even if it was committed.
             Err(RpcError::OutcomeUnknown(_) | RpcError::Internal(_)) => return false,
             Err(reason) => {
-                tracing::error!(doctor.code = "failure.definition", doctor.subject = %format_args!("{kind}/{name}"), %kind, %name, %reason, "an entry of config_entries.bootstrap was rejected");
+                failures::raise!(error, Failure::Definition, format_args!("{kind}/{name}"), %kind, %name, %reason, "an entry of config_entries.bootstrap was rejected");
             }
         }
         true

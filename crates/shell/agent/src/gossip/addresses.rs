@@ -107,7 +107,7 @@ pub(crate) async fn discover(targets: &[JoinTarget]) -> (Vec<String>, Vec<String
                         found.extend(servers);
                     }
                     Err(error) => {
-                        tracing::error!(error, "Cannot discover address");
+                        failures::notice!(error, error, "Cannot discover address");
                         errors.push(error);
                     }
                 }

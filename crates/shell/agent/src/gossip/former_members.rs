@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use failures::Failure;
 use serde::{Deserialize, Serialize};
 use serf::{KnownMember, PoolState, Serf};
 use tokio_util::sync::CancellationToken;
@@ -66,8 +67,13 @@ impl FormerMembers {
         let Some(path) = self.path.take() else { return };
         let mut members = serf.members();
         loop {
-            // This agent's own status is among the members, so a leave is a change too.
-            let is_stopping = stop.run_until_cancelled(members.changed()).await.is_none();
+            let is_stopping = tokio::select! {
+                biased;
+                () = stop.cancelled() => true,
+                // This agent's own status is among the members, so a leave is a change too.
+                _ = members.changed() => false,
+                () = failures::retry_requested() => false,
+            };
             let current = members.borrow_and_update().clone();
             let known = serf.known_members();
             let record = Record {
@@ -88,18 +94,19 @@ impl FormerMembers {
 
     async fn store(&mut self, path: &Path, record: Record) {
         if record == self.stored {
-            return;
+            return Failure::Storage.clear("members");
         }
         let file = path.to_owned();
         let written = tokio::task::spawn_blocking(move || write(&file, &record).map(|()| record));
         match written.await.unwrap_or_else(|error| Err(error.to_string())) {
             Ok(record) => {
-                tracing::info!(target: "recovered", code = "failure.storage", subject = "members");
+                Failure::Storage.clear("members");
                 self.stored = record;
             }
-            Err(error) => tracing::warn!(
-                doctor.code = "failure.storage",
-                doctor.subject = "members",
+            Err(error) => failures::raise!(
+                warn,
+                Failure::Storage,
+                "members",
                 error,
                 "failed to persist the list of members"
             ),

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use config::JoinConfig;
+use failures::Failure;
 use model::member::{MemberStatus, Members};
 use syntax::duration::GoDuration;
 use tokio::{
@@ -39,7 +40,7 @@ pub(super) async fn run<F: Future<Output = Result<usize, String>>>(
         let outcome = attempt().await;
         let is_connected = knows_server(&members.borrow());
         if outcome.is_ok() {
-            tracing::info!(target: "recovered", code = "failure.join");
+            Failure::Join.clear_all();
         }
         match outcome {
             Ok(num_agents) if is_connected || !has_joined => {
@@ -51,24 +52,29 @@ pub(super) async fn run<F: Future<Output = Result<usize, String>>>(
             Err(error)
                 if !has_joined && config.max_retries > 0 && retries >= config.max_retries =>
             {
-                tracing::error!(error, "Join cluster failed");
+                failures::notice!(error, error, "Join cluster failed");
                 return;
             }
             Err(error) => {
                 retries = retries.saturating_add(1);
-                tracing::warn!(doctor.code = "failure.join", %retry_interval, error, "Join cluster failed, will retry");
+                failures::raise!(warn, Failure::Join, "", %retry_interval, error, "Join cluster failed, will retry");
             }
         }
         let due = Instant::now() + interval;
         let is_connected = tokio::select! {
             () = sleep_until(due) => false,
+            // A diagnosis must not use up the attempts of `retry_max`.
+            () = failures::retry_requested(), if has_joined || config.max_retries == 0 => false,
             () = wait_for(&mut members, knows_server) => true,
         };
         if is_connected {
             has_joined = true;
-            tracing::info!(target: "recovered", code = "failure.join");
+            Failure::Join.clear_all();
             wait_for(&mut members, |members| !knows_server(members)).await;
-            tracing::warn!("no other server is alive; joining the retry_join addresses again");
+            failures::notice!(
+                warn,
+                "no other server is alive; joining the retry_join addresses again"
+            );
         }
     }
 }

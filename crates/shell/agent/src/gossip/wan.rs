@@ -49,7 +49,9 @@ impl WanPool {
                 };
                 let started = Serf::start(options, udp, tcp);
                 let started = started.map_err(|error| reword_for_wan(&error.to_string()));
-                started.inspect_err(|error| tracing::warn!("WAN gossip is disabled: {error}")).ok()
+                started
+                    .inspect_err(|error| failures::notice!(warn, "WAN gossip is disabled: {error}"))
+                    .ok()
             });
         Self { serf, name, own: OwnAddresses::wan(&config.cluster) }
     }
@@ -98,7 +100,8 @@ impl WanPool {
             let joins = stream::iter(others).map(join).buffer_unordered(MAX_CONCURRENT_JOINS);
             let outcomes: Vec<Result<(), String>> = joins.collect().await;
             if outcomes.iter().any(Result::is_ok) {
-                tracing::warn!(
+                failures::notice!(
+                    warn,
                     wan_addresses = target,
                     "(WAN) joined, but {}",
                     Self::MEMBERSHIP_ONLY
@@ -107,7 +110,7 @@ impl WanPool {
             }
             errors.extend(outcomes.into_iter().filter_map(Result::err));
             if !errors.is_empty() {
-                tracing::warn!(error = errors.join("; "), "(WAN) couldn't join");
+                failures::notice!(warn, error = errors.join("; "), "(WAN) couldn't join");
             }
             if local.is_empty() { Err(JoinFailure(errors)) } else { Ok(false) }
         })

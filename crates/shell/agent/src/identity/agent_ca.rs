@@ -13,6 +13,7 @@ use std::{
 };
 
 use config::{AgentCaConfig, AgentConfig};
+use failures::Failure;
 use model::{
     Caller, Secret, Timestamp,
     agent_ca::{AgentCa, BOOTSTRAP_TOKEN_FILE, CA_FILE, CA_KEY_FILE, SERVER_FILE, TrustedCas},
@@ -256,8 +257,8 @@ impl ManagedFiles {
         let failure = result.err();
         match &failure {
             _ if failure == self.failure => {}
-            Some(error) => tracing::error!(doctor.code = "failure.agent-ca", "agent_ca: {error}"),
-            None => tracing::info!(target: "recovered", code = "failure.agent-ca"),
+            Some(error) => failures::raise!(error, Failure::AgentCa, "", "agent_ca: {error}"),
+            None => Failure::AgentCa.clear_all(),
         }
         self.failure = failure;
     }

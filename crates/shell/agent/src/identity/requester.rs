@@ -5,6 +5,7 @@ mod persisted;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use config::{AgentArgs, AutoConfigClient, AutoEncrypt};
+use failures::Failure;
 use model::{
     Secret,
     error_phrase::names_missing_permission,
@@ -90,7 +91,7 @@ impl Requester {
                         serial = leaf.serial_hex,
                         "auto_encrypt: obtained a certificate"
                     );
-                    tracing::info!(target: "recovered", code = "failure.auto-encrypt");
+                    Failure::AutoEncrypt.clear_all();
                     delay = BACKOFF.initial;
                     sleep(MIN_RENEWAL_INTERVAL).await;
                     tokio::select! {
@@ -103,12 +104,15 @@ impl Requester {
                     }
                 }
                 Err(error) => {
-                    tracing::warn!(
-                        doctor.code = "failure.auto-encrypt",
+                    failures::raise!(
+                        warn,
+                        Failure::AutoEncrypt,
+                        "",
                         "auto_encrypt: failed to obtain a certificate; will retry: {error}{}",
                         partition_advice(&self.id.partition, &error)
                     );
-                    sleep(throttle::jitter(delay, 0.5..1.5, rand::random())).await;
+                    failures::sleep_until_retry(throttle::jitter(delay, 0.5..1.5, rand::random()))
+                        .await;
                     delay = BACKOFF.after(delay);
                 }
             }

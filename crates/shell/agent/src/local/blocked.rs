@@ -163,7 +163,7 @@ impl<C: Catalog> Fallback<'_, C> {
             self.written.record_removal(&removal);
         }
         if is_new {
-            tracing::warn!(service = %instance, "keeping the instance out of the catalog, because its failing check cannot be synced; register it again with a valid token");
+            failures::notice!(warn, service = %instance, "keeping the instance out of the catalog, because its failing check cannot be synced; register it again with a valid token");
             self.local.shared.with_registry(|state| {
                 state.withdrawn.insert(instance.clone());
                 state.bump_version();

@@ -58,7 +58,7 @@ impl Local {
         }
         if !is_dns_label(&definition.name) {
             let service = &definition.name;
-            tracing::warn!(%service, "service will not be discoverable through DNS: names must be 1 to 63 letters, digits or dashes");
+            failures::notice!(warn, %service, "service will not be discoverable through DNS: names must be 1 to 63 letters, digits or dashes");
         }
         self.run_change(move |shared, disk| shared.register(disk, &definition, options)).await
     }

@@ -16,6 +16,7 @@ use std::{
 };
 
 use checks::Outcome;
+use failures::Failure;
 use model::{
     CheckStatus, StoredStatus, Str,
     agent::{CheckDefinition, CheckKind, ScopedId},
@@ -137,10 +138,10 @@ impl Saved {
         if !is_current || needs_refresh && state != RestartState::default() {
             let result = local.write_restart_state(state.clone()).await;
             if let (Err(error), false) = (&result, self.is_failing) {
-                tracing::warn!(doctor.code = "failure.storage", doctor.subject = "checks", %error, "failed to save the status of checks; after a restart they may begin with an outdated status");
+                failures::raise!(warn, Failure::Storage, "checks", %error, "failed to save the status of checks; after a restart they may begin with an outdated status");
             }
             if self.is_failing && result.is_ok() {
-                tracing::info!(target: "recovered", code = "failure.storage", subject = "checks");
+                Failure::Storage.clear("checks");
             }
             self.state = Some(state);
             self.is_failing = result.is_err();

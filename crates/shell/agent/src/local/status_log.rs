@@ -47,10 +47,10 @@ fn log_status_change(id: &ScopedId, outcome: &Outcome) {
     let output = to_single_line(&outcome.output);
     match outcome.status {
         CheckStatus::Critical => {
-            tracing::warn!(check = %id, output = output, "Check is now critical");
+            failures::notice!(warn, check = %id, output = output, "Check is now critical");
         }
         CheckStatus::Warning => {
-            tracing::warn!(check = %id, output = output, "Check is now warning")
+            failures::notice!(warn, check = %id, output = output, "Check is now warning")
         }
         _ => tracing::info!(check = %id, "Check is now passing"),
     }

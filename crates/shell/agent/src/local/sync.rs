@@ -67,7 +67,7 @@ impl Progress {
         let now = Instant::now();
         self.warnings.retain(|(at, _)| now.duration_since(*at) < WARNING_INTERVAL);
         if self.warnings.iter().all(|(_, logged)| *logged != message) {
-            tracing::warn!("{message}");
+            failures::notice!(warn, "{message}");
             self.warnings.push((now, message));
         }
     }
@@ -171,6 +171,7 @@ async fn sync_forever(local: &Local, catalog: &impl Catalog) {
             tokio::select! {
                 _ = changes.changed() => break,
                 () = sleep_until(next_full_sync) => break,
+                () = failures::retry_requested(), if failures > 0 => break,
                 () = control.full_sync_requested.notified() => {
                     let due = Instant::now() + control.stagger().mul_f64(rand::random());
                     next_full_sync = next_full_sync.min(due);
@@ -187,7 +188,7 @@ async fn wait_for_partition(local: &Local, catalog: &impl Catalog) {
     let reason = format!(
         "the agent's partition \"{partition}\" does not exist, so this node's services and checks cannot be synced to the catalog; create it (consul partition create -name {partition}), or change the partition setting and restart"
     );
-    tracing::error!("{reason}");
+    failures::notice!(error, "{reason}");
     let id = local.shared.node.node.to_string();
     let row = BlockedRow { kind: "node", id, reason, effect: Effect::Outdated };
     local.shared.sync.set_blocked_rows(vec![row]);
@@ -464,7 +465,7 @@ async fn apply_commands(
                 return Err(SyncError::PartitionMissing);
             }
             Ok(Err(WriteError::Rejected(rejection))) => {
-                tracing::warn!(error = %rejection, "the catalog rejected {}", describe_command(&command));
+                failures::notice!(warn, error = %rejection, "the catalog rejected {}", describe_command(&command));
                 progress.rejected.push(Blocked { command, author, reason: rejection.to_string() });
             }
             Ok(Err(WriteError::Denied(cause))) => progress.record_denial(command, author, &cause),

@@ -11,6 +11,7 @@ use std::sync::{
 };
 
 use config::AuditSink;
+use failures::Failure;
 use raft::rt::Worker;
 
 pub use line::{AuditGuard, AuditIdentity};
@@ -75,9 +76,10 @@ impl AuditLog {
         if shared.queued_bytes.fetch_add(size, Ordering::Relaxed) + size > MAX_QUEUED_BYTES {
             shared.queued_bytes.fetch_sub(size, Ordering::Relaxed);
             if shared.dropped.fetch_add(1, Ordering::Relaxed) == 0 {
-                tracing::error!(
-                    doctor.code = "failure.audit",
-                    doctor.subject = "",
+                failures::raise!(
+                    error,
+                    Failure::Audit,
+                    "",
                     "the audit log queue is full; dropping lines"
                 );
             }
@@ -85,7 +87,7 @@ impl AuditLog {
         }
         let dropped = shared.dropped.swap(0, Ordering::Relaxed);
         if dropped > 0 {
-            tracing::info!(target: "recovered", code = "failure.audit", subject = "");
+            Failure::Audit.clear("");
             tracing::warn!(lost = dropped, "the audit log queue has recovered");
         }
         // Sending fails only if the worker is closed, and it closes only after the agent has

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
+use failures::Failure;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -21,6 +22,8 @@ struct Client {
     last_id: u64,
     /// Time at which [`Connections::should_warn`] last returned `true`.
     last_warning: Option<Instant>,
+    /// Number of its connections at that time.
+    warned_count: usize,
 }
 
 /// Permit for one open connection, released on drop.
@@ -83,7 +86,10 @@ impl Connections {
         let is_due = client
             .last_warning
             .is_none_or(|last_warning| now.saturating_duration_since(last_warning) >= interval);
-        client.last_warning = if is_due { Some(now) } else { client.last_warning };
+        if is_due {
+            client.last_warning = Some(now);
+            client.warned_count = client.permits.len();
+        }
         is_due
     }
 }
@@ -110,6 +116,12 @@ impl Drop for ConnectionPermit {
         let mut clients = self.connections.clients.lock();
         if let Some(client) = clients.get_mut(&self.address) {
             client.permits.remove(&self.id);
+            // A client that stays near its limit keeps its failure, and causes no new warning.
+            if client.permits.len() <= client.warned_count / 2
+                && client.last_warning.take().is_some()
+            {
+                Failure::Connections.clear(self.address);
+            }
             if client.permits.is_empty() {
                 clients.remove(&self.address);
             }

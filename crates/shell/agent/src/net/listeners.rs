@@ -7,6 +7,7 @@ use std::{
 };
 
 use config::{AgentConfig, BootstrapMode, ListenAddr, UnixSockets};
+use failures::Failure;
 use socket2::{Protocol, Type};
 use tokio::net::{TcpListener, UdpSocket as AsyncUdpSocket, UnixListener};
 
@@ -151,7 +152,7 @@ fn bind_wan(config: &AgentConfig) -> Option<(AsyncUdpSocket, TcpListener)> {
          port, or to -1"
     );
     if config.settings.is_explicit("ports.serf_wan") {
-        tracing::warn!(doctor.code = "failure.startup", "{text}")
+        failures::raise!(warn, Failure::Startup, "", "{text}")
     } else {
         tracing::info!("{text}")
     }

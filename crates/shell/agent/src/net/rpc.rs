@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use failures::Failure;
 use rpc::Acceptor;
 use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -61,7 +62,7 @@ impl RpcListener {
                     self.tasks.spawn(self.acceptor.serve(stream, remote, self.stop.clone()));
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "failed to accept an RPC connection");
+                    failures::raise!(warn, Failure::Rpc, "", %error, "failed to accept an RPC connection");
                     tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }

@@ -3,6 +3,7 @@
 
 use std::{io, time::Duration};
 
+use failures::Failure;
 use metrics::Measurement;
 use tokio::{
     io::AsyncWriteExt,
@@ -165,13 +166,13 @@ impl Sink {
         match sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(()) if self.is_down && was_connected => {
                 tracing::info!(setting, "metrics sink has recovered");
-                tracing::info!(target: "recovered", code = "failure.telemetry", subject = setting);
+                Failure::Telemetry.clear(setting);
                 self.is_down = false;
             }
             Ok(()) => {}
             Err(error) => {
                 if !self.is_down {
-                    tracing::warn!(doctor.code = "failure.telemetry", doctor.subject = setting, %error, setting, address, "failed to send metrics; retrying");
+                    failures::raise!(warn, Failure::Telemetry, setting, %error, setting, address, "failed to send metrics; retrying");
                 }
                 self.is_down = true;
                 self.connection = None;

@@ -68,7 +68,7 @@ impl Certificates {
         let mut warnings: Vec<String> = self.problems().iter().map(ToString::to_string).collect();
         warnings.extend(self.validities.lock().iter().filter_map(|it| it.warning(now())));
         for warning in warnings {
-            tracing::warn!(doctor.code = "none", "{warning}");
+            failures::notice!(warn, "{warning}");
         }
     }
 

@@ -4,6 +4,7 @@ use std::process::Stdio;
 
 use checks::{HttpProbe, Program, TailBuffer};
 use config::watch::{HttpHandler, Watch, WatchHandler};
+use failures::Failure;
 use model::{CheckStatus, Secret, Str};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -37,23 +38,25 @@ async fn invoke_program(watch: &Watch, id: &str, args: &[Str], index: u64, text:
     match run_program(args, index, text).await {
         Ok((failure, output)) => {
             if let Some(error) = failure {
-                tracing::error!(
-                    doctor.code = "failure.watch-handler",
-                    doctor.subject = id,
+                failures::raise!(
+                    error,
+                    Failure::WatchHandler,
+                    id,
                     watch = kind,
                     handler,
                     error,
                     "Failed to run watch handler"
                 );
             } else {
-                tracing::info!(target: "recovered", code = "failure.watch-handler", subject = id);
+                Failure::WatchHandler.clear(id);
             }
             tracing::debug!(watch = kind, handler, output, "watch handler output");
         }
         Err(error) => {
-            tracing::error!(
-                doctor.code = "failure.watch-handler",
-                doctor.subject = id,
+            failures::raise!(
+                error,
+                Failure::WatchHandler,
+                id,
                 watch = kind,
                 handler,
                 error,
@@ -121,12 +124,13 @@ async fn invoke_http(
     let kind = &*watch.kind;
     let output = &*outcome.output;
     if outcome.status == CheckStatus::Passing {
-        tracing::info!(target: "recovered", code = "failure.watch-handler", subject = id);
+        Failure::WatchHandler.clear(id);
         tracing::trace!(watch = kind, output, "http watch handler output");
     } else {
-        tracing::error!(
-            doctor.code = "failure.watch-handler",
-            doctor.subject = id,
+        failures::raise!(
+            error,
+            Failure::WatchHandler,
+            id,
             watch = kind,
             error = output.split(" Output: ").next(),
             output,

@@ -6,6 +6,7 @@ use std::{
 };
 
 use consul_format::{GoValue, Value, go};
+use failures::Failure;
 use http_api::{
     catalog_logic::INTENTION,
     mesh_logic::{IntentionRow, read_intention, require_connect},
@@ -110,9 +111,10 @@ fn require_proxy_token(call: &Call, Service { name, tenancy }: &Service) -> Resu
     let Err(error) = call.cluster().require(&call.caller, &permission) else { return Ok(()) };
     let proxy = format!("{} at {}", model::sanitize_name(name), call.remote.ip().to_canonical());
     if error.is_denial() && WARNINGS.is_due(&proxy, Instant::now()) {
-        tracing::warn!(
-            doctor.code = "failure.proxy-token",
-            doctor.subject = %proxy,
+        failures::raise!(
+            warn,
+            Failure::ProxyToken,
+            proxy,
             "the Envoy of {proxy} gets no changes to its intentions, because its token was \
              deleted, has expired or may not read them"
         );

@@ -191,9 +191,11 @@ The finding gives the reason.
 
 ### Lasting failures
 
-A warning or an error that an agent logs three times over at least 5 s is a finding, whatever `log_level` is.
-The finding ends after a silence of 2.5 times the message's interval, between 10 and 150 s. For all but the
-first three rows, one message is enough.
+A failure is reported until the agent sees that it has ended. `consul doctor` first has the agent repeat a
+failed join, sync, watch or certificate request, so that a repair shows at once.
+
+The first three rows count a message that an agent logs three times over at least 5 s, whatever `log_level` is.
+They end after a silence of 2.5 times the message's interval, between 10 and 150 s.
 
 These findings are warnings and quote the message, so they need `agent:read` on the node, as its log does.
 Messages about one request or about an application's health check are not findings. A failure that another

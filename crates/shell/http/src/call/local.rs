@@ -26,7 +26,7 @@ impl Call {
         if let Err(error) =
             agent.local().sync_control().flush_unless_failing(Instant::now() + SYNC_TIMEOUT).await
         {
-            tracing::warn!(%error, "local service changes have not been synced to the catalog yet");
+            failures::notice!(warn, %error, "local service changes have not been synced to the catalog yet");
         }
     }
 }

@@ -39,7 +39,7 @@ pub(super) async fn log_in(call: Call) -> Result<Reply, HttpError> {
     let request = SetToken::Create { token, ttl: LOGIN_TTL.0 };
     let token = call.cluster().operate(&Caller::Server, request).await?;
     let user = &login.user;
-    tracing::warn!(%user, accessor = %token.accessor_id, doctor.code = "none", "issued a management token to this host's administrator");
+    failures::notice!(warn, %user, accessor = %token.accessor_id, "issued a management token to this host's administrator");
     call.json(&json!({
         "AccessorID": token.accessor_id,
         "SecretID": token.secret_id.expose(),

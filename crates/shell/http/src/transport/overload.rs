@@ -5,6 +5,7 @@
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 use agent::{Connections, LastRequest};
+use failures::Failure;
 use tokio::{net::TcpStream, time::Instant};
 
 use crate::routes::endpoint_path;
@@ -25,7 +26,13 @@ const CLI_USER_AGENT: &str = "user-agent: proconsul/";
 pub(crate) fn warn_limit_reached(connections: &Connections, address: IpAddr, limit: usize) {
     if connections.should_warn(address, Instant::now(), LOG_INTERVAL) {
         let address = address.to_canonical();
-        tracing::warn!("{address} {}", summarize_usage(&connections.last_requests(address), limit));
+        failures::raise!(
+            warn,
+            Failure::Connections,
+            address,
+            "{address} {}",
+            summarize_usage(&connections.last_requests(address), limit)
+        );
     }
 }
 

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use failures::Failure;
 use mesh::{
     plan::{Endpoints, EndpointsQuery, Identity, Leaf, RemovedHosts, StreamError},
     planner::{PlanError, PlanQuery},
@@ -125,7 +126,7 @@ impl Sources {
                 continue;
             }
             self.limit_warning.call_once(|| {
-                tracing::warn!("the proxies of this client agent watch more than {MAX_CLIENT_WATCHES} sets of endpoints, so the others are updated only every {POLL_INTERVAL:?}; move proxies to other agents");
+                failures::raise!(warn, Failure::Proxy, "", "the proxies of this client agent watch more than {MAX_CLIENT_WATCHES} sets of endpoints, so the others are updated only every {POLL_INTERVAL:?}; move proxies to other agents");
             });
             cursor = Cursor::new();
             sleep(POLL_INTERVAL).await;
@@ -186,7 +187,12 @@ impl Sources {
                     Some(token),
                 ) => {
                     if feed.publish(Value::Leaf(None)) {
-                        tracing::warn!("no leaf certificate for {subject}: {cause}");
+                        failures::raise!(
+                            warn,
+                            Failure::Proxy,
+                            "",
+                            "no leaf certificate for {subject}: {cause}"
+                        );
                     }
                     drop(timeout(DENIED_RETRY_INTERVAL, token.changed()).await);
                 }
@@ -262,7 +268,9 @@ fn log_failure(error: &RpcError, earlier_failures: u32) {
         || matches!(error, RpcError::TokenNotFound { .. } | RpcError::PermissionDenied(_));
     match (earlier_failures, is_expected) {
         (0, true) => tracing::debug!(%error, "cannot read a proxy's configuration; will retry"),
-        (0, false) => tracing::warn!(%error, "cannot read a proxy's configuration; will retry"),
+        (0, false) => {
+            failures::raise!(warn, Failure::Proxy, "", %error, "cannot read a proxy's configuration; will retry")
+        }
         _ => {}
     }
 }

@@ -264,7 +264,7 @@ impl StatusBoard {
             }
         };
         match (has_changed, output) {
-            (true, Some(output)) => tracing::error!(%proxy, "{output}"),
+            (true, Some(output)) => failures::notice!(error, %proxy, "{output}"),
             (true, None) => {
                 tracing::info!(%proxy, "the proxy's configuration works again")
             }
@@ -343,7 +343,7 @@ impl Reporter {
     /// Replaces the settings without effect, and logs the new ones.
     pub(super) fn set_warnings(&mut self, warnings: Vec<String>) {
         for warning in warnings.iter().filter(|warning| !self.warnings.contains(warning)) {
-            tracing::warn!(doctor.code = "none", proxy = %self.proxy, "{warning}");
+            failures::notice!(warn, proxy = %self.proxy, "{warning}");
         }
         self.edit(|status| status.warnings.clone_from(&warnings));
         self.warnings = warnings;

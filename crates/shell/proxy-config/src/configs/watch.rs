@@ -3,6 +3,7 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use config::AgentConfig;
+use failures::Failure;
 use mesh::{
     plan::{StreamError, Update},
     planner::{Implementation, PlanQuery, ProxyRef},
@@ -314,7 +315,7 @@ impl ConfigWatch {
                 ProxySource::Other(_) => "(not registered with this agent)".into(),
             };
             let awaited = self.assembly.awaited();
-            tracing::warn!(%proxy, "the proxy's configuration is still waiting for {awaited}; run consul doctor to check the leader and the CA");
+            failures::raise!(warn, Failure::Proxy, "", %proxy, "the proxy's configuration is still waiting for {awaited}; run consul doctor to check the leader and the CA");
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use failures::Failure;
 use futures_util::future::BoxFuture;
 use model::{Caller, Timestamp};
 use server::{Consistency, ReadOptions, RpcError};
@@ -28,12 +29,14 @@ pub fn run_renewals(cache: &LeafCertCache) -> BoxFuture<'_, ()> {
         loop {
             let pause = match renew_due_certificates(cache, &mut root).await {
                 Ok(next) => {
-                    tracing::info!(target: "recovered", code = "failure.leaf");
+                    Failure::Leaf.clear_all();
                     next
                 }
                 Err(error) => {
-                    tracing::warn!(
-                        doctor.code = "failure.leaf",
+                    failures::raise!(
+                        warn,
+                        Failure::Leaf,
+                        "",
                         "failed to renew leaf certificates; will retry: {error}"
                     );
                     jitter(RETRY_DELAY, 1.0..2.0, rand::random())
@@ -46,10 +49,14 @@ pub fn run_renewals(cache: &LeafCertCache) -> BoxFuture<'_, ()> {
                 wait: pause.min(MAX_SCAN_INTERVAL),
                 consistency: Consistency::Stale,
             };
-            match cache.shared.cluster.query(&Caller::ANONYMOUS, &query::CaRootsGet, options).await
-            {
+            let caller = Caller::ANONYMOUS;
+            let read = tokio::select! {
+                read = cache.shared.cluster.query(&caller, &query::CaRootsGet, options) => read,
+                () = failures::retry_requested() => continue,
+            };
+            match read {
                 Ok(read) => last_index = read.index,
-                Err(_) => tokio::time::sleep(RETRY_DELAY).await,
+                Err(_) => failures::sleep_until_retry(RETRY_DELAY).await,
             }
         }
     })
@@ -84,7 +91,7 @@ async fn renew_due_certificates(
                 match cache.renew(&slot, &roots).await {
                     // Dropping the certificate wakes its readers, which present their own tokens.
                     Err(error) if error.is_denial() => {
-                        tracing::warn!(identity = %slot.identity, %error, "leaf certificate renewal blocked by ACLs; request the certificate with a valid token");
+                        failures::raise!(warn, Failure::Proxy, "", identity = %slot.identity, %error, "leaf certificate renewal blocked by ACLs; request the certificate with a valid token");
                         slot.current.send_replace(None);
                     }
                     // The leader rejects this request only, which must not hold up the others.

@@ -8,6 +8,7 @@ use std::{
     },
 };
 
+use failures::Failure;
 use openraft::{RaftSnapshotBuilder, alias::SnapshotOf};
 
 use crate::{
@@ -84,11 +85,11 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
         });
         match written.await {
             Ok(Ok(())) => {
-                tracing::info!(target: "recovered", code = "failure.storage", subject = "snapshot");
+                Failure::Storage.clear("snapshot");
                 self.written_count.fetch_add(1, Ordering::Relaxed);
             }
             Ok(Err(error)) => {
-                tracing::error!(doctor.code = "failure.storage", doctor.subject = "snapshot", %error, "failed to write a snapshot; the log is retained and the snapshot will be retried; free disk space or fix the disk");
+                failures::raise!(error, Failure::Storage, "snapshot", %error, "failed to write a snapshot; the log is retained and the snapshot will be retried; free disk space or fix the disk");
             }
             Err(closed) => tracing::error!(%closed, "failed to write a snapshot"),
         }

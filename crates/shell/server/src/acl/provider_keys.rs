@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use auth::{KeySet, KeySource};
+use failures::Failure;
 use parking_lot::{Mutex, MutexGuard};
 use raft::rt::{self, Instant};
 
@@ -54,6 +55,7 @@ impl ProviderKeyCache {
         }
         match fetch_keys.await {
             Ok(keys) => {
+                Failure::AuthMethod.clear(format_args!("{source:?}"));
                 let keys = Arc::new(keys);
                 self.put(source, Arc::clone(&keys), requested_at);
                 Ok(Some(keys).filter(|keys| is_match(keys)))
@@ -85,7 +87,10 @@ impl ProviderKeyCache {
         let keys = entry.keys.clone().filter(|_| now < expires_at)?;
         if now >= entry.refresh_at {
             entry.refresh_at = expires_at.min(now + REFRESH_INTERVAL);
-            tracing::warn!(
+            failures::raise!(
+                warn,
+                Failure::AuthMethod,
+                format_args!("{source:?}"),
                 error,
                 expires_in_seconds = (expires_at - now).as_secs(),
                 "failed to refresh the keys of an auth method's provider; using the cached keys"

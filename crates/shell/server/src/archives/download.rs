@@ -38,7 +38,7 @@ pub(super) fn chunks(
             tokio::join!(writing, forward_chunks(written, to_reader, stall_timeout));
         let result = forwarded.and_then(|()| result.map_err(io::Error::other)?);
         if let Err(error) = &result {
-            tracing::warn!(%error, "snapshot download did not complete");
+            failures::notice!(warn, %error, "snapshot download did not complete");
         }
         result
     });

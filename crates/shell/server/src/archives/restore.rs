@@ -233,7 +233,7 @@ impl SnapshotRestorer {
         drop(restore_lock);
         restored?;
         for warning in &warnings {
-            tracing::warn!("snapshot restore: {warning}");
+            failures::notice!(warn, "snapshot restore: {warning}");
         }
         tracing::info!(index = self.replica.store().index(), "restored a snapshot");
         self.reinitialize().await;
@@ -316,7 +316,7 @@ impl SnapshotRestorer {
         }
         let command = Command::Restore { restore: "".into(), parts: 0, node_grace: 0 };
         if let Err(error) = self.replica.command(command).await {
-            tracing::warn!(%error, "failed to discard the parts of an incomplete restore; the next restore removes them");
+            failures::notice!(warn, %error, "failed to discard the parts of an incomplete restore; the next restore removes them");
         }
     }
 
@@ -328,10 +328,13 @@ impl SnapshotRestorer {
         if self.replica.options().acl.enabled
             && let Err(error) = write_builtin_acl(&self.replica).await
         {
-            tracing::warn!(%error, "failed to write the built-in ACL objects after the restore; retrying");
+            failures::notice!(warn, %error, "failed to write the built-in ACL objects after the restore; retrying");
         }
         if !self.initial_state.register_and_init_ca().await {
-            tracing::warn!("failed to reinitialize this server after the restore; retrying");
+            failures::notice!(
+                warn,
+                "failed to reinitialize this server after the restore; retrying"
+            );
         }
         self.peerings.reset_streams();
     }

@@ -90,7 +90,7 @@ impl SnapshotSaver {
         let prepared = prepared.map_err(|error| RpcError::internal(&error))?;
         let (index, warning) = (prepared.meta().index, size_warning(prepared.meta().size));
         if let Some(warning) = &warning {
-            tracing::warn!("{warning}");
+            failures::notice!(warn, "{warning}");
         }
         let chunks = download::chunks(STALL_TIMEOUT, move |to| {
             let _permit = permit;
@@ -118,7 +118,7 @@ impl SnapshotSaver {
         let omitted = export.omitted.iter().map(|name| format!("omitted: {name}"));
         let notes: Vec<String> = export.warnings.iter().cloned().chain(omitted).collect();
         for note in &notes {
-            tracing::warn!("snapshot for Consul {version}: {note}");
+            failures::notice!(warn, "snapshot for Consul {version}: {note}");
         }
         let warning = (!notes.is_empty()).then(|| notes.join("\n"));
         let index = export.index;

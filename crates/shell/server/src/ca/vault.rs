@@ -40,6 +40,8 @@ use super::{
 use crate::{RpcError, error::invalid_request, replica::Replica};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval between checks after an error, so that the status shows a repair within seconds.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Minimum time between checks, however many signatures fail.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between test signatures, which reveal a changed policy before a certificate is due.
@@ -143,11 +145,13 @@ impl VaultProvider {
                 if uses_vault {
                     rt::sleep(MIN_CHECK_INTERVAL).await;
                 }
+                let has_error = self.status.lock().error.is_some();
+                let interval = if has_error { RECHECK_INTERVAL } else { CHECK_INTERVAL };
                 tokio::select! {
                     biased;
                     change = changes.next() => if change.is_none() { return },
                     () = self.check_requested.notified() => {}
-                    () = rt::sleep(CHECK_INTERVAL), if uses_vault => {}
+                    () = rt::sleep(interval), if uses_vault => {}
                 }
             }
         })
@@ -183,14 +187,16 @@ impl VaultProvider {
         if status.error != previous.error || status.can_sign != previous.can_sign {
             match &status.error {
                 None => tracing::info!("the CA signs certificates with Vault"),
-                Some(error) if status.can_sign => tracing::warn!("a CA renewal failed: {error}"),
-                Some(error) => tracing::error!("the CA cannot sign certificates: {error}"),
+                Some(error) if status.can_sign => {
+                    failures::notice!(warn, "a CA renewal failed: {error}")
+                }
+                Some(error) => failures::notice!(error, "the CA cannot sign certificates: {error}"),
             }
         }
         if let Some(problem) = &status.root_problem
             && status.root_problem != previous.root_problem
         {
-            tracing::warn!("{problem}");
+            failures::notice!(warn, "{problem}");
         }
         *self.status.lock() = status;
         true
@@ -376,7 +382,10 @@ impl VaultProvider {
                 if has_same_settings(ca, settings) || !has_same_root_mount(ca, settings) {
                     return Err(error);
                 }
-                tracing::warn!("the CA keeps its root despite a new issuer in Vault: {error}");
+                failures::notice!(
+                    warn,
+                    "the CA keeps its root despite a new issuer in Vault: {error}"
+                );
                 root = active.clone();
             }
         }

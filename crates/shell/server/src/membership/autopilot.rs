@@ -19,6 +19,7 @@ use std::{
     time::Duration,
 };
 
+use failures::Failure;
 use model::{
     Str,
     catalog::Registration,
@@ -252,7 +253,13 @@ impl Autopilot {
                         }
                     }
                     if self.log.is_due(&problem, rt::now()) {
-                        tracing::error!(doctor.code = "failure.membership", doctor.subject = %name, recovery, "not adding Raft peer: {problem}");
+                        failures::raise!(
+                            error,
+                            Failure::Membership,
+                            name,
+                            recovery,
+                            "not adding Raft peer: {problem}"
+                        );
                     }
                     Ok(())
                 }

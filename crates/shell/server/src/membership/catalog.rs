@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use failures::Failure;
 use futures_util::{StreamExt, stream};
 use model::{NodeName, Str, catalog::Registration, member::Members};
 use raft::rt::{self, Instant};
@@ -109,12 +110,12 @@ impl Reconciler<'_> {
         });
         let conflicts: BTreeSet<Str> = plan.conflicts.iter().map(|it| it.0.clone()).collect();
         for member in self.conflicts.difference(&conflicts) {
-            tracing::info!(target: "recovered", code = "failure.membership", subject = %member);
+            Failure::Membership.clear(member);
         }
         self.conflicts = conflicts;
         for (member, conflict) in &plan.conflicts {
             if self.log.is_due(member, rt::now()) {
-                tracing::warn!(doctor.code = "failure.membership", doctor.subject = %member, %member, "failed to register a member: {conflict}");
+                failures::raise!(warn, Failure::Membership, member, %member, "failed to register a member: {conflict}");
             }
         }
         let failed = self.commit(plan.changes).await;
@@ -140,7 +141,7 @@ impl Reconciler<'_> {
                 }
             }
             tracing::info!(member = %node, "{event}");
-            tracing::info!(target: "recovered", code = "failure.membership", subject = %node);
+            Failure::Membership.clear(node);
             None
         };
         let results = stream::iter(changes).map(commit).buffered(MAX_CONCURRENT_CHANGES);

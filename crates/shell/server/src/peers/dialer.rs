@@ -274,7 +274,8 @@ fn report_failure(
     // A former address is expected to fail, and its error would distract from the others.
     let is_former = !is_local_gateway && !dial.addresses.contains(&address);
     if is_new && !is_former {
-        tracing::warn!(
+        failures::notice!(
+            warn,
             peer_name = %dial.peer_name, %address, error = text, retry_in = ?wait,
             "failed to connect to peer"
         );

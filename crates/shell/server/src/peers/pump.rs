@@ -89,7 +89,7 @@ impl Pump {
         };
         // Errors are expected once the peering has ended.
         if let Some(error) = error.as_ref().filter(|_| peerings.is_live(&id)) {
-            tracing::warn!(peer_name = %self.peer_name, peering_id = %id, %error, "peering stream failed");
+            failures::notice!(warn, peer_name = %self.peer_name, peering_id = %id, %error, "peering stream failed");
         }
         peerings.streams.end(&id, epoch, error, peerings.replica.clock().millis());
         end
@@ -259,7 +259,7 @@ impl Pump {
         let was_over_quota = self.link.status().over_quota.is_some();
         while let Some(event) = imports.next_event(requests).map_err(Self::broken)? {
             if let Event::Imported { result: Err(error), .. } = &event {
-                tracing::warn!(peer_name = %self.peer_name, %error, "import rejected");
+                failures::notice!(warn, peer_name = %self.peer_name, %error, "import rejected");
             }
             self.handle(event);
             has_notified = true;
@@ -267,7 +267,8 @@ impl Pump {
         self.changes.await_capacity(self.link.status().over_quota.is_some());
         let peer = &self.peer_name;
         match &self.link.status().over_quota {
-            Some(services) if !was_over_quota => tracing::warn!(
+            Some(services) if !was_over_quota => failures::notice!(
+                warn,
                 "peer {peer} exceeds the import quota, so instances of {services} are missing; \
                  run `consul peering doctor`"
             ),
@@ -368,7 +369,8 @@ impl Pump {
             match termination.on_write_result(result.map(drop)) {
                 Ok(true) => return Ok(()),
                 Ok(false) if termination.next_write().wait.is_zero() => {
-                    tracing::warn!(
+                    failures::notice!(
+                        warn,
                         peer_name = %self.peer_name, error,
                         "failed to commit the termination of a peering; retrying"
                     );

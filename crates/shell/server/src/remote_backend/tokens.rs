@@ -268,7 +268,7 @@ impl Tokens {
             (DownPolicy::Allow, ..) => DefaultPolicy::Allow,
             _ => DefaultPolicy::Deny,
         };
-        tracing::warn!(%error, policy = ?default, "cannot resolve a token; applying acl.down_policy");
+        failures::notice!(warn, %error, policy = ?default, "cannot resolve a token; applying acl.down_policy");
         let authorizer = Arc::new(Authorizer::new(Rules::default(), default));
         let identity = Identity::from_token(None, authorizer, 0, None, self.watchers.register(&[]));
         state.replace(Ok(Arc::new(identity.into_unresolved())), None);

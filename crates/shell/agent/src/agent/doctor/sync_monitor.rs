@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use failures::Failure;
 use futures_util::future::join_all;
 use model::member::{MemberStatus, check_digest};
 use rpc::Lane;
@@ -78,9 +79,9 @@ pub(in crate::agent) async fn run(agent: &Agent) {
         if error.is_some() != std::mem::replace(&mut has_warned, error.is_some()) {
             match error {
                 Some(error) => {
-                    tracing::warn!(doctor.code = "failure.sync", error, "syncing keeps failing")
+                    failures::raise!(warn, Failure::Sync, "", error, "syncing keeps failing")
                 }
-                None => tracing::info!(target: "recovered", code = "failure.sync"),
+                None => Failure::Sync.clear_all(),
             }
         }
     }

@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 
 use config::{AgentArgs, AutoConfigClient};
+use failures::Failure;
 use model::{Caller, Secret};
 use pki::OperatorChain;
 use server::{SignLeaf, SignedLeaf};
@@ -60,8 +61,10 @@ impl Requester {
         let args = args.clone();
         match spawn_blocking(move || load(&args).ok()).await {
             Ok(Some((config, _))) => self.tokens.set_configured(&config.agent_tokens),
-            _ => tracing::error!(
-                doctor.code = "failure.definition",
+            _ => failures::raise!(
+                error,
+                Failure::Definition,
+                "",
                 "auto_config: cannot apply the new token; run `consul reload`"
             ),
         }
@@ -96,13 +99,14 @@ impl Requester {
         *self.response.lock() = Some(file.clone());
         let path = client.response_file.clone();
         if let Ok(Err(error)) = spawn_blocking(move || file.write(&path)).await {
-            tracing::error!(
-                doctor.code = "failure.storage",
-                doctor.subject = "auto-config",
+            failures::raise!(
+                error,
+                Failure::Storage,
+                "auto-config",
                 "auto_config: failed to persist the certificate: {error}"
             );
         } else {
-            tracing::info!(target: "recovered", code = "failure.storage", subject = "auto-config");
+            Failure::Storage.clear("auto-config");
         }
     }
 }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use config::AuditSink;
+use failures::Failure;
 
 use crate::LogFile;
 
@@ -80,15 +81,16 @@ impl SinkWriter {
                     lost = self.dropped,
                     "audit log writes have resumed"
                 );
-                tracing::info!(target: "recovered", code = "failure.audit", subject = self.name);
+                Failure::Audit.clear(self.name);
                 self.dropped = 0;
             }
             return;
         };
         if self.dropped == 0 {
-            tracing::error!(
-                doctor.code = "failure.audit",
-                doctor.subject = self.name,
+            failures::raise!(
+                error,
+                Failure::Audit,
+                self.name,
                 sink = self.name, %error,
                 "failed to write the audit log; dropping audit lines and continuing to serve \
                  requests"

@@ -135,9 +135,9 @@ impl DnsContext {
             && self.cluster.has_namespace(&read.tenancy)
             && LOG.admit(Instant::now()).is_some()
         {
-            // The code `none` keeps this out of `consul doctor`, because it may be intended.
-            tracing::warn!(
-                doctor.code = "none",
+            // This is no failure, because it may be intended.
+            failures::notice!(
+                warn,
                 %partition,
                 %namespace,
                 "dns: a lookup found nothing, because the DNS token lacks service:read in its \

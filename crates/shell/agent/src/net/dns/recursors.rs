@@ -12,6 +12,7 @@ use dns::{
     PendingAnswer, Record, Request, Resolved, Step, Transport, Zone,
     recurse::{self, RecursorQuery, ReplyKind},
 };
+use failures::Failure;
 use futures_util::future::join_all;
 use rand::seq::SliceRandom;
 use tokio::{
@@ -52,7 +53,7 @@ pub(super) async fn forward(
         }
     }
     let recursors = &zone.config().recursors;
-    tracing::warn!(doctor.code = "failure.recursors", ?recursors, name = %request.name, "all recursors failed");
+    failures::raise!(warn, Failure::Recursors, "", ?recursors, name = %request.name, "all recursors failed");
     recurse::servfail(request)
 }
 
@@ -77,7 +78,7 @@ async fn resolve_addresses(
         }
     }
     let recursors = &zone.config().recursors;
-    tracing::warn!(doctor.code = "failure.recursors", ?recursors, %name, "all recursors failed");
+    failures::raise!(warn, Failure::Recursors, "", ?recursors, %name, "all recursors failed");
     Vec::new()
 }
 
@@ -110,7 +111,7 @@ async fn query_recursor(
     };
     let error = match timeout(recursor_timeout, exchange).await {
         Ok(Ok(Some(reply))) => {
-            tracing::info!(target: "recovered", code = "failure.recursors");
+            Failure::Recursors.clear_all();
             return Some(reply);
         }
         Ok(Ok(None)) => io::Error::other("the recursor returned an error"),

@@ -18,6 +18,8 @@ use std::{
     },
 };
 
+use failures::Failure;
+
 use super::{
     Log,
     folder::{LogDirectory, LogFileName, RandomAccessFile},
@@ -44,10 +46,10 @@ impl Watermark {
         let written = self.write(&*log.folder, &encode(log.current.next_frame, log.next_index()));
         let was_failing = self.is_failing.swap(written.is_err(), Ordering::Relaxed);
         if was_failing && written.is_ok() {
-            tracing::info!(target: "recovered", code = "failure.storage", subject = "watermark");
+            Failure::Storage.clear("watermark");
         }
         if let (Err(error), false) = (written, was_failing) {
-            tracing::warn!(doctor.code = "failure.storage", doctor.subject = "watermark", %error, "cannot write raft.db.watermark; damage to the newest log entries may go undetected");
+            failures::raise!(warn, Failure::Storage, "watermark", %error, "cannot write raft.db.watermark; damage to the newest log entries may go undetected");
         }
     }
 

@@ -9,6 +9,6 @@ pub(super) async fn log_acl_warnings(replica: &Replica) {
     let store = replica.store();
     // The blocking task fails only when the server is stopping, so its error is ignored.
     for warning in rt::run_blocking(move || state::acl_warnings(&store)).await.unwrap_or_default() {
-        tracing::warn!("ACL check: {warning}");
+        failures::notice!(warn, "ACL check: {warning}");
     }
 }

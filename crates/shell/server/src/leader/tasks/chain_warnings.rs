@@ -9,6 +9,6 @@ pub(super) async fn log_chain_warnings(replica: &Replica) {
     // The blocking task fails only when the server is stopping, so its error is ignored.
     for warning in rt::run_blocking(move || state::chain_warnings(&store)).await.unwrap_or_default()
     {
-        tracing::warn!("{warning}");
+        failures::notice!(warn, "{warning}");
     }
 }

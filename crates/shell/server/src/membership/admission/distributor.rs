@@ -167,7 +167,7 @@ impl ServerAdmission {
         }
         self.give(address).await.map_err(|error| invalid(&error.to_string()))?;
         self.waiting.lock().remove(&address);
-        tracing::warn!(server = %name, %address, "admitted a server at an operator's request");
+        failures::notice!(warn, server = %name, %address, "admitted a server at an operator's request");
         Ok(())
     }
 
@@ -456,7 +456,7 @@ impl ServerAdmission {
 
     fn warn(&self, message: &str) {
         if self.log.is_due(message, rt::now()) {
-            tracing::warn!("{message}");
+            failures::notice!(warn, "{message}");
         }
     }
 }

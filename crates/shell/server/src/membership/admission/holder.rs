@@ -94,7 +94,7 @@ impl Holder {
             && let Err(error) = holder.save(Some(ClusterSecret { value, is_enforced })).await
         {
             // Only warn, so that a server with a full disk still starts and serves reads.
-            tracing::warn!(%error, "failed to store the cluster secret");
+            failures::notice!(warn, %error, "failed to store the cluster secret");
             holder.changes.get_mut().is_unsaved = true;
         }
         Ok(holder)
@@ -170,7 +170,11 @@ impl Holder {
         let identity = self.replica.consensus().identity();
         let is_enforced = self.is_enforced();
         if inquiry.needs_approval && !is_enforced && self.log.is_due("approval", rt::now()) {
-            tracing::warn!("this server is not admitted to the cluster: {}", remedy(address));
+            failures::notice!(
+                warn,
+                "this server is not admitted to the cluster: {}",
+                remedy(address)
+            );
         }
         // Offer no credentials if this process started with an empty log and has received entries
         // since. Any host can write to an empty log, so the credentials must not vouch for it.

@@ -112,7 +112,7 @@ pub(crate) async fn generate_token(
     let options = peerings.replica.options();
     let ca = peerings.ca.wait_for_ca().await?;
     if gateways::is_missing(&peerings.replica.store()) {
-        tracing::warn!(%peer_name, "{NO_GATEWAY_WARNING}");
+        failures::notice!(warn, %peer_name, "{NO_GATEWAY_WARNING}");
     }
     Box::pin(clean_up_terminated(peerings, &partition, &peer_name)).await?;
     let command = Command::PeeringGenerate {
