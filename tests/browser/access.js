@@ -18,15 +18,14 @@ async function token(name, Rules) {
   return aclCluster.request("PUT", "/v1/acl/token", { Description: name, Policies: [{ Name: name }] });
 }
 
-test("an anonymous user sees the missing permission and logs in by keyboard", async () => {
+test("an anonymous user gets the login form in place of an empty page, and logs in by keyboard", async () => {
   const page = await open();
   /** @type {string[]} */
   const urls = [];
   page.on("request", (request) => urls.push(request.url()));
   await page.goto(aclCluster.page("nodes"));
   await expect(page.getByText("This page needs node:read.")).isVisible();
-  await press(page, page.getByRole("link", { name: "Log in" }).first());
-  await page.waitForURL("**/login?then=*");
+  await tabTo(page, page.getByLabel("Token", { exact: true }));
   await page.keyboard.type("no-such-token");
   await page.keyboard.press("Enter");
   await expect(page.getByText("The token does not exist")).isVisible();
@@ -34,8 +33,6 @@ test("an anonymous user sees the missing permission and logs in by keyboard", as
   await page.keyboard.press("ControlOrMeta+a");
   await page.keyboard.type(aclCluster.token);
   await page.keyboard.press("Enter");
-  // Login redirects back to the original page.
-  await page.waitForURL("**/nodes");
   await expect(page.getByRole("rowheader", { name: "server-03" })).isVisible();
   const heading = page.getByRole("heading", { level: 1 });
   assert(await heading.evaluate((element) => element === document.activeElement), "the heading has the focus");
@@ -135,20 +132,33 @@ test("unsaved input survives token deletion and is submitted with a new token", 
   assertNoPageErrors();
 });
 
-test("tabs share the token, and a reload discards it unless the user stays logged in", async () => {
+test("tabs share the token, and it survives a reload unless the user declines", async () => {
   const page = await open();
-  await logIn(page, aclCluster);
+  await logIn(page, aclCluster, { persist: false });
   const other = await page.context().newPage();
   await other.goto(aclCluster.page("nodes"));
   await expect(other.getByRole("rowheader", { name: "server-03" })).isVisible();
   await other.close();
   await page.reload();
   await expect(page.getByRole("link", { name: "Log in" }).first()).isVisible();
-  await logIn(page, aclCluster, { persist: true });
+  await logIn(page, aclCluster);
   await page.reload();
   await expect(page.getByRole("button", { name: "Log out" })).isVisible();
+  assert.equal(await page.evaluate(() => sessionStorage.length), 0, "the token is stored only during the reload");
   await page.getByRole("button", { name: "Log out" }).click();
   await expect(page.getByRole("link", { name: "Log in" }).first()).isVisible();
   assert.equal(await page.evaluate(() => sessionStorage.length), 0);
   assertNoPageErrors();
+});
+
+test("a tab that returns after more than a minute is logged out", async () => {
+  const page = await open();
+  await logIn(page, aclCluster);
+  await page.goto(`${aclCluster.address}/v1/status/leader`);
+  assert.equal(await page.evaluate(() => sessionStorage.length), 1);
+  await page.clock.install({ time: Date.now() + 120_000 });
+  await page.goto(aclCluster.page("nodes"));
+  await expect(page.locator("#fresh[data-tone=ok]")).isVisible();
+  await expect(page.getByLabel("Token", { exact: true })).isVisible();
+  assert.equal(await page.evaluate(() => sessionStorage.length), 0);
 });

@@ -56,7 +56,7 @@ test("axe finds no violations with ACLs, with and without a token", async () => 
     await page.goto(aclCluster.page(path));
     for (const finding of await findings(page)) failures.push(`${path}, without a token: ${finding}`);
   }
-  await logIn(page, aclCluster, { persist: true });
+  await logIn(page, aclCluster);
   for (const path of [...Object.values(pages), "services", "search?filter=e", "call?source=storefront&destination=inventory", "settings"]) {
     await page.goto(aclCluster.page(path));
     await expect(page.locator("[data-visitor=holder]")).isVisible();

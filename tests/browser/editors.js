@@ -40,7 +40,7 @@ function pageTest(cluster, name, steps) {
   test(`${name}, ${cluster.token ? "with" : "without"} ACLs`, async (context) => {
     const page = await open();
     context.after(() => page.context().close());
-    if (cluster.token) await logIn(page, cluster, { persist: true });
+    if (cluster.token) await logIn(page, cluster);
     await steps(page);
     assertNoPageErrors();
   });

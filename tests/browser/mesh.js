@@ -185,7 +185,7 @@ test("a card's link keeps the token, and ACLs hide the rest", async () => {
   const { ID } = await aclCluster.request("PUT", "/v1/acl/policy", { Name: "storefront", Rules });
   const { SecretID } = await aclCluster.request("PUT", "/v1/acl/token", { Policies: [{ ID }] });
   const limited = await open();
-  await logIn(limited, aclCluster, { token: SecretID, persist: true });
+  await logIn(limited, aclCluster, { token: SecretID });
   await limited.goto(aclCluster.page("services/storefront/topology"));
   await expect(callTo(limited, "Services hidden by ACLs").getByText("needs service:read")).isVisible();
   assert.doesNotMatch(await limited.content(), /inventory|frontend-service/);

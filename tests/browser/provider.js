@@ -55,9 +55,10 @@ test("an OIDC login returns to the original page", async () => {
   await aclCluster.request("PUT", "/v1/acl/binding-rule", { AuthMethod: "people", BindType: "node", BindName: "server-03" });
   const page = await open();
   await page.goto(aclCluster.page("nodes"));
-  await page.getByRole("link", { name: "Log in" }).first().click();
   await page.getByRole("button", { name: "Log in with Example" }).click();
   await page.waitForURL("**/nodes");
+  await expect(page.getByRole("rowheader", { name: "server-03" })).isVisible();
+  await page.reload();
   await expect(page.getByRole("rowheader", { name: "server-03" })).isVisible();
   const tokens = async () => (await aclCluster.request("GET", "/v1/acl/tokens?authmethod=people")).length;
   assert.equal(await tokens(), 1);

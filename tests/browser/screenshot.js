@@ -40,7 +40,7 @@ if (folder) {
       await page.goto(first.page("overview"));
       await page.getByRole("button", { name: width === 360 ? "Menu" : "Partition default" }).click();
       await take("menu");
-      await logIn(page, aclCluster, { persist: true });
+      await logIn(page, aclCluster);
       for (const [name, path] of Object.entries(access)) {
         await page.goto(aclCluster.page(path));
         await page.locator("[data-visitor=holder]").waitFor();

@@ -18,6 +18,8 @@ test("Consul's bookmarks open the overview and the settings", async () => {
   await page.goto(first.page("overview/server-status"));
   await expect(row(page, "server-01").getByText("Leader")).isVisible();
   await expect(page.getByRole("region", { name: "Cluster diagnosis" }).getByText("Checked", { exact: true })).isVisible();
+  await expect(row(page, "server-01").locator("[data-label=Proconsul]", { hasText: /^\d+\.\d+\./ })).isVisible();
+  await expect(page.getByRole("region", { name: "Hosts" }).getByText("Left or removed: 0.")).isVisible();
   await page.goto(`${first.address}/ui/settings`);
   await page.getByRole("radio", { name: "Dark" }).check();
   await page.reload();
@@ -79,7 +81,7 @@ test("a call from a service without a sidecar is reported as broken", async () =
   await expect(page.getByText("Enter the source service.")).isVisible();
   const result = await checkCall(page, "meshless", "backend-service");
   await expect(result.getByText("No. The call fails")).isVisible();
-  assert.match(await result.getByRole("listitem").last().innerText(), /sidecar/);
+  assert.match(await result.getByRole("listitem").first().innerText(), /sidecar/);
   assertNoPageErrors();
 });
 
@@ -89,7 +91,7 @@ test("a call from a peer is checked at its destination", async () => {
   await page.getByLabel("Source cluster").selectOption("cluster-02");
   const result = await checkCall(page, "frontend-service", "meshless");
   await expect(result.getByText("No. The call fails")).isVisible();
-  assert.match(await result.getByRole("listitem").last().innerText(), /not exported/);
+  assert.match(await result.getByRole("listitem").first().innerText(), /not exported/);
   assertNoPageErrors();
 });
 
@@ -102,9 +104,9 @@ test("with ACLs, calls and search results depend on the token", async () => {
   await expect(result.getByText("not every hop was checked")).isVisible();
   assert.match(await result.innerText(), /needs service:read/);
   await page.goto(search);
-  await expect(page.getByText("Parts of this page need service:read")).isVisible();
+  await expect(page.getByText("This page needs service:read")).isVisible();
   await expect(row(page, "ledger")).isHidden();
-  await logIn(page, aclCluster, { persist: true });
+  await logIn(page, aclCluster);
   await page.goto(call);
   await expect(result.getByText("No. The call fails")).isVisible();
   await page.goto(search);
@@ -195,8 +197,8 @@ test("the heaviest pages load within the size budget, also with a token", async 
   const page = await open();
   for (const path of [PAGES.overview, PAGES.peer, PAGES["service-topology"], PAGES["config-entry"], PAGES.intentions]) await loadWithinBudget(page, first.page(path));
   // With a token the page is fetched twice, because a navigation cannot send the header.
-  await logIn(page, aclCluster, { persist: true });
-  for (const path of [PAGES.overview, PAGES["config-new"]]) await loadWithinBudget(page, aclCluster.page(path));
+  await logIn(page, aclCluster);
+  for (const path of [PAGES.overview, PAGES["config-new"]]) await loadWithinBudget(page, aclCluster.page(path), "holder");
 });
 
 test("no page is wider than 360 px", async () => {

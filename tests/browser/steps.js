@@ -82,15 +82,15 @@ export async function press(page, target) {
 }
 
 /**
- * Logs in. With `persist`, the token survives page loads in this tab.
+ * Logs in. The token survives page loads in this tab, unless `persist` is false.
  * @param {Page} page
  * @param {Cluster} cluster
  * @param {{ token?: string, persist?: boolean }} [options]
  */
-export async function logIn(page, cluster, { token = cluster.token, persist = false } = {}) {
+export async function logIn(page, cluster, { token = cluster.token, persist = true } = {}) {
   await page.goto(cluster.page("login"));
   await page.getByLabel("Token", { exact: true }).fill(token);
-  if (persist) await page.getByLabel("Stay logged in").check();
+  if (!persist) await page.getByLabel("Stay logged in").uncheck();
   await page.getByRole("button", { name: "Log in", exact: true }).click();
   // In a narrow window, the button is in the closed menu.
   await page.getByRole("button", { name: "Log out", includeHidden: true }).waitFor({ state: "attached" });

@@ -7,6 +7,7 @@ import { findViolations } from "./audit.js";
 import { assertNoPageErrors, open } from "./browser.js";
 import { first, second } from "./cluster.js";
 import { expect } from "./expect.js";
+import { row } from "./steps.js";
 import { keepCalling, runService, stopWorkloads } from "./workload.js";
 
 /** @param {string} Kind @param {object} fields */
@@ -62,6 +63,14 @@ test("both clusters' topologies follow the peer's decision and the real calls", 
     await expect(page.locator(".calls").getByText("request timeout").first()).isVisible();
     assert.deepEqual(await findViolations(page), []);
   }
+  const pages = await open();
+  await pages.goto(first.page("services"));
+  await expect(row(pages, "quotes").getByText(/^Calls from .* fail$/)).isVisible();
+  await pages.goto(first.page("services/quotes"));
+  await expect(pages.locator("#traffic tr", { hasText: "ticker" }).getByRole("img", { name: /^Rate in the last hour.*no data for/ })).isVisible();
+  assert.deepEqual(await findViolations(pages), []);
+  await pages.goto(second.page(`peers?delete=${first.name}`));
+  await expect(pages.getByRole("dialog").getByText(/^Calls from broker to .*quotes will fail/)).isVisible();
   await configure("service-defaults", { Protocol: "http" });
   await allShow("Available", /req\/s/);
   assertNoPageErrors();

@@ -12,8 +12,9 @@ export const MAX_FIRST_LOAD_BYTES = 100_000;
  * scripts, the icon, the first run of each report, and the start of the update stream.
  * @param {import("./browser.js").Page} page
  * @param {string} address
+ * @param {string} [visitor] The login state that the page ends in.
  */
-export async function loadWithinBudget(page, address) {
+export async function loadWithinBudget(page, address, visitor = "anybody") {
   await page.goto("about:blank");
   const session = await page.context().newCDPSession(page);
   /** @type {Map<string, { url: string, bytes: number, isDone: boolean }>} */
@@ -35,7 +36,7 @@ export async function loadWithinBudget(page, address) {
   await session.send("Network.enable");
   await session.send("Network.setCacheDisabled", { cacheDisabled: true });
   await page.goto(address);
-  await page.waitForFunction(() => !sessionStorage.length || document.body.dataset.visitor === "holder");
+  await page.locator(`[data-visitor=${visitor}]`).waitFor();
   await page.locator("#fresh[data-tone=ok]").waitFor();
   // Later events of the stream are updates, not part of the load.
   await page.evaluate(() => new Promise(requestAnimationFrame));

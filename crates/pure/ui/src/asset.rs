@@ -34,6 +34,7 @@ pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| {
         include_str!("../assets/editor.css"),
         include_str!("../assets/graph.css"),
         include_str!("../assets/mesh.css"),
+        include_str!("../assets/traffic.css"),
     );
     let uncommented: String = sheet
         .split("/*")

@@ -203,6 +203,13 @@ impl RenderContext<'_> {
         !self.data.permissions.missing_reads.is_empty()
     }
 
+    /// Returns `true` if the login form replaces the page, because it has nothing to show to a
+    /// visitor without a token.
+    pub(crate) fn asks_for_login(&self) -> bool {
+        self.shell.visitor == UserIdentity::Anonymous
+            && self.data.permissions.hides_everything(&self.data.page.topic)
+    }
+
     /// Returns the notice about results hidden by ACLs.
     pub(crate) fn acl_notice(&self) -> AclNotice {
         AclNotice::new(self)

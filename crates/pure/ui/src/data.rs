@@ -24,6 +24,7 @@ mod service_mesh;
 mod service_row;
 mod sessions;
 mod tenancies;
+mod traffic;
 
 use model::{Str, Tenancy, Timestamp, acl::Required, config_entry::permissions::required_to_read};
 use serde::{Deserialize, Serialize};
@@ -59,6 +60,7 @@ pub use service_row::ServiceRow;
 pub(crate) use service_row::external_source;
 pub use sessions::SessionRow;
 pub use tenancies::Tenancies;
+pub use traffic::{Calls, PageTraffic, PairRow, ServiceCalls};
 
 use crate::{
     live::LivePeerings,
@@ -79,6 +81,12 @@ pub struct PageData {
     pub body: Body,
     /// The caller's permissions on this page.
     pub permissions: PagePermissions,
+    /// `None` if the page shows no traffic, or if the server's release sends none.
+    #[serde(default)]
+    pub traffic: Option<PageTraffic>,
+    /// The providers for the login form that replaces a page which the caller cannot read.
+    #[serde(default)]
+    pub providers: Vec<OidcProvider>,
 }
 
 /// Page-specific data.
@@ -195,8 +203,8 @@ impl Page {
         if self.topic != PageKind::Login
             && let Some((kind, name)) = tenancies.find_unknown(&self.location.tenancy)
         {
-            let (body, peers) = (not_found(kind, name), Vec::new());
-            return PageData { page: self.clone(), now, peers, tenancies, body, permissions };
+            let absent = PageData::without_store(self.clone(), not_found(kind, name), now);
+            return PageData { tenancies, permissions, ..absent };
         }
         let body = match &self.topic {
             PageKind::Overview => Body::Overview(Overview::read(reader, self)),
@@ -259,7 +267,13 @@ impl Page {
             }
             PageKind::Login => Body::Login(OidcProvider::list(reader, &self.location.tenancy)),
         };
-        PageData { page: self.clone(), now, peers, tenancies, body, permissions }
+        let mut data = PageData::without_store(self.clone(), body, now);
+        if permissions.hides_everything(&self.topic) {
+            data.providers = OidcProvider::list(reader, &self.location.tenancy);
+        } else if data.is_found() {
+            data.traffic = PageTraffic::read(reader, leader, self);
+        }
+        PageData { peers, tenancies, permissions, ..data }
     }
 }
 
@@ -288,8 +302,16 @@ impl PageData {
     }
 
     fn without_store(page: Page, body: Body, now: Timestamp) -> Self {
-        let (tenancies, permissions) = (Tenancies::default(), PagePermissions::default());
-        Self { page, now, peers: Vec::new(), tenancies, body, permissions }
+        Self {
+            page,
+            now,
+            peers: Vec::new(),
+            tenancies: Tenancies::default(),
+            body,
+            permissions: PagePermissions::default(),
+            traffic: None,
+            providers: Vec::new(),
+        }
     }
 
     /// Returns `false` if the page's object does not exist, which maps to status 404.

@@ -6,8 +6,12 @@
 
 use std::time::Duration;
 
-use model::{Str, Timestamp, peering::Diagnosis};
-use troubleshoot::report::Finding;
+use model::{
+    Str, Timestamp,
+    join::{HostInfo, JoinTokenInfo},
+    peering::Diagnosis,
+};
+use troubleshoot::{cluster::ClusterReport, report::Finding};
 
 use crate::{page::PageKind, url};
 
@@ -22,6 +26,8 @@ pub enum ReportKind {
     Peerings,
     /// The hops of `consul troubleshoot call`.
     Call,
+    /// The hosts that left or were removed, and the join tokens.
+    Hosts,
 }
 
 /// The result of one run of checks.
@@ -39,10 +45,22 @@ pub enum ReportContent {
         /// Number of voters that can fail without a loss of quorum.
         failure_tolerance: usize,
     },
+    Cluster(Box<ClusterReport>),
+    /// The hops of a call.
     Findings(Vec<Finding>),
+    Hosts(Hosts),
     Diagnoses(Vec<Diagnosis>),
     /// The checks could not run, for this reason.
     Failed(String),
+}
+
+/// The changes of a partition's membership. An error is the reason why a list is not available.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hosts {
+    /// The agents that gossip knows to have left.
+    pub left: Vec<Str>,
+    pub records: Result<Vec<HostInfo>, String>,
+    pub tokens: Result<Vec<JoinTokenInfo>, String>,
 }
 
 /// A server's Raft role and health, as the leader sees them.
@@ -52,6 +70,9 @@ pub struct ServerRow {
     pub id: Str,
     pub name: Str,
     pub address: String,
+    /// Proconsul's release; empty if the server does not report it.
+    pub release: Str,
+    /// The version of Consul with which the server is compatible.
     pub version: Str,
     pub is_leader: bool,
     pub is_voter: bool,
@@ -68,7 +89,7 @@ impl ReportKind {
     pub fn requested(topic: &PageKind, query: &str) -> Option<Self> {
         let (_, name) = url::query_pairs(query).find(|(name, _)| name == "report")?;
         let offered: &[Self] = match topic {
-            PageKind::Overview => &[Self::Servers, Self::Doctor, Self::Peerings],
+            PageKind::Overview => &[Self::Servers, Self::Doctor, Self::Peerings, Self::Hosts],
             PageKind::Nodes => &[Self::Servers],
             PageKind::Peers | PageKind::Peer { .. } => &[Self::Peerings],
             PageKind::Call(draft) if draft.is_complete() => &[Self::Call],
@@ -84,6 +105,7 @@ impl ReportKind {
             Self::Doctor => "doctor",
             Self::Peerings => "peerings",
             Self::Call => "call",
+            Self::Hosts => "hosts",
         }
     }
 }

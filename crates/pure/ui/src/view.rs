@@ -6,6 +6,7 @@ mod bar;
 mod button;
 mod call;
 mod callers;
+mod chart;
 mod checks;
 mod cluster;
 mod code_field;
@@ -14,10 +15,12 @@ mod confirm;
 mod delete;
 mod error;
 mod exports;
+mod figures;
 mod findings;
 mod footer;
 mod form_error;
 mod freshness;
+mod hosts;
 mod intentions;
 mod key;
 mod keys;
@@ -46,6 +49,7 @@ mod sessions;
 mod settings;
 mod sources;
 mod steps;
+mod traffic;
 mod trouble;
 
 use askama::Template;
@@ -100,6 +104,9 @@ impl PageData {
     }
 
     fn render(&self, context: &RenderContext<'_>) -> String {
+        if context.asks_for_login() {
+            return render_template(&login::View::new(context, &self.providers));
+        }
         match &self.body {
             Body::Overview(data) => render_template(&overview::View::new(context, data)),
             Body::Error { message } if self.page.topic == PageKind::Overview => {

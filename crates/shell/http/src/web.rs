@@ -2,6 +2,7 @@
 
 mod blocked;
 mod file;
+mod hosts;
 mod live;
 mod page;
 mod report;

@@ -44,6 +44,9 @@ pub struct ServerHealth {
     pub server: ServerStatus,
     /// Consul version with which the server is compatible.
     pub version: Str,
+    /// Proconsul's own version; empty if the server has not reported it.
+    #[serde(default)]
+    pub release: Str,
     /// Metadata of the server's node.
     pub meta: BTreeMap<Str, Str>,
     /// `None` if the server is not a member of the gossip pool.
@@ -158,6 +161,7 @@ impl StatusReporter {
             ServerHealth {
                 server: server_status(progress.server, leader.as_ref(), is_voter, last_index),
                 version,
+                release: description.map(|it| it.release.clone()).unwrap_or_default(),
                 meta,
                 member_status: assessment.status,
                 is_read_replica: !is_voter && description.is_some_and(|it| it.read_replica),

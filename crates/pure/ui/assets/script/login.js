@@ -43,8 +43,9 @@ export async function logOut() {
 /** Redirects to an OIDC provider. @param {HTMLElement} button */
 export async function startOidcLogin(button) {
   const form = /** @type {HTMLFormElement} */ (button.closest("form"));
+  const [, keep] = /** @type {HTMLInputElement[]} */ (fields(form));
   try {
-    location.assign(await requestAuthUrl(base(), JSON.parse(button.dataset.provider ?? "{}"), destination(form)));
+    location.assign(await requestAuthUrl(base(), JSON.parse(button.dataset.provider ?? "{}"), destination(form), keep.checked));
   } catch (error) {
     showError(form, String(error instanceof Error ? error.message : error));
   }

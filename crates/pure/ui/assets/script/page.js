@@ -142,7 +142,7 @@ async function fetchPage() {
 function findOrphanedForm(page) {
   const isTyped = (/** @type {Field} */ field) =>
     field instanceof HTMLSelectElement ? false : field.value !== field.defaultValue || ("checked" in field && field.checked !== field.defaultChecked);
-  return all("main form[data-keep]").find((form) => !page.getElementById(form.id) && fields(form).some(isTyped));
+  return all("main form[data-keep]:not(#login)").find((form) => !page.getElementById(form.id) && fields(form).some(isTyped));
 }
 
 /** The form preserved after losing access. @type {HTMLElement | undefined} */

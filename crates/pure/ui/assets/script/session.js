@@ -1,32 +1,54 @@
 // @ts-check
 // The user's ACL token. It is held in memory and sent in a header, so it never appears in a URL,
-// cookie or log. Open tabs share it with new ones. A reload discards it unless the user chose to
-// stay logged in.
+// cookie or log. Open tabs share it with new ones. It is in session storage only from the moment
+// that a page unloads until the next one loads, and only if the user chose to stay logged in.
 
 const TOKEN_KEY = "token";
 const OIDC_STATE_KEY = "provider";
+/** Time within which the next page must load, so that a restored tab is not logged in, in milliseconds. */
+const MAX_HANDOVER_AGE = 60_000;
 
-let token = sessionStorage.getItem(TOKEN_KEY) ?? "";
-/** True if an auth method login created the token, so logging out should destroy it. */
-let isLoginToken = false;
+/**
+ * `isFromLogin` is true if an auth method created the token, so logging out should destroy it.
+ * @typedef {{ persist?: boolean, isFromLogin?: boolean }} TokenOptions
+ */
+
+let token = "";
+/** @type {TokenOptions} */
+let tokenOptions = {};
 /** Called when another tab logs in or out. */
 let onSessionChange = () => {};
 const channel = new BroadcastChannel("token");
 
 channel.addEventListener("message", ({ data }) => {
-  if (data.requestsToken && token) return channel.postMessage({ token, isLoginToken });
-  if (data.token && !token) storeToken(data.token, data.isLoginToken);
+  if (data.requestsToken && token) return channel.postMessage({ token, tokenOptions });
+  if (data.token && !token) storeToken(data.token, data.tokenOptions);
   else if (data.revoked && data.revoked === token) storeToken("");
   else return;
   onSessionChange();
 });
 
-/** @param {string} next @param {boolean} [isFromLogin] */
-function storeToken(next, isFromLogin = false) {
+/** @param {string} next @param {TokenOptions} [options] */
+function storeToken(next, options = {}) {
   token = next;
-  isLoginToken = isFromLogin;
-  sessionStorage.removeItem(TOKEN_KEY);
+  tokenOptions = options;
 }
+
+/** Moves the token that the previous page left from session storage to memory. */
+function takeOverToken() {
+  const stored = sessionStorage.getItem(TOKEN_KEY);
+  sessionStorage.removeItem(TOKEN_KEY);
+  // An earlier release stored the bare token.
+  const left = stored?.startsWith("{") ? JSON.parse(stored) : undefined;
+  if (left && Math.abs(Date.now() - left.at) <= MAX_HANDOVER_AGE) storeToken(left.token, left.tokenOptions);
+}
+
+takeOverToken();
+// A page that returns from the back-forward cache does not run the script again.
+addEventListener("pageshow", () => sessionStorage.removeItem(TOKEN_KEY));
+addEventListener("pagehide", () => {
+  if (token && tokenOptions.persist) sessionStorage.setItem(TOKEN_KEY, JSON.stringify({ token, tokenOptions, at: Date.now() }));
+});
 
 export const hasToken = () => token !== "";
 
@@ -48,17 +70,16 @@ export function authFetch(path, options = {}) {
 /**
  * Sets the token in this tab and shares it with the others.
  * @param {string} secret
- * @param {{ persist?: boolean, isFromLogin?: boolean }} options
+ * @param {TokenOptions} options
  */
-export function setToken(secret, { persist = false, isFromLogin = false }) {
-  storeToken(secret, isFromLogin);
-  if (persist) sessionStorage.setItem(TOKEN_KEY, secret);
-  channel.postMessage({ token, isLoginToken });
+export function setToken(secret, options) {
+  storeToken(secret, options);
+  channel.postMessage({ token, tokenOptions });
 }
 
 /** Discards the token in all tabs, and destroys it if a login created it. */
 export async function endSession() {
-  if (isLoginToken) await authFetch("/v1/acl/logout", { method: "POST" }).catch(() => {});
+  if (tokenOptions.isFromLogin) await authFetch("/v1/acl/logout", { method: "POST" }).catch(() => {});
   clearToken();
 }
 
@@ -78,14 +99,15 @@ const callback = (base) => `${location.origin}${base}oidc/callback`;
  * @param {string} base
  * @param {Record<string, string>} method The auth method's name and tenancy.
  * @param {string} then
+ * @param {boolean} persist
  */
-export async function requestAuthUrl(base, method, then) {
+export async function requestAuthUrl(base, method, then, persist) {
   const nonce = [...crypto.getRandomValues(new Uint8Array(20))].map((byte) => byte.toString(16).padStart(2, "0")).join("");
   const body = JSON.stringify({ ...method, RedirectURI: callback(base), ClientNonce: nonce });
   const response = await fetch("/v1/acl/oidc/auth-url", { method: "POST", body });
   if (!response.ok) throw new Error(await response.text());
   // Safe to store: it is useless without the provider's code.
-  sessionStorage.setItem(OIDC_STATE_KEY, JSON.stringify({ method, nonce, then }));
+  sessionStorage.setItem(OIDC_STATE_KEY, JSON.stringify({ method, nonce, then, persist }));
   return /** @type {string} */ ((await response.json()).AuthURL);
 }
 
@@ -97,7 +119,7 @@ export async function exchangeAuthCode() {
   const params = new URLSearchParams(location.search);
   // Keep the one-time code out of the browser history.
   history.replaceState(null, "", location.pathname);
-  const { method, nonce, then } = JSON.parse(sessionStorage.getItem(OIDC_STATE_KEY) ?? "{}");
+  const { method, nonce, then, persist } = JSON.parse(sessionStorage.getItem(OIDC_STATE_KEY) ?? "{}");
   sessionStorage.removeItem(OIDC_STATE_KEY);
   const reason = params.get("error_description") ?? params.get("error");
   if (reason) throw new Error(`The provider returned an error: ${reason}`);
@@ -105,6 +127,6 @@ export async function exchangeAuthCode() {
   const body = JSON.stringify({ ...method, State: params.get("state"), Code: params.get("code"), ClientNonce: nonce });
   const response = await fetch("/v1/acl/oidc/callback", { method: "POST", body });
   if (!response.ok) throw new Error(await response.text());
-  setToken((await response.json()).SecretID, { isFromLogin: true });
+  setToken((await response.json()).SecretID, { persist, isFromLogin: true });
   return /** @type {string} */ (then);
 }

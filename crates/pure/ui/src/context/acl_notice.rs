@@ -16,7 +16,7 @@ pub(crate) struct AclNotice {
     /// Missing write permissions, joined with commas. The client-side script reloads the page when
     /// they change.
     missing_permission: String,
-    /// URL of the login page; empty if the user is logged in.
+    /// URL of the login page; empty if the user is logged in, or if this page has the form.
     login_url: String,
 }
 
@@ -26,8 +26,9 @@ impl AclNotice {
     pub(super) fn new(context: &RenderContext<'_>) -> Self {
         let permissions = &context.data.permissions;
         let has_token = matches!(context.shell.visitor, UserIdentity::Authenticated { .. });
+        let has_form = context.asks_for_login();
         let subject = match context.data.page.topic {
-            PageKind::Overview | PageKind::Search { .. } => "Parts of this page need",
+            PageKind::Overview | PageKind::Search { .. } if !has_form => "Parts of this page need",
             _ => "This page needs",
         };
         let (headline, detail) = match permissions.missing_reads.as_slice() {
@@ -52,8 +53,8 @@ impl AclNotice {
         };
         Self {
             is_urgent: context.shell.visitor == UserIdentity::InvalidToken
-                || !permissions.missing_reads.is_empty(),
-            login_url: if has_token { String::new() } else { context.login_url() },
+                || !permissions.missing_reads.is_empty() && !has_form,
+            login_url: if has_token || has_form { String::new() } else { context.login_url() },
             missing_permission: permissions
                 .missing_permission
                 .values()

@@ -67,6 +67,16 @@ impl PagePermissions {
             missing_permission: missing_permission.collect(),
         }
     }
+
+    /// Returns `true` if the missing permissions leave the page empty.
+    pub(crate) const fn hides_everything(&self, topic: &PageKind) -> bool {
+        match topic {
+            PageKind::Overview | PageKind::Search { .. } => {
+                self.missing_reads.len() == topic.resources().len()
+            }
+            _ => !self.missing_reads.is_empty(),
+        }
+    }
 }
 
 impl UiAction {

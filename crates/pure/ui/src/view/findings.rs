@@ -3,6 +3,7 @@
 use askama::{Template, filters::HtmlSafe};
 use model::peering::{Diagnosis, Step};
 use troubleshoot::{
+    cluster::{ClusterReport, ServerSummary},
     peerings,
     report::{Code, Finding, Group, Status},
 };
@@ -23,22 +24,37 @@ const MAX_LISTED_PEERINGS: usize = 5;
 pub(super) struct FindingList {
     mark: Badge,
     headline: String,
-    rows: Vec<Row>,
+    rows: Vec<FindingRow>,
     unlisted: usize,
+    /// The hops that work, if `rows` has those that do not. They are shown on request.
+    passed: Vec<FindingRow>,
+    footnote: String,
     /// Set if the rows are consecutive hops, which are drawn connected.
     is_path: bool,
 }
 
-#[derive(Clone, Debug)]
-struct Row {
+#[derive(Clone, Debug, Template)]
+#[template(path = "finding.html")]
+pub(super) struct FindingRow {
     mark: Badge,
     /// Name of the peer that the finding is about, if the page is not that peer's.
     subject: String,
     subject_url: String,
-    summary: String,
+    pub(super) summary: String,
+    pub(super) explanation: Explanation,
+}
+
+impl HtmlSafe for FindingRow {}
+
+/// The evidence for a finding, and its remedy.
+#[derive(Clone, Debug, Default, Template)]
+#[template(path = "explanation.html")]
+pub(super) struct Explanation {
     details: Vec<String>,
     remedies: Vec<Remedy>,
 }
+
+impl HtmlSafe for Explanation {}
 
 #[derive(Clone, Debug)]
 struct Remedy {
@@ -81,8 +97,9 @@ impl FindingList {
         Self::new(Status::Unknown, format!("The checks could not run: {reason}"), Vec::new())
     }
 
-    /// Lists the cluster's findings that need attention, most severe first.
-    pub(super) fn cluster(context: &RenderContext<'_>, findings: &[Finding]) -> Self {
+    /// Lists the cluster's findings that need attention, most severe first, and its last backup.
+    pub(super) fn cluster(context: &RenderContext<'_>, report: &ClusterReport) -> Self {
+        let findings = &report.findings;
         let mut open: Vec<&Finding> =
             findings.iter().filter(|finding| finding.status != Status::Ok).collect();
         open.sort_by_key(|finding| std::cmp::Reverse(finding.status.severity()));
@@ -91,11 +108,13 @@ impl FindingList {
             1 => "1 finding.".to_owned(),
             count => format!("{count} findings."),
         };
-        let rows = open.into_iter().map(|finding| finding_row(context, finding)).collect();
-        Self::new(Status::of(findings), headline, rows)
+        let rows = open.into_iter().map(|finding| FindingRow::new(context, finding)).collect();
+        let footnote = last_backup(&report.servers);
+        Self { footnote, ..Self::new(Status::of(findings), headline, rows) }
     }
 
-    /// Lists every hop of a call in the order of its path.
+    /// Lists the hops of a call that need attention, most severe first. Without any, it lists the
+    /// whole path.
     pub(super) fn call(context: &RenderContext<'_>, hops: &[Finding]) -> Self {
         let status = if hops.is_empty() { Status::Unknown } else { Status::of(hops) };
         let has_calls = hops.iter().any(|hop| match &hop.code {
@@ -110,8 +129,16 @@ impl FindingList {
             Status::Broken => "No. The call fails at the broken hop below.",
             Status::Unknown => "Nothing is known to be broken, but not every hop was checked.",
         };
-        let rows = hops.iter().map(|hop| finding_row(context, hop)).collect();
-        Self { is_path: true, ..Self::new(status, headline.to_owned(), rows) }
+        let (passed, mut open): (Vec<_>, Vec<_>) =
+            hops.iter().partition(|hop| hop.status == Status::Ok);
+        open.sort_by_key(|hop| std::cmp::Reverse(hop.status.severity()));
+        let [open, passed]: [Vec<FindingRow>; 2] = [open, passed]
+            .map(|hops| hops.into_iter().map(|hop| FindingRow::new(context, hop)).collect());
+        if open.is_empty() {
+            Self { is_path: true, ..Self::new(status, headline.to_owned(), passed) }
+        } else {
+            Self { passed, ..Self::new(status, headline.to_owned(), open) }
+        }
     }
 
     /// Lists the peerings that need attention, most severe first.
@@ -132,9 +159,17 @@ impl FindingList {
         Self::new(worst, headline, rows).truncated(MAX_LISTED_PEERINGS)
     }
 
-    fn new(status: Status, headline: String, rows: Vec<Row>) -> Self {
-        Self { mark: status_badge(status), headline, rows, unlisted: 0, is_path: false }
-            .truncated(MAX_LISTED_FINDINGS)
+    fn new(status: Status, headline: String, rows: Vec<FindingRow>) -> Self {
+        Self {
+            mark: status_badge(status),
+            headline,
+            rows,
+            unlisted: 0,
+            passed: Vec::new(),
+            footnote: String::new(),
+            is_path: false,
+        }
+        .truncated(MAX_LISTED_FINDINGS)
     }
 
     fn truncated(mut self, limit: usize) -> Self {
@@ -144,42 +179,61 @@ impl FindingList {
     }
 }
 
-fn finding_row(context: &RenderContext<'_>, finding: &Finding) -> Row {
-    let cluster = match finding.actor.as_str() {
-        "" => format!("this cluster ({})", context.local_name()),
-        peer => format!("the peer {peer}"),
-    };
-    let mut details = finding.details.clone();
-    if finding.commands.is_empty() && !finding.actor.is_empty() && finding.status != Status::Ok {
-        details.push(format!("Ask the operators of {cluster}."));
-    }
-    let remedy = |(index, command): (usize, &String)| Remedy {
-        instruction: if index == 0 { format!("Run in {cluster}:") } else { String::new() },
-        command: command.clone(),
-    };
-    Row {
-        mark: status_badge(finding.status),
-        subject: String::new(),
-        subject_url: String::new(),
-        summary: finding.summary.clone(),
-        details,
-        remedies: finding.commands.iter().enumerate().map(remedy).collect(),
+impl FindingRow {
+    pub(super) fn new(context: &RenderContext<'_>, finding: &Finding) -> Self {
+        let cluster = match finding.actor.as_str() {
+            "" => format!("this cluster ({})", context.local_name()),
+            peer => format!("the peer {peer}"),
+        };
+        let mut details = finding.explanation();
+        if finding.commands.is_empty() && !finding.actor.is_empty() && finding.status != Status::Ok
+        {
+            details.push(format!("Ask the operators of {cluster}."));
+        }
+        let remedy = |(index, command): (usize, &String)| Remedy {
+            instruction: if index == 0 { format!("Run in {cluster}:") } else { String::new() },
+            command: command.clone(),
+        };
+        let remedies = finding.commands.iter().enumerate().map(remedy).collect();
+        Self {
+            mark: status_badge(finding.status),
+            subject: String::new(),
+            subject_url: String::new(),
+            summary: finding.summary.clone(),
+            explanation: Explanation { details, remedies },
+        }
     }
 }
 
-fn diagnosis_row(context: &RenderContext<'_>, diagnosis: &Diagnosis) -> Row {
+/// Describes the newest scheduled backup. Returns nothing if no server has responded.
+fn last_backup(servers: &[ServerSummary]) -> String {
+    let backups = servers.iter().filter_map(|it| Some((it.backup_age_seconds?, &it.name)));
+    match backups.min() {
+        Some((seconds, server)) => {
+            let age = match seconds {
+                ..120 => format!("{seconds} s"),
+                120..7_200 => format!("{} min", seconds / 60),
+                _ => format!("{} h", seconds / 3_600),
+            };
+            format!("Last backup: {age} ago, on {server}.")
+        }
+        None if servers.iter().all(|server| server.release.is_empty()) => String::new(),
+        None => "Last backup: no server reports a scheduled one.".to_owned(),
+    }
+}
+
+fn diagnosis_row(context: &RenderContext<'_>, diagnosis: &Diagnosis) -> FindingRow {
     let remedy = |step: &Step| {
         let parts = [&step.purpose, &step.location, &step.remark].map(String::as_str);
         let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
         Remedy { instruction: parts.join(" · "), command: step.command.clone() }
     };
-    let mut row = Row {
+    let mut row = FindingRow {
         mark: status_badge(peerings::status(diagnosis)),
         subject: String::new(),
         subject_url: String::new(),
         summary: diagnosis.summary.clone(),
-        details: Vec::new(),
-        remedies: Vec::new(),
+        explanation: Explanation::default(),
     };
     // With many peers the remedies would bury the list, so only a peer's own page shows them.
     let has_page = context.data.peer(&diagnosis.name).is_some();
@@ -190,8 +244,8 @@ fn diagnosis_row(context: &RenderContext<'_>, diagnosis: &Diagnosis) -> Row {
     if has_page && !is_own_page {
         row.subject_url = context.peer_url(&diagnosis.name, Tab::Overview);
     } else {
-        row.details.clone_from(&diagnosis.details);
-        row.remedies = diagnosis.steps.iter().map(remedy).collect();
+        row.explanation.details.clone_from(&diagnosis.details);
+        row.explanation.remedies = diagnosis.steps.iter().map(remedy).collect();
     }
     row
 }

@@ -13,6 +13,8 @@ pub(super) struct View<'a> {
     icons: &'static str,
     /// Each provider's display name, and the JSON that identifies its auth method in API requests.
     providers: Vec<(&'a str, String)>,
+    /// URL of the page to open afterwards.
+    destination: String,
 }
 
 impl<'a> View<'a> {
@@ -26,6 +28,16 @@ impl<'a> View<'a> {
             });
             (&*provider.name, method.to_string())
         };
-        Self { context, icons: ICONS, providers: providers.iter().map(to_button).collect() }
+        let destination = if context.asks_for_login() {
+            format!("{}{}", context.shell.base, context.data.page.path())
+        } else {
+            context.href("services")
+        };
+        Self {
+            context,
+            icons: ICONS,
+            providers: providers.iter().map(to_button).collect(),
+            destination,
+        }
     }
 }

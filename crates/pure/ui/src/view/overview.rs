@@ -1,11 +1,11 @@
-//! The cluster overview: counts by health, the servers, and the findings of both doctors.
+//! The cluster overview: the doctor's findings, then counts by health, traffic, servers and hosts.
 
 use std::collections::BTreeMap;
 
 use askama::Template;
 use troubleshoot::topology::Health;
 
-use super::{ICONS, panel::ReportPanel};
+use super::{ICONS, panel::ReportPanel, traffic::TrafficSection};
 use crate::{
     command::Commands,
     context::{Badge, RenderContext},
@@ -26,7 +26,9 @@ pub(super) struct View<'a> {
     /// The reason why the store could not be read; empty if it was.
     error: &'a str,
     tiles: Vec<Tile>,
+    traffic: TrafficSection,
     servers: ReportPanel,
+    hosts: ReportPanel,
     doctor: ReportPanel,
     peerings: Option<ReportPanel>,
     commands: Commands,
@@ -90,11 +92,15 @@ impl<'a> View<'a> {
             error,
             tiles: Vec::new(),
             servers: ReportPanel::new(context, ReportKind::Servers),
+            hosts: ReportPanel::new(context, ReportKind::Hosts),
+            traffic: TrafficSection::new(context, "Traffic"),
             doctor: ReportPanel::new(context, ReportKind::Doctor),
             peerings: ReportPanel::peerings(context),
             commands: Commands::new("consul doctor")
+                .add_command(format!("consul troubleshoot traffic{}", context.flags()))
                 .add_command("consul operator autopilot state")
-                .add_command(format!("consul peering doctor{}", context.partition_flag())),
+                .add_command(format!("consul peering doctor{}", context.partition_flag()))
+                .add_command(format!("consul cluster hosts{}", context.partition_flag())),
         }
     }
 }

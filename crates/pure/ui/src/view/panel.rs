@@ -5,6 +5,7 @@ use sha2::{Digest, Sha256};
 
 use super::{
     findings::FindingList,
+    hosts::HostTables,
     servers::{LeaderLine, ServerTable},
 };
 use crate::{
@@ -39,6 +40,7 @@ impl ReportPanel {
             ReportKind::Doctor => ("Cluster diagnosis", 30),
             ReportKind::Peerings => ("Peering diagnosis", 30),
             ReportKind::Call => ("Result", 30),
+            ReportKind::Hosts => ("Hosts", 30),
         };
         let path = context.data.page.path();
         let separator = if path.contains('?') { '&' } else { '?' };
@@ -76,10 +78,11 @@ fn render(context: &RenderContext<'_>, report: &Report) -> String {
         ReportContent::Servers { servers, failure_tolerance } => {
             ServerTable::new(context, servers, *failure_tolerance).to_string()
         }
-        ReportContent::Findings(hops) if report.kind == ReportKind::Call => {
-            FindingList::call(context, hops).to_string()
+        ReportContent::Findings(hops) => FindingList::call(context, hops).to_string(),
+        ReportContent::Cluster(cluster) => FindingList::cluster(context, cluster).to_string(),
+        ReportContent::Hosts(hosts) => {
+            HostTables::new(context, hosts, report.checked_at).to_string()
         }
-        ReportContent::Findings(findings) => FindingList::cluster(context, findings).to_string(),
         ReportContent::Diagnoses(all) => FindingList::peerings(context, all).to_string(),
         ReportContent::Failed(reason) => FindingList::failed(reason).to_string(),
     }

@@ -4,8 +4,14 @@ use askama::{Template, filters::HtmlSafe};
 use model::PeeringState;
 use syntax::shell::quoted;
 
-use super::{delete::DeleteDialog, form_error::FormError};
-use crate::{command::Commands, context::RenderContext, data::PeerRow, page::Dialog, url};
+use super::{delete::DeleteDialog, form_error::FormError, traffic::pair_figures};
+use crate::{
+    command::Commands,
+    context::RenderContext,
+    data::{PairRow, PeerRow},
+    page::Dialog,
+    url,
+};
 
 /// The HTML `pattern` equivalent of [`model::peering::validate_name`].
 const NAME_PATTERN: &str = r"[a-z0-9]([a-z0-9\-]*[a-z0-9])?";
@@ -99,7 +105,7 @@ pub(super) fn delete_dialog(
             PeeringState::Terminated => "The peer has already deleted this peering.",
             _ => "This cannot be undone. Peering again requires a new token.",
         },
-        consequences: imported.into_iter().chain(exported).collect(),
+        consequences: live_calls(context).into_iter().chain(imported).chain(exported).collect(),
         back_url,
         then: context.href("peers"),
         message: format!("{name} is being deleted"),
@@ -111,4 +117,23 @@ pub(super) fn delete_dialog(
         .add_curl_delete(context, &context.partition_api_path(&api_path)),
         api_path: context.partition_api_path(&api_path),
     }
+}
+
+/// Describes the recent calls that cross the peering, and those that may be missing among them.
+fn live_calls(context: &RenderContext<'_>) -> Vec<String> {
+    let Some(traffic) = &context.data.traffic else { return Vec::new() };
+    let describe = |pair: &PairRow| {
+        let source = pair.source.as_ref()?;
+        let destination = pair.destination.as_ref()?;
+        let rate = pair_figures(pair)?.rate;
+        Some(format!("Calls from {source} to {destination} will fail: now {rate}."))
+    };
+    let mut lines: Vec<String> = traffic.pairs.iter().filter_map(describe).collect();
+    if traffic.omitted_pairs > 0 {
+        lines.push(format!("Further pairs of services with calls: {}.", traffic.omitted_pairs));
+    }
+    if traffic.proxies_not_reporting > 0 {
+        lines.push("Calls through the proxies that do not report are not listed.".to_owned());
+    }
+    lines
 }

@@ -10,7 +10,7 @@ use troubleshoot::topology::{Health, Sidecars};
 use super::{
     ICONS, bar::FilterBar, button::Button, callers::CallerTable, checks::CheckTable,
     cluster::ClusterLabel, footer::ListFooter, freshness::FreshnessLabel, joined,
-    service_header::ServiceHeader, service_labels::external_sources,
+    service_header::ServiceHeader, service_labels::external_sources, traffic::TrafficSection,
 };
 use crate::{
     command::Commands,
@@ -42,6 +42,7 @@ pub(super) struct View<'a> {
     registered_by: String,
     tags: String,
     dns: String,
+    traffic: TrafficSection,
     bar: Option<FilterBar>,
     rows: Vec<Row<'a>>,
     footer: ListFooter,
@@ -144,6 +145,7 @@ impl<'a> View<'a> {
             registered_by: external_sources(sources),
             tags: joined(&tags),
             dns: if escaped == *service.name { dns } else { String::new() },
+            traffic: TrafficSection::new(context, "Traffic"),
             bar: filter(context, &escaped, &mut rows),
             footer: ListFooter::paginate(context, &mut rows),
             rows,

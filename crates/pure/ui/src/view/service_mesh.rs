@@ -2,7 +2,6 @@
 
 mod badges;
 mod call;
-mod figures;
 mod graph;
 mod instance;
 mod party;
@@ -14,6 +13,7 @@ mod topology;
 
 use askama::Template;
 
+pub(super) use self::{call::check_url, party::prefix};
 use crate::{context::RenderContext, data::MeshData};
 
 pub(super) fn render(context: &RenderContext<'_>, data: &MeshData) -> String {

@@ -71,7 +71,8 @@ fn notice_reports_filtered_results_and_offers_login() {
     assert!(notice_for(partial_rules, authenticated()).contains("Some results may not be shown"));
     let denied = notice_for("", UserIdentity::Anonymous);
     assert!(denied.contains("needs service:read and node:read"), "{denied}");
-    assert!(denied.contains("/ui/fra1/login?then=fra1%2Fservices"), "{denied}");
+    let partial = notice_for(partial_rules, UserIdentity::Anonymous);
+    assert!(partial.contains("/ui/fra1/login?then=fra1%2Fservices"), "{partial}");
     assert!(
         notice_for(READ_ONLY_RULES, UserIdentity::InvalidToken)
             .contains("Your token is no longer valid")
@@ -83,6 +84,23 @@ fn notice_reports_filtered_results_and_offers_login() {
     let invalid_token = Shell { visitor: UserIdentity::InvalidToken, ..shell() };
     let html = sample.data_with_rules("fra1/services", "").html(&invalid_token);
     assert!(html.contains("data-updates=\"\""), "{html}");
+}
+
+#[test]
+fn login_form_replaces_a_page_that_is_empty_without_a_token() {
+    let sample = SampleCluster::new();
+    let html = |path, rules, visitor| {
+        sample.data_with_rules(path, rules).html(&Shell { visitor, ..shell() })
+    };
+    for path in ["fra1/services", "fra1/overview", "fra1/services/orders"] {
+        let form = html(path, "", UserIdentity::Anonymous);
+        assert!(form.contains(&format!(r#"data-login="/ui/{path}""#)), "{form}");
+        assert!(form.contains("Log in with Example SSO") && form.contains(r#""Keep" checked"#));
+        assert!(!html(path, "", shell().visitor).contains("data-login"));
+        assert!(!html(path, READ_ONLY_RULES, UserIdentity::Anonymous).contains("data-login"));
+    }
+    let partial = html("fra1/overview", r#"peering = "read""#, UserIdentity::Anonymous);
+    assert!(!partial.contains("data-login"));
 }
 
 #[test]

@@ -16,3 +16,4 @@ mod sample;
 mod sample_mesh;
 mod text;
 mod topology;
+mod traffic;

@@ -2,12 +2,19 @@
 
 use std::time::Duration;
 
-use model::peering::{self, Diagnosis};
+use model::{
+    Timestamp,
+    join::{HostInfo, JoinRole, JoinTokenInfo, RemovalKind},
+    peering::{self, Diagnosis},
+};
 use serde_json::json;
-use troubleshoot::report::{Code, Finding, Status};
+use troubleshoot::{
+    cluster::{ClusterReport, ServerSummary},
+    report::{Code, Finding, Status},
+};
 use ui::{
     Page, PageData,
-    report::{Report, ReportContent, ReportKind, ServerRow},
+    report::{Hosts, Report, ReportContent, ReportKind, ServerRow},
 };
 
 use super::{
@@ -30,12 +37,66 @@ fn server(name: &str, problem: Option<&str>) -> ServerRow {
         id: name.into(),
         name: name.into(),
         address: name.to_owned(),
+        release: "0.5.0".into(),
         version: name.into(),
         is_leader: problem.is_none(),
         is_voter: true,
         last_contact: Duration::from_secs(12),
         last_index: 7,
         problem: problem.map(str::to_owned),
+    }
+}
+
+fn doctor(finding: Finding) -> ReportContent {
+    let server = |name: &str, age| ServerSummary {
+        name: name.to_owned(),
+        backup_age_seconds: age,
+        ..ServerSummary::default()
+    };
+    let servers = vec![server("s1", None), server("s2", Some(900)), server("s3", Some(300))];
+    let report = ClusterReport { findings: vec![finding], servers, ..ClusterReport::default() };
+    ReportContent::Cluster(Box::new(report))
+}
+
+/// Returns a current host, the removed host `name`, an agent that left, and two join tokens.
+fn hosts(name: &str) -> Hosts {
+    let now = SampleCluster::empty().data("fra1/overview").now;
+    let in_minutes = |minutes: i64| Timestamp(now.0 + minutes * 60_000_000_000);
+    let current = HostInfo {
+        node: "current".into(),
+        host: None,
+        role: JoinRole::Client,
+        join_tokens: Vec::new(),
+        services: Vec::new(),
+        gateway: false,
+        removal: None,
+        removed_at: None,
+        denied_until: None,
+    };
+    let removed = HostInfo {
+        node: name.into(),
+        removal: Some(RemovalKind::Removed),
+        removed_at: Some(in_minutes(-20)),
+        denied_until: Some(in_minutes(180)),
+        ..current.clone()
+    };
+    let token = |id: &str, minutes| JoinTokenInfo {
+        id: id.into(),
+        role: JoinRole::Server,
+        partition: "default".into(),
+        description: name.into(),
+        services: Vec::new(),
+        gateway: false,
+        uses: 3,
+        used: 1,
+        revoked: false,
+        create_time: now,
+        expiration_time: in_minutes(minutes),
+    };
+    Hosts {
+        left: vec![name.into(), "scaled-down".into()],
+        records: Ok(vec![current, removed]),
+        tokens: Ok(vec![token("active", 52), token("expired", -1)]),
     }
 }
 
@@ -89,6 +150,42 @@ fn call_is_confirmed_only_if_every_hop_was_checked() {
 }
 
 #[test]
+fn broken_hop_comes_first_and_the_others_on_request() {
+    let hops = vec![
+        Finding::new(Code::Upstream, "checkout has the upstream"),
+        Finding::new(Code::ExportMissing, "not exported"),
+    ];
+    let html = render(CALL, ReportKind::Call, ReportContent::Findings(hops));
+    let (shown, collapsed) = html.split_once(r#"<details class="passed">"#).unwrap();
+    assert!(shown.contains("not exported") && !shown.contains("checkout has the upstream"));
+    assert!(collapsed.contains("checkout has the upstream"), "{collapsed}");
+}
+
+#[test]
+fn overview_leads_with_the_doctor_and_names_the_last_backup() {
+    let finding = Finding::new(Code::QuorumNoLeader, "2 servers are down");
+    let html = render("fra1/overview", ReportKind::Doctor, doctor(finding));
+    let (lead, _) = html.split_once(r#"id="tiles""#).unwrap();
+    assert!(lead.contains("2 servers are down"), "{lead}");
+    assert!(lead.contains("Last backup: 5 min ago, on s3."), "{lead}");
+}
+
+#[test]
+fn overview_lists_former_hosts_and_active_join_tokens() {
+    let html = |hosts| render("fra1/overview", ReportKind::Hosts, ReportContent::Hosts(hosts));
+    assert_eq!(
+        rows(&html(hosts("stolen"))),
+        [
+            "stolen Removed 20 min ago Its certificates are denied for another 3 h",
+            "scaled-down Left",
+            "active server 1 of 3 52 min stolen",
+        ]
+    );
+    let hidden = html(Hosts { tokens: Err("they need acl:read.".to_owned()), ..hosts("stolen") });
+    assert!(hidden.contains("Join tokens are not shown") && !hidden.contains("Active join"));
+}
+
+#[test]
 fn call_page_quotes_its_command_and_checks_only_a_complete_call() {
     let sample = SampleCluster::new();
     let html = sample.html("fra1/call?source=a%20b&destination=c%3Bd&destination-peer=ams1");
@@ -106,7 +203,7 @@ fn overview_names_the_unhealthy_server() {
     let html = render("fra1/overview", ReportKind::Servers, content);
     assert_eq!(
         rows(&html),
-        ["b Healthy Leader b b 7", "a Unhealthy Voter a a 12 s 7 not responding"]
+        ["b Healthy Leader b 0.5.0 b 7", "a Unhealthy Voter a 0.5.0 a 12 s 7 not responding"]
     );
     assert!(html.contains("1 of 2 healthy. The cluster cannot tolerate"), "{html}");
 }
@@ -124,8 +221,7 @@ fn overview_counts_are_unknown_without_permission() {
 fn overview_shows_findings_when_the_store_cannot_be_read() {
     let now = SampleCluster::empty().data("fra1/overview").now;
     let data = PageData::error(Page::parse("fra1/overview", "").unwrap(), "No cluster leader", now);
-    let content =
-        ReportContent::Findings(vec![Finding::new(Code::QuorumNoLeader, "2 servers are down")]);
+    let content = doctor(Finding::new(Code::QuorumNoLeader, "2 servers are down"));
     let report = Report { kind: ReportKind::Doctor, checked_at: now, content };
     let html = data.html_with_report(&shell(), Some(&report));
     assert!(html.contains("No cluster leader") && html.contains("2 servers are down"), "{html}");
@@ -134,8 +230,7 @@ fn overview_shows_findings_when_the_store_cannot_be_read() {
 #[test]
 fn polled_report_is_only_its_panel() {
     let data = SampleCluster::new().data("fra1/overview");
-    let content =
-        ReportContent::Findings(vec![Finding::new(Code::QuorumNoLeader, "2 servers are down")]);
+    let content = doctor(Finding::new(Code::QuorumNoLeader, "2 servers are down"));
     let report = Report { kind: ReportKind::Doctor, checked_at: data.now, content };
     let panel = data.report_html(&shell(), &report);
     assert!(panel.starts_with("<section") && panel.contains("2 servers are down"), "{panel}");
@@ -199,7 +294,8 @@ fn every_string_in_a_report_is_escaped() {
     let servers = vec![server(text, Some(text))];
     for (path, kind, content) in [
         (CALL, ReportKind::Call, ReportContent::Findings(vec![finding.clone()])),
-        ("fra1/overview", ReportKind::Doctor, ReportContent::Findings(vec![finding])),
+        ("fra1/overview", ReportKind::Doctor, doctor(finding)),
+        ("fra1/overview", ReportKind::Hosts, ReportContent::Hosts(hosts(text))),
         ("fra1/overview", ReportKind::Doctor, ReportContent::Failed(text.to_owned())),
         (
             "fra1/overview",

@@ -8,8 +8,9 @@ use model::{
     acl::{Authorizer, DefaultPolicy, Rules},
     agent::ScopedId,
     catalog::Registration,
+    mesh::history::PairHistory,
     mesh::proxy_status::{ProxyStatus, ReportedStatus},
-    mesh::traffic::{Flow, Traffic},
+    mesh::traffic::{Flow, FlowEnd, Traffic},
     peering::{Freshness, LiveStatus as Stream, StoredPeering},
 };
 use serde_json::{Value, json};
@@ -35,6 +36,7 @@ pub(crate) struct SampleCluster {
     pub(crate) proxies: BTreeMap<String, ProxyStatus>,
     /// The recent calls of the proxies that report them, by proxy ID.
     pub(crate) flows: BTreeMap<String, Vec<Flow>>,
+    pub(crate) histories: Vec<PairHistory>,
     /// The reply of every peer to every inquiry.
     pub(crate) peer_reply: Option<Arc<[u8]>>,
 }
@@ -61,6 +63,13 @@ impl query::LeaderView for SampleCluster {
         Some(Traffic { flows: self.flows.get(&*proxy.service.id)?.clone(), ..Traffic::default() })
     }
 
+    fn histories(&self, service: &FlowEnd) -> Vec<PairHistory> {
+        let has_end = |pair: &&PairHistory| {
+            pair.source == *service || pair.destination.as_ref() == Some(service)
+        };
+        self.histories.iter().filter(has_end).cloned().collect()
+    }
+
     fn peer_reply(&self, _: &Str, _: &[u8]) -> Option<Arc<[u8]>> {
         self.peer_reply.clone()
     }
@@ -85,6 +94,7 @@ impl SampleCluster {
             stream: None,
             proxies: BTreeMap::new(),
             flows: BTreeMap::new(),
+            histories: Vec::new(),
             peer_reply: None,
         }
     }

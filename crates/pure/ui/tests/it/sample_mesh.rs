@@ -104,14 +104,11 @@ pub(crate) fn flow(direction: Direction, ends: [&str; 2], failures: &[(Reason, u
     let counts =
         Counts { calls: 100, failures: failures.iter().copied().collect(), ..Counts::default() };
     Flow {
-        key: FlowKey { direction, source, destination },
-        is_http: true,
         recent: counts.clone(),
         period: Duration::from_secs(10),
         latest: counts,
-        last_call_age: Duration::ZERO,
         latency: Some(Latency { p50: 2_000, p95: 12_000, p99: 40_000 }),
-        last_error: None,
+        ..Flow::new(FlowKey { direction, source, destination }, true)
     }
 }
 

@@ -9,6 +9,7 @@ use ui::{
     report::{Report, ReportContent, ReportKind, ServerRow},
 };
 
+use super::hosts;
 use crate::{api::HttpApi, error::HttpError, peering_doctor};
 
 /// Runs the checks. A failure to run them is part of the report.
@@ -48,6 +49,7 @@ async fn check(
         ReportKind::Doctor => "/v1/operator/doctor".to_owned(),
         ReportKind::Peerings => format!("/v1/peering/doctor/{peer}"),
         ReportKind::Call => "/v1/agent/troubleshoot/call".to_owned(),
+        ReportKind::Hosts => "/v1/agent/members".to_owned(),
     };
     if agent.startup_config().http_access.blocks(endpoint.as_bytes()) {
         return Err(HttpError::blocked());
@@ -64,7 +66,10 @@ async fn check(
             // Open pages repeat this check, so they share one keyring query of the gossip pool.
             let allow_cached = true;
             let report = agent::diagnose_cluster(agent, caller, allow_cached).await?;
-            Ok(ReportContent::Findings(report.findings))
+            Ok(ReportContent::Cluster(Box::new(report)))
+        }
+        (ReportKind::Hosts, _) => {
+            Ok(ReportContent::Hosts(hosts::read(api, caller, &tenancy.partition).await))
         }
         (ReportKind::Peerings, _) => {
             let request =
@@ -91,11 +96,12 @@ async fn check(
 }
 
 fn server_row(health: ServerHealth) -> ServerRow {
-    let ServerHealth { server, version, problem, last_contact, .. } = health;
+    let ServerHealth { server, release, version, problem, last_contact, .. } = health;
     ServerRow {
         id: server.id,
         name: server.node,
         address: server.address,
+        release,
         version,
         is_leader: server.is_leader,
         is_voter: server.is_voter,

@@ -59,6 +59,9 @@ pub(crate) struct Description {
     pub(crate) is_leaving: bool,
     /// The Consul version with which the server is compatible.
     pub(crate) version: Str,
+    /// Proconsul's own version. A server of release 0.4 sends none.
+    #[serde(default)]
+    pub(crate) release: Str,
     /// The partition of the server's agent.
     pub(crate) partition: Str,
     pub(crate) registration: Registration,
@@ -162,6 +165,7 @@ impl ServerProbe {
             read_replica: options.read_replica,
             is_leaving: self.is_leaving.load(Ordering::Relaxed),
             version: options.version.into(),
+            release: env!("CARGO_PKG_VERSION").into(),
             partition: options.partition.clone(),
             registration: self.self_registration.local_registration(),
         }
@@ -274,6 +278,7 @@ pub(crate) mod tests {
             read_replica: false,
             is_leaving: false,
             version: "1.22.0".into(),
+            release: "".into(),
             partition: "default".into(),
             registration,
         }

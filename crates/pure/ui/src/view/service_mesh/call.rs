@@ -8,7 +8,6 @@ use troubleshoot::topology::{Call, CallContext, Origin, ServiceRef, evaluate};
 
 use super::{
     badges::{AVAILABLE, DEGRADED, decision_badge, rank, state_badge},
-    figures::Figures,
     party::{PartyLabel, prefix},
 };
 use crate::{
@@ -16,7 +15,7 @@ use crate::{
     page::CallDraft,
     shell::FeatureState,
     url::element_id,
-    view::bar::FilterBar,
+    view::{bar::FilterBar, figures::Figures},
 };
 
 /// A call in words.
@@ -179,7 +178,11 @@ pub(super) fn rate_selector(
     serde_json::json!([&*from.name, &*from.namespace, cluster]).to_string()
 }
 
-fn check_url(context: &RenderContext<'_>, from: &ServiceRef, to: &ServiceRef) -> String {
+pub(in crate::view) fn check_url(
+    context: &RenderContext<'_>,
+    from: &ServiceRef,
+    to: &ServiceRef,
+) -> String {
     let unless =
         |name: &Str, implied: &str| if **name == *implied { "".into() } else { name.clone() };
     // The page is in the tenancy of the local end, and of the source if both are local.

@@ -117,7 +117,11 @@ fn url(context: &RenderContext<'_>, service: &ServiceRef) -> String {
 }
 
 /// Returns the start of the URL of a page in the tenancy of `service`.
-pub(super) fn prefix(context: &RenderContext<'_>, service: &ServiceRef, peer: &str) -> String {
+pub(in crate::view) fn prefix(
+    context: &RenderContext<'_>,
+    service: &ServiceRef,
+    peer: &str,
+) -> String {
     let mut location = context.data.page.location.clone();
     location.tenancy.partition = service.partition.clone();
     location.tenancy.namespace = service.namespace.clone();

@@ -18,7 +18,7 @@ use crate::{
     data::PeerTopology,
     page::ListOptions,
     url::element_id,
-    view::{ICONS, bar::FilterBar, footer::ListFooter},
+    view::{ICONS, bar::FilterBar, footer::ListFooter, traffic::TrafficSection},
 };
 
 const PATH: &str = "topology";
@@ -36,6 +36,7 @@ pub(super) struct View<'a> {
     graphs: Vec<(String, Safe<String>)>,
     tiles: Vec<Tile<'a>>,
     rates: RatesNote,
+    unrouted: TrafficSection,
     table: CallTable,
     footer: ListFooter,
     commands: Commands,
@@ -85,6 +86,7 @@ impl<'a> View<'a> {
             graphs,
             tiles,
             rates: RatesNote::new(context),
+            unrouted: TrafficSection::new(context, "Calls without a route"),
             footer: ListFooter::paginate(context, &mut rows),
             table: CallTable::new(context, format!("Calls of {name}"), rows),
             commands: Commands::new(format!("consul troubleshoot traffic{}", context.flags()))

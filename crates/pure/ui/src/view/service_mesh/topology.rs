@@ -13,7 +13,10 @@ use crate::{
     data::ServiceTopology,
     page::MeshPage,
     url::encode_segment,
-    view::{ICONS, bar::FilterBar, footer::ListFooter, service_header::ServiceHeader},
+    view::{
+        ICONS, bar::FilterBar, footer::ListFooter, service_header::ServiceHeader,
+        traffic::TrafficSection,
+    },
 };
 
 #[derive(Template)]
@@ -30,6 +33,7 @@ pub(super) struct View<'a> {
     inbound_rate: String,
     graph: Safe<String>,
     rates: RatesNote,
+    unrouted: TrafficSection,
     table: CallTable,
     footer: ListFooter,
     commands: Commands,
@@ -71,6 +75,7 @@ impl<'a> View<'a> {
             },
             graph,
             rates: RatesNote::new(context),
+            unrouted: TrafficSection::new(context, "Calls without a route"),
             footer: ListFooter::paginate(context, &mut rows),
             table: CallTable::new(context, subject, rows),
             commands: commands(context, data),

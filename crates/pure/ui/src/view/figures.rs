@@ -3,6 +3,8 @@
 use model::mesh::traffic::{FlowState, Latency};
 use troubleshoot::topology::RecentCalls;
 
+use crate::data::Calls;
+
 #[derive(Clone, Debug)]
 pub(super) struct Figures {
     /// The rate of calls, such as `12 req/s`.
@@ -23,13 +25,32 @@ impl Figures {
             format!("p50 {}, p95 {}, p99 {}", duration(p50), duration(p95), duration(p99))
         };
         (recent.state != FlowState::Idle).then(|| Self {
-            rate: format!("{} {unit}/s", number(f64::from(recent.calls_per_hour) / 3_600.0)),
+            rate: rate(recent.calls_per_hour, unit),
             errors: share(recent.failed, recent.calls),
             has_errors: recent.failed > 0,
             latency: recent.latency.map(|it| duration(it.p95)).unwrap_or_default(),
             percentiles: recent.latency.map(percentiles).unwrap_or_default(),
         })
     }
+
+    pub(super) fn of_calls(Calls { sample, has_requests, has_connections }: Calls) -> Self {
+        let unit = match (has_requests, has_connections) {
+            (true, true) => "calls",
+            (true, false) => "req",
+            (false, _) => "conn",
+        };
+        Self {
+            rate: rate(sample.calls_per_hour, unit),
+            errors: share(sample.failed_per_hour.into(), sample.calls_per_hour.into()),
+            has_errors: sample.failed_per_hour > 0,
+            latency: sample.p95.map(duration).unwrap_or_default(),
+            percentiles: String::new(),
+        }
+    }
+}
+
+pub(super) fn rate(per_hour: u32, unit: &str) -> String {
+    format!("{} {unit}/s", number(f64::from(per_hour) / 3_600.0))
 }
 
 fn number(value: f64) -> String {
@@ -41,14 +62,14 @@ fn number(value: f64) -> String {
     }
 }
 
-fn duration(microseconds: u32) -> String {
+pub(super) fn duration(microseconds: u32) -> String {
     match f64::from(microseconds) / 1_000.0 {
         milliseconds @ ..999.5 => format!("{} ms", number(milliseconds)),
         milliseconds => format!("{} s", number(milliseconds / 1_000.0)),
     }
 }
 
-fn share(failed: u64, calls: u64) -> String {
+pub(super) fn share(failed: u64, calls: u64) -> String {
     match failed.saturating_mul(100) / calls.max(failed).max(1) {
         0 if failed > 0 => "<1%".to_owned(),
         percent => format!("{percent}%"),

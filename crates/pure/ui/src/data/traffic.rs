@@ -1,0 +1,256 @@
+//! The recent calls that a page shows, with their last hour.
+
+use std::collections::BTreeMap;
+
+use model::{
+    Str, Tenancy,
+    acl::{Access, Names, Permission, Required, Resource},
+    mesh::{
+        history::{PairHistory, Sample},
+        traffic::FlowEnd,
+    },
+    tenancy::ALL_NAMESPACES,
+};
+use serde::{Deserialize, Serialize};
+use state::{
+    Reader,
+    query::{LeaderView, Query},
+};
+use troubleshoot::{
+    observed::may_read,
+    pairs::{PairTraffic, TrafficQuery},
+    report::{Finding, Status},
+};
+
+use crate::page::{Dialog, MeshPage, Page, PageKind};
+
+/// Maximum number of pairs on a service's page, and on any other page.
+const MAX_PAIRS_OF_SERVICE: usize = 20;
+const MAX_PAIRS: usize = 10;
+
+/// The calls of the last minute that concern a page.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PageTraffic {
+    /// The worst pairs, and among equals the busiest.
+    pub pairs: Vec<PairRow>,
+    pub omitted_pairs: usize,
+    /// The sum of all pairs, including the omitted ones.
+    pub total: Option<Calls>,
+    /// The calls of each service, by its case-folded name. Only the list of services has them.
+    pub services: Vec<(FlowEnd, ServiceCalls)>,
+    /// Number of the partition's proxies that report none, or only some, of their calls.
+    pub proxies_not_reporting: usize,
+}
+
+/// The figures of one or more pairs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Calls {
+    pub sample: Sample,
+    pub has_requests: bool,
+    pub has_connections: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceCalls {
+    pub inbound: Option<Calls>,
+    pub outbound: Option<Calls>,
+    /// The status and the description of the service's worst pair, if that needs attention.
+    pub problem: Option<(Status, String)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PairRow {
+    /// `None` if the proxy did not identify the caller.
+    pub source: Option<FlowEnd>,
+    /// `None` for the calls that matched no service.
+    pub destination: Option<FlowEnd>,
+    pub is_http: bool,
+    /// `None` for a pair that has only earlier calls.
+    pub recent: Option<(Status, Sample)>,
+    pub summary: String,
+    /// The cause and the remedy, unless the pair is OK.
+    pub finding: Option<Finding>,
+    /// The samples of [`PairHistory`]. Empty if the server has none, or if ACLs hide them.
+    pub history: Vec<Option<Sample>>,
+}
+
+impl PageTraffic {
+    /// Returns `None` for a page that shows no traffic.
+    pub(super) fn read(reader: &Reader<'_>, leader: &dyn LeaderView, page: &Page) -> Option<Self> {
+        let Tenancy { partition, namespace } = &page.location.tenancy;
+        let mut query = TrafficQuery {
+            partition: partition.clone(),
+            datacenter: page.location.datacenter.clone(),
+            namespace: if &**namespace == ALL_NAMESPACES { "".into() } else { namespace.clone() },
+            ..TrafficQuery::default()
+        };
+        let end = |name: &Str| FlowEnd::new(&page.location.peer, partition, namespace, name);
+        let mut service = None;
+        match (&page.topic, &page.dialog) {
+            (PageKind::Overview | PageKind::Services | PageKind::Mesh(MeshPage::Topology), _) => {}
+            (
+                PageKind::Service { name } | PageKind::Mesh(MeshPage::ServiceTopology { name }),
+                _,
+            ) => {
+                query.service = name.clone();
+                service = Some(end(name));
+            }
+            (PageKind::Peer { name, .. }, Some(Dialog::Delete(_)))
+            | (PageKind::Peers, Some(Dialog::Delete(name))) => {
+                // A peering serves every namespace of its partition.
+                query.namespace = "".into();
+                query.peer = name.clone();
+            }
+            _ => return None,
+        }
+        let list = Query::run(&query, reader, leader);
+        let mut pairs: Vec<PairRow> = list.pairs.into_iter().map(PairRow::new).collect();
+        if let Some(service) = &service {
+            pairs.retain(|pair| pair.ends().any(|end| end.matches(service)));
+        }
+        let mut traffic = Self {
+            omitted_pairs: list.omitted_pairs,
+            proxies_not_reporting: list.proxies_not_reporting,
+            ..Self::default()
+        };
+        let mut max_pairs = MAX_PAIRS;
+        match (&page.topic, &service) {
+            (PageKind::Services, _) => {
+                traffic.services = by_service(&pairs);
+                return Some(traffic);
+            }
+            // The graphs draw every other call.
+            (PageKind::Mesh(_), _) => pairs.retain(|pair| pair.destination.is_none()),
+            (_, Some(service)) => {
+                max_pairs = MAX_PAIRS_OF_SERVICE;
+                add_earlier(&mut pairs, histories(reader, leader, service));
+            }
+            (_, None) => {}
+        }
+        for pair in &pairs {
+            add(&mut traffic.total, pair);
+        }
+        pairs.sort_by_key(|pair| {
+            let rank =
+                |(status, sample): (Status, Sample)| (status.severity(), sample.calls_per_hour);
+            std::cmp::Reverse(pair.recent.map(rank))
+        });
+        traffic.omitted_pairs += pairs.len().saturating_sub(max_pairs);
+        pairs.truncate(max_pairs);
+        // Rows that are sorted by rate would change places with every update.
+        pairs.sort_by_key(|pair| {
+            let severity = std::cmp::Reverse(pair.recent.map(|(status, _)| status.severity()));
+            (severity, pair.source.clone(), pair.destination.clone())
+        });
+        for pair in pairs.iter_mut().filter(|pair| pair.history.is_empty()) {
+            let own = pair.ends().find(|end| end.partition == *partition);
+            let known = own.map(|end| histories(reader, leader, end)).unwrap_or_default();
+            let found = known.into_iter().find(|history| pair.has_history(history));
+            pair.history = found.map(|history| history.samples).unwrap_or_default();
+        }
+        Some(Self { pairs, ..traffic })
+    }
+}
+
+impl PairRow {
+    fn new(pair: PairTraffic) -> Self {
+        let failed = pair.failures.values().copied().fold(0, u64::saturating_add);
+        let p95 = pair.latency_microseconds.map(|latency| latency.p95);
+        let sample = Sample::new(pair.calls_per_second, pair.calls, failed, p95);
+        Self {
+            source: pair.ends.0,
+            destination: pair.ends.1,
+            is_http: pair.is_http,
+            recent: Some((pair.status, sample)),
+            summary: pair.summary,
+            finding: pair.finding,
+            history: Vec::new(),
+        }
+    }
+
+    fn ends(&self) -> impl Iterator<Item = &FlowEnd> {
+        self.source.iter().chain(&self.destination)
+    }
+
+    fn has_history(&self, history: &PairHistory) -> bool {
+        self.source.as_ref() == Some(&history.source) && self.destination == history.destination
+    }
+}
+
+/// Returns the histories of a service's pairs that the caller may read. A history sums the proxies
+/// of all nodes, so it needs read access to every node, as well as to both services.
+fn histories(reader: &Reader<'_>, leader: &dyn LeaderView, service: &FlowEnd) -> Vec<PairHistory> {
+    let nodes = Required::Permission(Permission {
+        resource: Resource::Node,
+        access: Access::Read,
+        names: Names::Every,
+        tenancy: Tenancy::of_partition(&service.partition),
+    });
+    if reader.missing_permission(&nodes).is_some() {
+        return Vec::new();
+    }
+    let mut all = leader.histories(service);
+    all.retain(|pair| pair.destination.iter().chain([&pair.source]).all(|it| may_read(reader, it)));
+    all
+}
+
+/// Gives each pair its history, and adds the pairs that had calls only earlier in the hour.
+fn add_earlier(pairs: &mut Vec<PairRow>, histories: Vec<PairHistory>) {
+    let mut by_ends: BTreeMap<_, PairHistory> = histories
+        .into_iter()
+        .map(|history| ((Some(history.source.clone()), history.destination.clone()), history))
+        .collect();
+    for pair in pairs.iter_mut() {
+        let found = by_ends.remove(&(pair.source.clone(), pair.destination.clone()));
+        pair.history = found.map(|history| history.samples).unwrap_or_default();
+    }
+    pairs.extend(by_ends.into_values().map(|history| PairRow {
+        source: Some(history.source),
+        destination: history.destination,
+        is_http: history.is_http,
+        recent: None,
+        summary: String::new(),
+        finding: None,
+        history: history.samples,
+    }));
+}
+
+fn add(total: &mut Option<Calls>, pair: &PairRow) {
+    let Some((_, sample)) = pair.recent else { return };
+    let empty = Calls { sample: Sample::default(), has_requests: false, has_connections: false };
+    let total = total.get_or_insert(empty);
+    total.sample.add(sample);
+    total.has_requests |= pair.is_http;
+    total.has_connections |= !pair.is_http;
+}
+
+/// Sums the pairs of each service. `pairs` has the worst first.
+fn by_service(pairs: &[PairRow]) -> Vec<(FlowEnd, ServiceCalls)> {
+    let mut services: BTreeMap<FlowEnd, ServiceCalls> = BTreeMap::new();
+    for pair in pairs {
+        let problem = |preposition: &str, other: Option<&FlowEnd>| {
+            let calls = other.map_or_else(
+                || "Unmatched calls".to_owned(),
+                |other| format!("Calls {preposition} {other}"),
+            );
+            match pair.recent?.0 {
+                Status::Broken => Some((Status::Broken, calls + " fail")),
+                Status::Warning => Some((Status::Warning, calls + " are degraded")),
+                Status::Ok | Status::Unknown => None,
+            }
+        };
+        if let Some(destination) = &pair.destination {
+            let calls = services.entry(destination.clone()).or_default();
+            add(&mut calls.inbound, pair);
+            calls.problem = calls.problem.take().or_else(|| problem("from", pair.source.as_ref()));
+        }
+        if let Some(source) = &pair.source {
+            let calls = services.entry(source.clone()).or_default();
+            add(&mut calls.outbound, pair);
+            calls.problem =
+                calls.problem.take().or_else(|| problem("to", pair.destination.as_ref()));
+        }
+    }
+    services.into_iter().collect()
+}

@@ -1,0 +1,147 @@
+//! The table of pairs of services, with the rate, errors and latency of their calls.
+
+use askama::{Template, filters::HtmlSafe};
+use model::{
+    PeerName,
+    mesh::{history::Sample, traffic::FlowEnd},
+};
+use troubleshoot::{report::Status, topology::ServiceRef};
+
+use super::{
+    chart::Chart,
+    figures::{Figures, duration, rate, share},
+    findings::{FindingRow, Prose, status_badge},
+    service_mesh::{check_url, prefix},
+};
+use crate::{
+    context::{Badge, RenderContext, Tone},
+    data::{Calls, PairRow},
+    url::{element_id, encode_segment},
+};
+
+/// Errors are charted in parts of this number.
+const ERROR_SCALE: u64 = 10_000;
+
+/// A section with the page's pairs. It renders nothing if there are none.
+#[derive(Clone, Debug, Default, Template)]
+#[template(path = "traffic.html")]
+pub(super) struct TrafficSection {
+    title: &'static str,
+    total: Option<Figures>,
+    rows: Vec<Row>,
+    omitted: usize,
+    proxies_not_reporting: usize,
+}
+
+impl HtmlSafe for TrafficSection {}
+
+#[derive(Clone, Debug)]
+struct Row {
+    id: String,
+    source: End,
+    destination: End,
+    mark: Badge,
+    figures: Option<Figures>,
+    rate: Chart,
+    errors: Chart,
+    latency: Chart,
+    /// The verdict on the latest calls; empty if it is unremarkable.
+    note: String,
+    finding: Option<FindingRow>,
+    check_url: String,
+}
+
+#[derive(Clone, Debug, Template)]
+#[template(
+    source = r#"{% if href.is_empty() %}<span class="soft">{{ name }}</span>{% else %}<a href="{{ href }}">{{ name }}</a>{% endif %}{% if !peer.is_empty() %} <span class="soft">in {{ peer }}</span>{% endif %}"#,
+    ext = "html"
+)]
+struct End {
+    name: String,
+    peer: String,
+    href: String,
+}
+
+impl HtmlSafe for End {}
+
+impl TrafficSection {
+    pub(super) fn new(context: &RenderContext<'_>, title: &'static str) -> Self {
+        let Some(traffic) = &context.data.traffic else { return Self::default() };
+        Self {
+            title,
+            total: traffic.total.filter(|_| traffic.pairs.len() > 1).map(Figures::of_calls),
+            rows: traffic.pairs.iter().map(|pair| row(context, pair)).collect(),
+            omitted: traffic.omitted_pairs,
+            proxies_not_reporting: traffic.proxies_not_reporting,
+        }
+    }
+}
+
+/// Returns the figures of a pair's last minute, if it had calls.
+pub(super) fn pair_figures(pair: &PairRow) -> Option<Figures> {
+    let (_, sample) = pair.recent?;
+    let calls = Calls { sample, has_requests: pair.is_http, has_connections: !pair.is_http };
+    Some(Figures::of_calls(calls))
+}
+
+fn row(context: &RenderContext<'_>, pair: &PairRow) -> Row {
+    let series = |value: fn(Sample) -> Option<u32>| -> Vec<Option<u32>> {
+        pair.history.iter().map(|sample| sample.and_then(value)).collect()
+    };
+    let errors = series(|sample| {
+        let failed = u64::from(sample.failed_per_hour) * ERROR_SCALE;
+        u32::try_from(failed.div_ceil(u64::from(sample.calls_per_hour.max(1)))).ok()
+    });
+    let has_errors = errors.iter().flatten().any(|errors| *errors > 0);
+    let unit = if pair.is_http { "req" } else { "conn" };
+    let names = [&pair.source, &pair.destination]
+        .map(|end| end.as_ref().map(ToString::to_string).unwrap_or_default());
+    let is_remarkable =
+        |(status, sample): (Status, Sample)| status != Status::Ok || sample.failed_per_hour > 0;
+    Row {
+        id: element_id("pair", &names.each_ref().map(String::as_str)),
+        source: end(context, pair.source.as_ref(), "Unknown caller", false),
+        destination: end(context, pair.destination.as_ref(), "No route", true),
+        mark: match pair.recent {
+            Some((status, _)) => status_badge(status),
+            None => Badge::small(Tone::None, "unknown", "No recent calls"),
+        },
+        figures: pair_figures(pair),
+        rate: Chart::new("Rate", &series(|it| Some(it.calls_per_hour)), |it| rate(it, unit)),
+        errors: Chart::new("Errors", &errors, |parts| share(parts.into(), ERROR_SCALE))
+            .alarming(has_errors),
+        latency: Chart::new("Latency", &series(|it| it.p95), duration),
+        note: if pair.recent.is_some_and(is_remarkable) {
+            pair.summary.clone()
+        } else {
+            String::new()
+        },
+        finding: pair.finding.as_ref().map(|finding| FindingRow::new(context, finding)),
+        check_url: match (&pair.source, &pair.destination) {
+            (Some(from), Some(to)) => check_url(context, &reference(from), &reference(to)),
+            _ => String::new(),
+        },
+    }
+}
+
+fn reference(end: &FlowEnd) -> ServiceRef {
+    ServiceRef::new(&end.peer, &end.partition, &end.service.namespace, &end.service.name)
+}
+
+fn end(context: &RenderContext<'_>, end: Option<&FlowEnd>, absent: &str, is_callee: bool) -> End {
+    let Some(end) = end else {
+        return End { name: absent.to_owned(), peer: String::new(), href: String::new() };
+    };
+    let local = FlowEnd { peer: PeerName::local(), ..end.clone() };
+    let path = format!("services/{}", encode_segment(&end.service.name));
+    End {
+        name: local.to_string(),
+        peer: end.peer.to_string(),
+        // A caller in a peer has no page here.
+        href: if is_callee || end.peer.is_local() {
+            prefix(context, &reference(end), &end.peer) + &path
+        } else {
+            String::new()
+        },
+    }
+}
