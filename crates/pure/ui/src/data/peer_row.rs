@@ -63,7 +63,7 @@ impl PeerRow {
         }
     }
 
-    /// Returns `true` if the peering is active but a resource was rejected.
+    /// Returns `true` if the peering is active but does not deliver every update.
     pub fn is_degraded(&self) -> bool {
         self.state == PeeringState::Active && self.trouble.is_some()
     }

@@ -33,18 +33,21 @@ impl PeeringProblem {
         let name = &peer.name;
         let message = peer.trouble.clone().unwrap_or_default();
         let (headline, advice) = match peer.state {
-            PeeringState::Active if peer.is_degraded() => (
-                "Connected, but an update was rejected.".to_owned(),
-                "The importing cluster keeps its previous version of that resource.".to_owned(),
-            ),
+            PeeringState::Active if peer.is_degraded() => {
+                return Some(Self {
+                    headline: format!("Connected, but {}.", message.trim_end_matches('.')),
+                    advice: "The importing cluster keeps the data that it had.".to_owned(),
+                    message: String::new(),
+                });
+            }
             PeeringState::Active => return None,
             PeeringState::Failing if peer.is_dialer => (
                 format!("Cannot reach any server of {name}."),
-                "Traffic still goes to the last known instances, but changes in the peer are not received. Check that its servers are running and that firewalls allow port 8503 (ports.grpc_tls).".to_owned(),
+                "Traffic still goes to the last known instances, but changes in the peer are not received. The diagnosis below has the cause.".to_owned(),
             ),
             PeeringState::Failing => (
                 format!("{name} is not responding."),
-                "Traffic still goes to the last known instances, but changes in the peer are not received. The peer dials this cluster, so check the peering's page there for the cause.".to_owned(),
+                "Traffic still goes to the last known instances, but changes in the peer are not received. The peer dials this cluster, so if the diagnosis below has no cause, check the peering's page there.".to_owned(),
             ),
             PeeringState::Pending => (
                 "The token has not been used yet.".to_owned(),

@@ -274,6 +274,12 @@ fn peering_with_an_inconclusive_finding_is_not_ok() {
 }
 
 #[test]
+fn degraded_peer_leads_with_the_recorded_cause() {
+    let html = SampleCluster::new().html("fra1/peers/billing");
+    assert!(html.contains("<b>Connected, but invoices was not sent: its 9000000 bytes"), "{html}");
+}
+
+#[test]
 fn only_a_disconnected_dialer_can_retry() {
     let sample = SampleCluster::new();
     let html = sample.html("fra1/peers");
