@@ -94,7 +94,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The disk of {{ $labels.instance }} is almost full or does not respond. Run consul doctor."
+          summary: "The disk of {{ $labels.instance }} is almost full, read-only or does not respond. Run consul doctor."
       - alert: ConsulBackupFailing
         expr: consul_doctor_findings{code=~"backup[.].+"} > 0
         for: 5m

@@ -203,10 +203,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: a, instance: s1, code: disk.low }
             exp_annotations:
-              summary: "The disk of s1 is almost full or does not respond. Run consul doctor."
+              summary: "The disk of s1 is almost full, read-only or does not respond. Run consul doctor."
           - exp_labels: { severity: warning, job: a, instance: s1, code: disk.not-checked }
             exp_annotations:
-              summary: "The disk of s1 is almost full or does not respond. Run consul doctor."
+              summary: "The disk of s1 is almost full, read-only or does not respond. Run consul doctor."
   - interval: 1m
     input_series:
       - { series: 'consul_doctor_findings{job="a", instance="s1", code="backup.failing"}', values: 1+0x90 }

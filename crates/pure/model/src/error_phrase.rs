@@ -43,6 +43,8 @@ pub const UNDECODABLE_REQUEST: &str = "failed to decode an RPC message";
 pub const ENVOY_REJECTED: &str = "Envoy rejected";
 /// A gateway's token lacks a `mesh` permission. The access level follows.
 pub const NEEDS_MESH_PERMISSION: &str = "token needs mesh:";
+/// A gateway does not serve a service, because its token may not read it.
+pub const NEEDS_SERVICE_READ: &str = "token needs service:read";
 /// A mesh gateway has no listener because of its token. The permission follows.
 pub const NO_LISTENER_PERMISSION: &str = "no listener: its token needs";
 

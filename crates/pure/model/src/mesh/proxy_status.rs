@@ -23,6 +23,9 @@ pub struct ProxyStatus {
     /// proxy but never proves one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub denied_stream: Option<StreamDenial>,
+    /// The error of the last request for a leaf certificate, while the proxy waits for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub awaited_leaf: Option<String>,
     /// Remains after the proxy has recovered.
     pub last_rejection: Option<LastRejection>,
     /// The output of the proxy's configuration check, while that check exists.
@@ -188,6 +191,7 @@ impl ProxyStatus {
             .chain(withdrawn.flat_map(|it| [&mut it.name, &mut it.kind, &mut it.service]))
             .chain([&mut self.software])
             .chain(&mut self.problem)
+            .chain(&mut self.awaited_leaf)
             .chain(&mut self.server)
             .chain(&mut self.warnings)
             .chain(&mut self.hidden_upstreams);
@@ -206,6 +210,7 @@ impl ProxyStatus {
             .chain(self.withdrawn.iter().flat_map(|it| [&it.name, &it.kind, &it.service]))
             .chain([&self.software])
             .chain(&self.problem)
+            .chain(&self.awaited_leaf)
             .chain(&self.server)
             .chain(&self.warnings)
             .chain(&self.hidden_upstreams)

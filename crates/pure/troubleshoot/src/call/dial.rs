@@ -8,6 +8,7 @@ use syntax::shell::quoted;
 use super::{target::Target, trail::Verdict, vantage::Vantage};
 use crate::{
     address::{is_link_local, is_loopback},
+    clock::{self, DateError},
     report::{Code, Finding, Status},
 };
 
@@ -237,6 +238,13 @@ impl Dials<'_> {
                 }
                 return Verdict::symptom(finding);
             }
+            // The agent dials only with a certificate that is valid by its own clock.
+            Outcome::Alert(alert) if DateError::of(alert).is_some() => {
+                let summary = format!("the clocks of {target} and of node {from} disagree");
+                let finding = Finding::new(Code::ClockSkew, summary).with_status(Status::Broken);
+                let evidence = format!("At {address}, it rejects a current certificate: {alert}.");
+                finding.detail(evidence).with_remedy().actor(peer)
+            }
             Outcome::Alert(alert) => {
                 let summary = format!("{target} rejects the caller's TLS handshake: {alert}");
                 let finding = Finding::new(Code::CertificateRejected, summary)
@@ -280,11 +288,10 @@ impl Dials<'_> {
             "the certificate of {target} {way} {address} is rejected by node {from}: {reason}"
         );
         Finding::new(Code::CertificateUntrusted, summary)
-            .detail(
+            .detail(clock::advice(reason).unwrap_or(
                 "Check that each of its sidecars in the catalog has the address and port of this \
                  service's own sidecar. A gateway passes the connection on to any of them.",
-            )
-            .detail("If so, compare the clocks, and restart the sidecar to renew its certificate.")
+            ))
             .actor(&*target.peer)
     }
 

@@ -2,10 +2,13 @@
 
 use super::{
     ClusterReport,
-    error_cause::{ConnectionCause, JoinCause, is_network_error},
+    error_cause::{JoinCause, is_network_error, known_remedy},
     one_line,
 };
-use crate::report::{Code, Finding};
+use crate::{
+    clock::DateError,
+    report::{Code, Finding, Status},
+};
 
 const WRONG_KEY: &str =
     "Set encrypt to the pool's key, delete serf/local.keyring in its data_dir, and restart it.";
@@ -28,7 +31,7 @@ pub struct AdmissionErrors {
 
 /// Returns the remedy for a failed RPC connection to a server that is known to run.
 pub(super) fn connection_remedy(error: &str) -> &'static str {
-    ConnectionCause::of(error).map_or(PORT_BLOCKED, ConnectionCause::remedy)
+    known_remedy(error).unwrap_or(PORT_BLOCKED)
 }
 
 impl AdmissionErrors {
@@ -45,10 +48,10 @@ impl AdmissionErrors {
         let fallback = if is_network_error(error) { PORT_BLOCKED } else { NO_CERTIFICATE };
         let remedy = match self.auto_encrypt.as_deref() {
             Some(error) => match JoinCause::of(error) {
-                // Classify a failed handshake like a connection error, because `ConnectionCause`
+                // Classify a failed handshake like a connection error, because `known_remedy`
                 // tells which side's certificate is at fault.
                 Some(JoinCause::Handshake) | None => {
-                    ConnectionCause::of(error).map_or(fallback, ConnectionCause::remedy).to_owned()
+                    known_remedy(error).unwrap_or(fallback).to_owned()
                 }
                 Some(cause) => {
                     format!("It gets no certificate from auto_encrypt: {}.", cause.describe())
@@ -115,8 +118,18 @@ impl AdmissionErrors {
             let consequences = [Code::ServerUnreachable, Code::AgentTokenNotChecked];
             report.findings.retain(|it| !consequences.contains(&it.code));
             for server in &mut report.servers {
-                server.status = crate::report::Status::Unknown;
+                server.status = Status::Unknown;
             }
+        }
+        // No clock can be compared without a connection, but the error shows that this one is wrong.
+        let mut errors = self.connection.iter().chain(&self.auto_encrypt);
+        if errors.any(|error| DateError::of(error) == Some(DateError::NotYetValid)) {
+            let summary = format!(
+                "the clock of {} is behind: the servers' certificates are not valid yet by its time",
+                report.agent
+            );
+            let finding = Finding::new(Code::ClockSkew, summary).with_status(Status::Broken);
+            report.findings.insert(0, finding.with_remedy());
         }
     }
 }
@@ -144,6 +157,16 @@ mod tests {
             let errors = AdmissionErrors { join: None, auto_encrypt, connection };
             assert_eq!(errors.disconnected("c1").unwrap().details[1], remedy);
         }
+    }
+
+    #[test]
+    fn clock_that_is_behind_comes_first_and_no_ca_is_blamed() {
+        let error = "TLS handshake failed: invalid peer certificate: certificate not valid yet";
+        let errors = AdmissionErrors { connection: Some(error.into()), ..Default::default() };
+        let mut report = unverified("c1", Outage::NoServers);
+        errors.explain(&mut report, false);
+        assert_eq!(report.findings[0].code, Code::ClockSkew);
+        assert!(!format!("{report:?}").contains("ca_file"), "{report:?}");
     }
 
     #[test]

@@ -3,21 +3,7 @@
 
 use model::error_phrase as phrase;
 
-/// The reason that an RPC connection to a server failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ConnectionCause {
-    OwnCertificateExpired,
-    ServerNameMissing,
-    ServerCertificateExpired,
-    ServerCertificateUntrusted,
-    OwnCertificateRejected,
-    TlsRequired,
-    OtherTlsError,
-    OtherCluster,
-    NoCluster,
-    NotAdmitted,
-    OutOfFileDescriptors,
-}
+use crate::clock::DateError;
 
 /// The side whose certificate failed verification in a TLS handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,19 +31,38 @@ pub(super) enum JoinCause {
 const ALERT_RECEIVED: &str = "received fatal alert";
 const INVALID_CERTIFICATE: &str = "invalid peer certificate";
 
-/// The first match applies, so specific phrases come before general ones.
-const CONNECTION_CAUSES: [(&str, ConnectionCause); 11] = [
-    ("CertificateExpired", ConnectionCause::OwnCertificateExpired),
-    ("not valid for name", ConnectionCause::ServerNameMissing),
-    ("certificate expired", ConnectionCause::ServerCertificateExpired),
-    (INVALID_CERTIFICATE, ConnectionCause::ServerCertificateUntrusted),
-    (ALERT_RECEIVED, ConnectionCause::OwnCertificateRejected),
-    (phrase::REQUIRES_TLS, ConnectionCause::TlsRequired),
-    ("TLS", ConnectionCause::OtherTlsError),
-    (phrase::OTHER_CLUSTER, ConnectionCause::OtherCluster),
-    (phrase::NO_CLUSTER, ConnectionCause::NoCluster),
-    (phrase::NOT_ADMITTED, ConnectionCause::NotAdmitted),
-    ("Too many open files", ConnectionCause::OutOfFileDescriptors),
+/// The remedies for a failed RPC connection to a server. The first match applies, so specific
+/// phrases come before general ones.
+const CONNECTION_REMEDIES: [(&str, &str); 9] = [
+    (
+        "not valid for name",
+        "The server's certificate lacks the name server.DATACENTER.consul. Create one with consul \
+         tls cert create -server -dc DATACENTER, and run consul reload on the server.",
+    ),
+    (
+        INVALID_CERTIFICATE,
+        "The agent does not trust the server's certificate. Its tls.internal_rpc.ca_file must hold \
+         the CA that signed it.",
+    ),
+    (
+        ALERT_RECEIVED,
+        "The server rejects the agent's certificate. It must be valid, and signed by a CA in the \
+         server's tls.internal_rpc.ca_file.",
+    ),
+    (
+        phrase::REQUIRES_TLS,
+        "The servers require TLS. Set verify_outgoing, ca_file, cert_file and key_file in the \
+         agent's tls.internal_rpc, or use auto_encrypt.",
+    ),
+    ("TLS", "The TLS handshake fails. Make the tls.internal_rpc settings of both agents agree."),
+    (
+        phrase::OTHER_CLUSTER,
+        "The agent follows another cluster. If that one is gone for good, run consul join on the \
+         agent with the address of a server.",
+    ),
+    (phrase::NO_CLUSTER, "The servers have not formed a cluster. Run consul doctor on one."),
+    (phrase::NOT_ADMITTED, "The server is not admitted. Run consul doctor on the leader."),
+    ("Too many open files", "The agent is out of file descriptors. Raise its limit."),
 ];
 const JOIN_CAUSES: [(&str, JoinCause); 10] = [
     (phrase::UNKNOWN_GOSSIP_KEY, JoinCause::OtherGossipKey),
@@ -91,47 +96,45 @@ impl RejectedCertificate {
     }
 }
 
-impl ConnectionCause {
-    pub(super) fn of(error: &str) -> Option<Self> {
-        classify(error, &CONNECTION_CAUSES)
-    }
-
-    pub(super) const fn remedy(self) -> &'static str {
-        match self {
-            Self::OwnCertificateExpired => {
-                "The agent's certificate has expired. Replace it, and run consul reload."
-            }
-            Self::ServerNameMissing => {
-                "The server's certificate lacks the name server.DATACENTER.consul. Create one with \
-                 consul tls cert create -server -dc DATACENTER, and run consul reload on the server."
-            }
-            Self::ServerCertificateExpired => {
-                "The server's certificate has expired. Renew it, or fix the clock."
-            }
-            Self::ServerCertificateUntrusted => {
-                "The agent does not trust the server's certificate. Its tls.internal_rpc.ca_file \
-                 must hold the CA that signed it."
-            }
-            Self::OwnCertificateRejected => {
-                "The server rejects the agent's certificate. It must be valid, and signed by a CA \
-                 in the server's tls.internal_rpc.ca_file."
-            }
-            Self::TlsRequired => {
-                "The servers require TLS. Set verify_outgoing, ca_file, cert_file and key_file in \
-                 the agent's tls.internal_rpc, or use auto_encrypt."
-            }
-            Self::OtherTlsError => {
-                "The TLS handshake fails. Make the tls.internal_rpc settings of both agents agree."
-            }
-            Self::OtherCluster => {
-                "The agent follows another cluster. If that one is gone for good, run consul join \
-                 on the agent with the address of a server."
-            }
-            Self::NoCluster => "The servers have not formed a cluster. Run consul doctor on one.",
-            Self::NotAdmitted => "The server is not admitted. Run consul doctor on the leader.",
-            Self::OutOfFileDescriptors => "The agent is out of file descriptors. Raise its limit.",
+/// Returns the remedy for a failed RPC connection to a server, if the error shows the cause.
+pub(super) fn known_remedy(error: &str) -> Option<&'static str> {
+    Some(match DateError::of(error) {
+        Some(DateError::NotYetValid) => {
+            "The agent's clock is behind, so the server's certificate is not valid yet. \
+             Synchronize the clock with NTP."
         }
-    }
+        Some(DateError::Expired) => {
+            "The agent's clock is ahead, or the server's certificate has expired. If date -u is \
+             right on the agent, renew that certificate."
+        }
+        Some(DateError::Rejected) => {
+            "A clock is wrong, or the agent's certificate has expired. If date -u is right on both \
+             hosts, replace the certificate, and run consul reload."
+        }
+        None => classify(error, &CONNECTION_REMEDIES)?,
+    })
+}
+
+/// Returns the remedy for an error of the operating system about the data directory.
+pub(super) fn write_remedy(error: &str) -> &'static str {
+    const FREE: &str =
+        "Free space on the file system of its data_dir; writes resume by themselves.";
+    const ALLOW: &str = "Let the agent's user write there: check the owner, the mode and lsattr.";
+    const MOUNT: &str =
+        "Mount its file system read-write. dmesg shows whether the disk has failed.";
+    let remedies = [
+        ("No space left", FREE),
+        ("quota exceeded", FREE),
+        ("Read-only", MOUNT),
+        ("Permission denied", ALLOW),
+        ("not permitted", ALLOW),
+    ];
+    classify(error, &remedies).unwrap_or("Repair the disk, and restart the agent.")
+}
+
+/// Returns `true` if a host responded that nothing listens on the port.
+pub(super) fn is_refused(error: &str) -> bool {
+    error.contains("refused")
 }
 
 impl JoinCause {
@@ -188,14 +191,15 @@ mod tests {
         ] {
             assert_eq!(JoinCause::of(error), Some(cause), "{error}");
         }
-        for (error, cause) in [
-            ("the server requires TLS with an agent certificate", ConnectionCause::TlsRequired),
-            ("it belongs to another cluster than this agent", ConnectionCause::OtherCluster),
-            ("it has not joined a cluster yet", ConnectionCause::NoCluster),
-            ("it is not admitted to this cluster", ConnectionCause::NotAdmitted),
-            ("received fatal alert: CertificateExpired", ConnectionCause::OwnCertificateExpired),
+        for (error, remedy) in [
+            ("the server requires TLS with an agent certificate", "The servers require TLS"),
+            ("it belongs to another cluster than this agent", "follows another cluster"),
+            ("it has not joined a cluster yet", "have not formed a cluster"),
+            ("it is not admitted to this cluster", "is not admitted"),
+            ("received fatal alert: CertificateExpired", "the agent's certificate has expired"),
+            ("invalid peer certificate: certificate not valid yet: ...", "clock is behind"),
         ] {
-            assert_eq!(ConnectionCause::of(error), Some(cause), "{error}");
+            assert!(known_remedy(error).unwrap().contains(remedy), "{error}");
         }
     }
 }

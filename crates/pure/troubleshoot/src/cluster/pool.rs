@@ -167,7 +167,7 @@ fn failed_member(member: &FailedMember, is_running: bool) -> Finding {
     let partition = partition_flag(partition);
     let name = quote_arguments(&[name]);
     finding
-        .detail("Its services are critical. Restart it, or allow TCP and UDP on its port 8301.")
+        .detail("Its services are critical. If it has stopped, start it. If not, open TCP and UDP port 8301.")
         .detail("If it is gone for good, remove it and its services with this command.")
         .command(format!("consul force-leave{partition} {name}"))
 }

@@ -6,9 +6,10 @@ use super::{
     ClusterFacts, ServerSummary,
     admission::connection_remedy,
     agents::{Outcome, Probe, RaftProblem, RaftServer, RaftView},
-    error_cause::RejectedCertificate,
+    error_cause::{RejectedCertificate, is_refused, known_remedy},
     format_span, list_names, network,
 };
+use crate::clock::DateError;
 use crate::report::{Code, Finding, Status};
 
 /// Minimum duration of a reported lag. Autopilot's threshold of 200 ms is also crossed by a pause
@@ -91,7 +92,7 @@ pub(super) fn never_formed() -> Finding {
 
 pub(super) fn no_servers(agent: &str) -> Finding {
     Finding::new(Code::QuorumNoServers, format!("{agent} reaches no working server"))
-        .detail("Start the servers, or check that this agent can reach their ports 8300 and 8301.")
+        .detail("Start the servers if they are down. Otherwise open their ports 8300 and 8301.")
         .detail("Its retry_join must name a server, and its encrypt and tls settings must match.")
 }
 
@@ -237,40 +238,57 @@ fn server_findings(
 /// Explains why a server made no report.
 fn response_finding(agent: &str, probe: &Probe, is_heard: bool) -> Option<Finding> {
     let name = &probe.name;
-    let address = probe.address.as_deref().unwrap_or_default();
     let unchecked = |cause: &str| {
         Finding::new(Code::ServerNotChecked, format!("server {name} was not checked: {cause}"))
     };
     Some(match &probe.outcome {
         Outcome::Responded { .. } => return None,
-        Outcome::Unreachable(cause) if is_heard => {
-            let summary = format!("server {name} takes part in Raft, but {agent} cannot reach it");
-            Finding::new(Code::ServerUnreachable, summary)
-                .with_status(Status::Unknown)
-                .detail(format!("Cause: {cause}"))
-                .detail(format!("Allow connections from {agent} to {address}."))
-        }
-        Outcome::Unreachable(cause) if fails_handshake(probe) => {
-            let summary = format!("the TLS handshake of {agent} with server {name} fails");
-            let is_rejected = RejectedCertificate::of(cause) == Some(RejectedCertificate::Own);
-            let (owner, verifier) = if is_rejected { (agent, &**name) } else { (&**name, agent) };
-            Finding::new(Code::ServerUnreachable, summary).detail(format!("Cause: {cause}")).detail(
-                format!(
-                    "Check that the certificate of {owner} is valid, and is signed by a CA in the \
-                     ca_file of {verifier}."
-                ),
-            )
-        }
         Outcome::Unreachable(cause) => {
-            Finding::new(Code::ServerUnreachable, format!("server {name} is unreachable"))
-                .detail(format!("Cause: {cause}"))
-                .detail(format!("Restart the agent on {name}, or restore the route to {address}."))
-                .detail("If the machine is gone for good, start a new server to replace it.")
+            let (summary, remedy) = describe_unreachable(agent, probe, cause, is_heard);
+            let status = if is_heard { Status::Unknown } else { Status::Broken };
+            let finding = Finding::new(Code::ServerUnreachable, summary).with_status(status);
+            finding.detail(format!("Cause: {cause}")).detail(remedy)
         }
         Outcome::Unsupported => unchecked("it runs an older release")
             .detail("Upgrade it to the release of the other servers."),
         Outcome::Rejected(cause) => unchecked(cause),
     })
+}
+
+/// Returns the summary and the remedy. A server whose error shows that it runs is not restarted.
+fn describe_unreachable(
+    agent: &str,
+    probe: &Probe,
+    cause: &str,
+    is_heard: bool,
+) -> (String, String) {
+    let name = probe.name.as_str();
+    let address = probe.address.as_deref().unwrap_or_default();
+    let rejected = RejectedCertificate::of(cause);
+    let summary = match rejected {
+        _ if is_heard => format!("server {name} takes part in Raft, but {agent} cannot reach it"),
+        Some(_) => format!("the TLS handshake of {agent} with server {name} fails"),
+        None => format!("server {name} is unreachable"),
+    };
+    let replace = "If the machine is gone for good, start a new server to replace it.";
+    let remedy = match (rejected.filter(|_| DateError::of(cause).is_none()), known_remedy(cause)) {
+        (Some(side), _) => {
+            let (owner, verifier) =
+                if side == RejectedCertificate::Own { (agent, name) } else { (name, agent) };
+            format!(
+                "Check that the certificate of {owner} is valid, and is signed by a CA in the \
+                 ca_file of {verifier}."
+            )
+        }
+        (None, Some(remedy)) => remedy.to_owned(),
+        _ if is_heard => format!("Allow connections from {agent} to {address}."),
+        _ if is_refused(cause) => format!("Restart the agent on {name}: nothing listens there."),
+        _ => format!(
+            "Restart the agent on {name} only if consul members fails there. Otherwise restore the \
+             route to {address}. {replace}"
+        ),
+    };
+    (summary, remedy)
 }
 
 fn running_but_unreachable(agent: &str, server: &RaftServer, cause: &str) -> Finding {

@@ -92,6 +92,7 @@ impl<'r> Rows<'r> {
             matches!(fault, Some(Fault::ProxyDown | Fault::ProxyConfig | Fault::ConfigWarning));
         let current = report.as_ref().filter(|it| is_of_proxy && !it.is_expired);
         let cause = current.and_then(|it| Cause::of(&it.status));
+        let awaited = current.and_then(|it| it.status.awaited_leaf.clone());
         let commands = if cause.is_some_and(Cause::is_token) {
             ProxyReport::of(self.proxy, self.leader).token_commands()
         } else {
@@ -106,7 +107,7 @@ impl<'r> Rows<'r> {
             cause,
             internal: Some(Internal {
                 proxy_id: self.proxy.service.id.clone(),
-                evidence: found.map(|(.., evidence)| evidence).into_iter().collect(),
+                evidence: Vec::from_iter(awaited.or_else(|| found.map(|(.., text)| text))),
                 commands,
                 application: self.dialable_application(),
                 is_agentless: is_agentless(self.proxy, report.as_ref().map(|it| &*it.status)),

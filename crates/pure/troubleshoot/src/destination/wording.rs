@@ -72,7 +72,14 @@ impl PathKind {
 
 /// Returns a finding with the status `Broken`, or `Unknown` if the fault is inconclusive.
 pub(super) fn describe_fault(path: &Path, fault: Fault, owner: Owner<'_>) -> Finding {
-    let (code, summary, advice) = describe(path, fault, owner.label);
+    let (code, mut summary, advice) = describe(path, fault, owner.label);
+    match path.cause {
+        Some(Cause::NoCertificate) => summary += ": it waits for its certificate",
+        Some(Cause::ReadPermission) if fault != Fault::ProxyDown => {
+            summary += ": its token lacks service:read";
+        }
+        _ => {}
+    }
     let status = if fault.is_inconclusive() { Status::Unknown } else { Status::Broken };
     let mut finding = Finding::new(code, summary).with_status(status);
     finding.details.extend(path.internal.iter().flat_map(|it| it.evidence.iter().cloned()));

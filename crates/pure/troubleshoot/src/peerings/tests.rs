@@ -11,6 +11,7 @@ use state::{Command, Envelope, FORMAT, Reply, RequestId, query};
 use super::*;
 
 mod calls;
+mod gateways;
 
 /// The current time in these tests, 2026-12-18T15:58:00Z, in Unix milliseconds.
 const NOW_MS: u64 = 1_797_609_480_000;

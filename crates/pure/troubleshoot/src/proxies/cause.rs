@@ -4,7 +4,9 @@
 
 use model::{
     ServiceKind, Tenancy,
-    error_phrase::{ENVOY_REJECTED, NEEDS_MESH_PERMISSION, NO_LISTENER_PERMISSION},
+    error_phrase::{
+        ENVOY_REJECTED, NEEDS_MESH_PERMISSION, NEEDS_SERVICE_READ, NO_LISTENER_PERMISSION,
+    },
     mesh::proxy_status::{ConfigState, ProxyStatus, StreamDenial},
     tenancy::DEFAULT,
 };
@@ -20,6 +22,10 @@ pub enum Cause {
     UnknownToken,
     /// A gateway's token lacks `mesh:read` or `mesh:write`.
     MeshPermission,
+    /// A gateway's token lacks `service:read` on a service behind it.
+    ReadPermission,
+    /// The proxy runs, and waits for its first leaf certificate.
+    NoCertificate,
     PortInUse,
     DuplicateAddress,
     BindAddress,
@@ -75,7 +81,10 @@ const REJECTIONS: &[(&[&str], Cause)] = &[
 impl Cause {
     pub fn of(status: &ProxyStatus) -> Option<Self> {
         let problem = status.problem.as_ref();
+        let names =
+            |phrase: &str| status.connected && problem.is_some_and(|it| it.contains(phrase));
         match (status.state, status.denied_stream) {
+            _ if status.awaited_leaf.is_some() && !status.connected => Some(Self::NoCertificate),
             (_, Some(StreamDenial::UnknownToken)) => Some(Self::UnknownToken),
             (_, Some(StreamDenial::MissingPermission)) => Some(Self::ServicePermission),
             (ConfigState::Rejected, _) => {
@@ -84,10 +93,10 @@ impl Cause {
                 let problem = problem.filter(|it| it.starts_with(ENVOY_REJECTED));
                 problem.or(last).map(|it| Self::of_rejection(it))
             }
-            _ => (lacks_listener_permission(status)
-                || status.connected
-                    && problem.is_some_and(|it| it.contains(NEEDS_MESH_PERMISSION)))
-            .then_some(Self::MeshPermission),
+            _ if lacks_listener_permission(status) || names(NEEDS_MESH_PERMISSION) => {
+                Some(Self::MeshPermission)
+            }
+            _ => names(NEEDS_SERVICE_READ).then_some(Self::ReadPermission),
         }
     }
 
@@ -104,6 +113,7 @@ impl Cause {
             Self::ServicePermission => Some(format!("lacks service:write on {service}")),
             Self::UnknownToken => Some("does not exist or has expired".to_owned()),
             Self::MeshPermission => Some("lacks the mesh permission".to_owned()),
+            Self::ReadPermission => Some("lacks service:read on a service behind it".to_owned()),
             _ => None,
         }
     }
@@ -121,6 +131,14 @@ impl Cause {
             Self::MeshPermission => {
                 "A mesh gateway needs mesh:write, and an API gateway mesh:read. Add that rule to \
                  the policy of its token, or restart it with a new token."
+            }
+            Self::ReadPermission => {
+                "Add service:read on the services behind it, and node:read on their nodes, to the \
+                 policy of its token. It needs no restart."
+            }
+            Self::NoCertificate => {
+                "It starts to listen once the mesh CA signs. Repair the CA, for example by \
+                 unsealing Vault; `consul doctor` gives its error."
             }
             Self::PortInUse => {
                 "Free the port, or register another local_bind_port for an upstream, or another \
@@ -228,6 +246,14 @@ mod tests {
             assert!(advice.contains(remedy), "{message}: {advice}");
             assert_eq!(advice.contains("Free the port"), message.contains("in use"), "{message}");
         }
+    }
+
+    #[test]
+    fn gateway_that_may_not_read_an_export_is_told_to_change_its_policy() {
+        let problem = "export db is not forwarded: the gateway's token needs service:read on it";
+        let problem = Some(problem.to_owned());
+        let status = ProxyStatus { connected: true, problem, ..ProxyStatus::default() };
+        assert_eq!(Cause::of(&status), Some(Cause::ReadPermission));
     }
 
     #[test]

@@ -129,7 +129,7 @@ fn explained_configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
             let summary = format!("{subject} gets no configuration: its token {defect}");
             finding = Finding::new(Code::ProxyTokenRejected, summary);
         }
-        finding.commands = (facts.token_commands)();
+        finding.commands.extend(cause.is_token().then(facts.token_commands).into_iter().flatten());
     }
     finding.detail(cause.advice())
 }
@@ -147,6 +147,9 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
     let severity = if status.problem_is_critical { Status::Broken } else { Status::Warning };
     let new = |code: Code, text: &str| Finding::new(code, format!("{subject} {text}"));
     let mut finding = match status.state {
+        _ if Cause::of(status) == Some(Cause::NoCertificate) => {
+            new(Code::ProxyNoCertificate, "runs, but waits for its certificate")
+        }
         ConfigState::NeverConnected if facts.passes_checks => {
             new(Code::ProxyUnmanaged, "passes its checks, but is not connected").detail(
                 "Another agent configures it, it is a built-in proxy of an earlier release, or \
@@ -216,6 +219,7 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
     if let Some(cause) = status.problem.as_ref().or_else(|| rejection.map(|one| &one.message)) {
         finding.details.insert(0, cause.clone());
     }
+    finding.details.extend(status.awaited_leaf.iter().map(|error| format!("Last error: {error}")));
     if let Some(server) = &status.server {
         let verb = if status.connected { "is" } else { "was last" };
         finding =
@@ -305,6 +309,15 @@ mod tests {
         let closed =
             ProxyStatus { problem, problem_is_critical: true, ..in_state(ConfigState::Current) };
         assert_eq!(worst(&closed), (Status::Broken, "proxy.closed".into()));
+    }
+
+    #[test]
+    fn proxy_that_waits_for_its_certificate_is_not_started_again() {
+        let awaited_leaf = Some("Vault is sealed".into());
+        let status = ProxyStatus { awaited_leaf, ..ProxyStatus::default() };
+        assert_eq!(worst(&status), (Status::Broken, "proxy.no-certificate".into()));
+        let text = evaluate(&facts(&status), NOW)[0].details.concat();
+        assert!(text.contains("Vault is sealed") && !text.contains("Start it"), "{text}");
     }
 
     #[test]

@@ -211,7 +211,7 @@ fn own_report<'a>(
     })
 }
 
-fn admission_errors(agent: &Agent) -> AdmissionErrors {
+pub(crate) fn admission_errors(agent: &Agent) -> AdmissionErrors {
     let auto_encrypt = agent.shared.node.doctor.auto_encrypt_error.lock().clone();
     let connection = agent.shared.node.doctor.connection_error.lock().clone();
     AdmissionErrors { join: agent.pool().join_error(), auto_encrypt, connection }

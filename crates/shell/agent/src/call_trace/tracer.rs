@@ -92,7 +92,7 @@ impl<'t> Tracer<'t> {
     async fn read_any(&mut self, query: AnyQuery<'_>) -> Result<AnyResult, RpcError> {
         let cluster = self.agent.cluster();
         let mut read = cluster.query_any(self.caller, query, self.options).await;
-        if matches!(read, Err(RpcError::NoLeader)) {
+        if matches!(read, Err(RpcError::NoLeader)) && self.disconnection().is_none() {
             self.options = ReadOptions::STALE;
             let summary = "the cluster has no leader, so this trace may use outdated data";
             let finding = Finding::new(Code::TraceStale, summary).detail("Run `consul doctor`.");
@@ -108,9 +108,16 @@ impl<'t> Tracer<'t> {
     /// Runs a query without which the trace cannot go on.
     pub(super) async fn read<Q: RpcQuery>(&mut self, query: &Q) -> Result<Q::Output, Stopped> {
         self.try_read(query).await.map_err(|error| {
-            let summary = format!("the remaining hops were not checked: {error}");
-            self.trail.stop(Finding::new(Code::TraceFailed, summary))
+            let known = self.disconnection().map(|it| (it.summary, it.details));
+            let (cause, details) = known.unwrap_or_else(|| (error.to_string(), Vec::new()));
+            let summary = format!("the remaining hops were not checked: {cause}");
+            self.trail.stop(Finding { details, ..Finding::new(Code::TraceFailed, summary) })
         })
+    }
+
+    /// Explains why this agent reaches no server, in which case the servers may well have a leader.
+    fn disconnection(&self) -> Option<Finding> {
+        crate::agent::doctor::admission_errors(self.agent).disconnected("this agent")
     }
 
     pub(super) async fn instances(

@@ -2,7 +2,6 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use failures::Failure;
 use rpc::Acceptor;
 use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -62,7 +61,7 @@ impl RpcListener {
                     self.tasks.spawn(self.acceptor.serve(stream, remote, self.stop.clone()));
                 }
                 Err(error) => {
-                    failures::raise!(warn, Failure::Rpc, "", %error, "failed to accept an RPC connection");
+                    tracing::warn!(%error, "failed to accept an RPC connection");
                     tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }

@@ -212,6 +212,12 @@ impl Assembly {
         !self.kept_leaves.is_empty() || self.subscriber.has_failing_feed()
     }
 
+    /// Returns the error because of which the configuration lacks a leaf certificate.
+    pub(super) fn leaf_error(&self) -> Option<String> {
+        let missing = self.pending.iter().flat_map(|pending| &pending.missing);
+        missing.chain(&self.kept_leaves).find_map(|id| self.subscriber.feed(*id)?.error())
+    }
+
     /// Describes what an incomplete configuration waits for.
     pub(super) fn awaited(&self) -> String {
         let missing = self.pending.as_ref().and_then(|pending| pending.missing.first());

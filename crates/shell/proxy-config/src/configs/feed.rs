@@ -72,6 +72,8 @@ pub(super) struct Feed {
     /// Cancelled when the last subscriber leaves, or the agent stops.
     pub(super) stop: CancellationToken,
     value: Mutex<Option<Value>>,
+    /// The reason why the feed has no value yet.
+    error: Mutex<Option<String>>,
     /// Accessed only under the lock of `subscribers`, so that their inboxes agree with it.
     is_failing: AtomicBool,
     subscribers: Mutex<BTreeMap<u64, Arc<Inbox>>>,
@@ -173,6 +175,16 @@ impl Feed {
         true
     }
 
+    /// Returns the last error of a feed that has no value yet.
+    pub(super) fn error(&self) -> Option<String> {
+        self.error.lock().clone().filter(|_| self.value.lock().is_none())
+    }
+
+    pub(super) fn set_error(&self, error: String) {
+        *self.error.lock() = Some(error);
+        self.subscribers.lock().values().for_each(|inbox| inbox.wake.notify_one());
+    }
+
     /// Marks the value as possibly outdated, because it cannot be read, or as current again.
     pub(super) fn set_failing(&self, is_failing: bool) {
         let subscribers = self.subscribers.lock();
@@ -226,6 +238,7 @@ impl Subscriber {
                 authorizer,
                 stop: self.feeds.stopping.child_token(),
                 value: Mutex::default(),
+                error: Mutex::default(),
                 is_failing: AtomicBool::new(false),
                 subscribers: Mutex::default(),
             })

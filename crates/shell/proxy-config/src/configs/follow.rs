@@ -199,6 +199,7 @@ impl Sources {
                 // This includes a denial by `acl.down_policy`, which no server has confirmed.
                 (Err(error), _) => {
                     log_failure(&error, failures);
+                    feed.set_error(error.to_string());
                     failures = failures.saturating_add(1);
                     sleep(backoff(failures)).await;
                 }

@@ -105,6 +105,8 @@ struct Record {
     rotation: Option<Rotation>,
     /// The last denial while no stream was connected, with the time until which it is reported.
     denial: Option<(StreamDenial, Instant)>,
+    /// The streams that wait for a leaf certificate, with the error of its last request.
+    awaited_leaves: BTreeMap<u64, String>,
     calls: mesh::traffic::Window,
 }
 
@@ -135,6 +137,7 @@ pub(super) struct Reporter {
     /// The last values passed to [`Self::set_state`] and [`Self::set_stalled`].
     state: Option<ConfigState>,
     is_stalled: bool,
+    awaited_leaf: Option<String>,
     closed: Option<Outcome>,
     unsigned: BTreeSet<Identity>,
     warnings: Vec<String>,
@@ -153,6 +156,7 @@ impl Record {
         }
         let denial = self.denial.filter(|(_, until)| Instant::now() < *until);
         status.denied_stream = denial.map(|(reason, _)| reason);
+        status.awaited_leaf = self.awaited_leaves.values().next_back().cloned();
         status
     }
 }
@@ -303,6 +307,7 @@ impl StatusBoard {
             is_authorized: false,
             state: None,
             is_stalled: false,
+            awaited_leaf: None,
             closed: None,
             unsigned: BTreeSet::new(),
             warnings: Vec::new(),
@@ -468,6 +473,18 @@ impl Reporter {
         }
     }
 
+    /// Only a stream that has its plan requests a certificate, so its token is the proxy's.
+    pub(super) fn set_awaited_leaf(&mut self, error: Option<String>) {
+        if self.awaited_leaf != error {
+            self.awaited_leaf.clone_from(&error);
+            let mut records = self.board.records.lock();
+            let awaited = &mut self.board.record(&mut records, &self.proxy).awaited_leaves;
+            awaited.remove(&self.stream);
+            awaited.extend(error.map(|error| (self.stream, error)));
+            self.board.changed.notify_one();
+        }
+    }
+
     fn edit_progress(&self, change: impl FnOnce(&mut Progress)) {
         let mut records = self.board.records.lock();
         let record = records.by_proxy.get_mut(&self.proxy);
@@ -538,6 +555,7 @@ impl Drop for Reporter {
         let mut records = self.board.records.lock();
         let Some(record) = records.by_proxy.get_mut(&self.proxy) else { return };
         record.streams.remove(&self.stream);
+        record.awaited_leaves.remove(&self.stream);
         record.status.connected &= record.stream != self.stream;
         self.board.changed.notify_one();
     }

@@ -147,7 +147,10 @@ impl ConfigWatch {
     pub async fn next(&mut self) -> Result<Update, StreamError> {
         let result = self.wait_for_update().await;
         match (&mut self.reporter, &result) {
-            (Some(reporter), Ok(update)) => reporter.observe(update),
+            (Some(reporter), Ok(update)) => {
+                reporter.observe(update);
+                reporter.set_awaited_leaf(self.assembly.leaf_error());
+            }
             (Some(reporter), Err(error)) => reporter.end(error),
             (None, _) => {}
         }
@@ -239,6 +242,7 @@ impl ConfigWatch {
             self.warn_if_slow(now);
             if let Some(reporter) = &mut self.reporter {
                 reporter.set_stalled(self.is_slow || self.assembly.is_stalled());
+                reporter.set_awaited_leaf(self.assembly.leaf_error());
             }
             let warn_at = self.warn_at.filter(|at| *at > now);
             let deadline = self.assembly.deadline(now).into_iter().chain(warn_at).min();

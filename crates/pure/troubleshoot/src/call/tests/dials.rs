@@ -35,6 +35,7 @@ fn each_failure_has_its_own_code_and_names_the_dialing_node() {
         (Outcome::InvalidHandshake("corrupt".into()), "certificate.not-tls"),
         (Outcome::Untrusted("UnknownIssuer".into()), "certificate.untrusted"),
         (Outcome::Alert("UnknownCA".into()), "certificate.rejected"),
+        (Outcome::Alert("CertificateExpired".into()), "clock.skew"),
         (Outcome::Closed, "destination.closed"),
     ] {
         let finding = findings(&dials(&api, "10.0.0.2", &[Outcome::Verified, outcome])).remove(0);

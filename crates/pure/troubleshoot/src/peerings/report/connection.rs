@@ -2,7 +2,11 @@
 
 use std::net::IpAddr;
 
-use model::{Elapsed, Timestamp, peering::Finding};
+use model::{
+    CheckServiceNode, CheckStatus, Elapsed, Scope, ServiceKind, Timestamp, peering::Finding,
+    tenancy::DEFAULT,
+};
+use state::{Reader, query::InstancesOfKind};
 use syntax::shell::quoted;
 
 use super::{Report, ReportContext, join_names, pluralize};
@@ -53,6 +57,11 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
     let peer = context.peer;
     let on_peer = format!("On {peer}:");
     match finding {
+        Finding::ConnectionRefused { address } if is_peer_gateway(address, context) => {
+            Report::new(format!("the mesh gateway of {peer} is not listening at {address}"))
+                .with_detail("The connection is refused, so the gateway is down or has moved.")
+                .with_step(&on_peer, "consul troubleshoot proxies", "gives the cause")
+        }
         Finding::ConnectionRefused { address } => render_connection_refused(address, &on_peer),
         Finding::ConnectTimeout { address } => render_connection_timeout(address, &on_peer),
         Finding::Unreachable { address, reason } => {
@@ -82,9 +91,9 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
         Finding::CertificateExpired { address, not_after, local_time } => {
             Report::new(format!("the certificate of {address} has expired"))
                 .with_detail(format!("It expired on {}; the local time is {}.", format_minute(*not_after), format_minute(*local_time)))
-                .with_detail("Servers renew it well in advance, so one of the two clocks is wrong or that server is unhealthy.")
+                .with_detail("Servers renew it well in advance, so one of the two clocks is wrong or the peer's CA cannot sign.")
                 .with_step("On both clusters:", "timedatectl", "")
-                .with_step(&on_peer, "consul members", "checks that the server is running")
+                .with_step(&on_peer, "consul doctor", "shows whether its CA can sign")
         }
         Finding::UntrustedCertificate { address, reason } => with_reestablish_steps(
             Report::new(format!("the server at {address} is not {peer}"))
@@ -94,7 +103,7 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
         ),
         Finding::PeerStarting { address } => {
             Report::new(format!("the server at {address} has just started"))
-                .with_detail("It has no certificate yet; try again shortly.")
+                .with_detail("It has no certificate yet; try again shortly. If this lasts, its CA cannot sign.")
         }
         Finding::PeeringUnsupported { address, reason } => {
             Report::new(format!("{address} is not a peering endpoint"))
@@ -126,9 +135,7 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
                 .with_step("Here:", "consul monitor -log-level=debug", "logs each connection attempt")
                 .with_step(&on_peer, context.remote_command("doctor"), "shows the peer's diagnosis")
         }
-        Finding::DialerDisconnected => Report::new(format!("{peer} is not connected"))
-            .with_detail("The peer is the dialer, so the cause can only be diagnosed there.")
-            .with_step(&on_peer, context.remote_command("doctor"), "shows why it cannot connect"),
+        Finding::DialerDisconnected => render_absent_dialer(context),
         Finding::StreamSilent => Report::new(format!("the stream is open, but {peer} is not responding"))
             .with_detail("Its server is hung, or packets are being dropped. After two minutes without a message the stream")
             .with_detail("is closed.")
@@ -157,13 +164,56 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
     }
 }
 
+/// Returns `true` if imported proxies have the address, which a server never shares with one.
+fn is_peer_gateway(address: &str, context: &ReportContext<'_>) -> bool {
+    let scope = Scope { partition: context.partition.into(), peer: context.peer.into() };
+    let query = InstancesOfKind { scope, kind: ServiceKind::ConnectProxy };
+    context.store.query(&query).iter().any(|proxy| has_address(proxy, address, true))
+}
+
+fn has_address(proxy: &CheckServiceNode, address: &str, from_peer: bool) -> bool {
+    let (host, port) = proxy.dial_address(from_peer);
+    split_host_port(address) == (&**host, port.to_string().as_str())
+}
+
+fn is_down(gateway: &CheckServiceNode) -> bool {
+    gateway.status() >= CheckStatus::Critical
+}
+
+fn render_absent_dialer(context: &ReportContext<'_>) -> Report {
+    let peer = context.peer;
+    let reader = Reader::new(context.store);
+    let gateways = reader.mesh_gateways(DEFAULT);
+    if reader.peers_through_gateways() && !gateways.is_empty() && gateways.iter().all(is_down) {
+        let nodes = join_names(gateways.iter().map(|gateway| gateway.node.node.as_str()));
+        return Report::new(format!(
+            "{peer} is not connected: the mesh gateway on {nodes} is down"
+        ))
+        .with_detail("The peer dials the servers through it. Repair it, and the peer reconnects.")
+        .with_step("Here:", "consul troubleshoot proxies", "gives the cause");
+    }
+    Report::new(format!("{peer} is not connected"))
+        .with_detail("The peer is the dialer, so the cause can only be diagnosed there.")
+        .with_step(
+            &format!("On {peer}:"),
+            context.remote_command("doctor"),
+            "shows why it cannot connect",
+        )
+}
+
 fn render_gateway_failure(address: &str, reason: &str, context: &ReportContext<'_>) -> Report {
     let peer = context.peer;
-    Report::new(format!("{peer} cannot be reached through the local mesh gateway at {address}"))
-        .with_detail(format!("Error: {reason}."))
-        .with_detail(format!("The gateway is not running, or it cannot reach {peer}."))
-        .with_step("Here:", "consul catalog services", "shows the gateway; its log names the cause")
-        .with_step(&format!("On {peer}:"), "consul members", "checks that the server is running")
+    let summary = format!("{peer} cannot be reached through the local mesh gateway at {address}");
+    let report = Report::new(summary).with_detail(format!("Error: {reason}."));
+    let gateways = Reader::new(context.store).mesh_gateways(DEFAULT);
+    if gateways.iter().any(|it| has_address(it, address, false) && !is_down(it)) {
+        report
+            .with_detail(format!("The gateway passes its checks. The gateway or the servers of {peer} are down, or a firewall blocks them."))
+            .with_step(&format!("On {peer}:"), context.remote_command("doctor"), "names a gateway that is down")
+    } else {
+        let report = report.with_detail("The gateway is down.");
+        report.with_step("Here:", "consul troubleshoot proxies", "gives the cause")
+    }
 }
 
 fn render_proxy_failure(address: &str, proxy: &str, reason: &str) -> Report {
@@ -202,7 +252,7 @@ pub(super) fn new_token_notice(
 
 fn render_connection_refused(address: &str, on_peer: &str) -> Report {
     let report = Report::new(format!("nothing is listening at {address} (connection refused)"))
-        .with_detail("The host is reachable but the port is closed: the server is stopped, or it listens on another address.")
+        .with_detail("The host is reachable but the port is closed: the server or its mesh gateway is stopped, or listens on another address.")
         .with_step(on_peer, "consul members", "checks that the server is running");
     match split_host_port(address).0.parse::<IpAddr>() {
         Ok(ip) if !ip.is_loopback() => {

@@ -27,6 +27,7 @@ macro_rules! calls {
             Rejections "rejections" Ok, "Envoy has rejected no configuration, or has since accepted a complete one.";
         }
         "Proxies" {
+            ProxyNoCertificate "proxy.no-certificate" Broken, "It runs, but the mesh CA has not signed its leaf certificate. The finding quotes the error.", "Repair the CA, for example by unsealing Vault. The proxy needs no restart.";
             ProxyNeverConnected "proxy.never-connected" Broken, "It has not received a configuration since its agent started.", "Start it, with a [token](../mesh/sidecars.md#give-a-sidecar-its-token) if ACLs are on. Without a token, ACLs hide its registration from it.";
             ProxyDisconnected "proxy.disconnected" Broken | Unknown, "It has stopped, or has lost its agent and runs without updates.", "Read its log, and start it as for `proxy.never-connected`.";
             ProxyTokenRejected "proxy.token-rejected" Broken | Unknown, "[Its token](proxies.md#when-the-token-is-rejected) was deleted, has expired, or lacks `service:write`, as the token of another service does.", "Restart it with the token that the printed command creates. If the rejected token also registered it, its agent removes it from the catalog: register it again.";

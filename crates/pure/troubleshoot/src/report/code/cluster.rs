@@ -7,7 +7,7 @@ macro_rules! cluster {
             QuorumNoLeader "quorum.no-leader" Broken, "There is no leader.", "See [Outage recovery](../operations/recovery.md).";
             QuorumSplit "quorum.split" Broken, "Two servers in the gossip pool lead separate clusters.", remedies::FOLLOW_DETAILS;
             QuorumNoTolerance "quorum.no-tolerance" Warning, "There are several voters, and one more failure loses the quorum.", "Repair or replace the servers that do not count.";
-            ServerUnreachable "server.unreachable" Broken | Unknown, "A server does not respond within 3 s. The status is unknown if it still takes part in Raft.", "Start it, or allow TCP to its RPC port.";
+            ServerUnreachable "server.unreachable" Broken | Unknown, "A server does not respond within 3 s. The status is unknown if it still takes part in Raft.", "Fix the cause that the finding gives. Start the server only if it has stopped.";
             ServerLink "server.link" Warning, "A server cannot open an RPC connection to another. The failure tolerance counts only connections that work in both directions.", "Allow TCP on the RPC port in both directions.";
             ServerLagging "server.lagging" Warning, "A server responds, but autopilot has considered it unhealthy for 2 s.", remedies::SERVER_LOG;
             ServerNotInRaft "server.not-in-raft" Warning, "A running server is not in the Raft configuration.", remedies::FOLLOW_DETAILS;
@@ -34,9 +34,10 @@ macro_rules! cluster {
             VersionConsulServer "version.consul-server" Broken, "A Consul server is alive in the gossip pool. It answers stale reads and DNS with outdated data, and accepts deleted tokens.", "Stop that server.";
             VersionConsulClient "version.consul-client" Warning, "A Consul client agent outside 1.14 to 1.22 is alive in the gossip pool.", "Replace it with Proconsul, or with a release in that range.";
             DiskLow "disk.low" Warning | Broken, "The file system of `data_dir` has less free space than both 10% and 2 GiB, or than both 2% and 20 GiB, or has almost no inodes. Broken under 1 MiB.", "Free space, or enlarge the file system. Do not delete files in `raft/`.";
+            DiskUnwritable "disk.unwritable" Broken, "The agent may not write to `data_dir`, or its file system is read-only.", "Let the agent's user write there, or mount the file system read-write.";
             LimitsOpenFiles "limits.open-files" Warning | Broken, "The agent uses 90% of its file descriptors. Broken at the limit. Checked on Linux only.", "Raise the limit, and restart the agent.";
             LimitsRequestRate "limits.request-rate" Warning, "`limits.request_limits` has rejected a request in the last 60 s.", "Raise the limit, or slow the client down.";
-            ClockSkew "clock.skew" Warning | Broken, "An agent's clock differs from the majority's by 10 s. Broken at 60 s.", "Synchronize the clocks with NTP.";
+            ClockSkew "clock.skew" Warning | Broken, "An agent's clock differs from the majority's by 10 s. Broken at 60 s, and if a TLS handshake fails because of a clock.", "Synchronize the clocks with NTP.";
         }
         "Certificates and CAs" {
             CertificateExpiring "certificate.expiring" Warning, "A `cert_file`, a `ca_file` or `ca_path`, or the mesh CA's root is in its last 28 days, or the last 40% of a shorter lifetime. Without `auto_reload_config`, a file is always reported in its last 3 days. [Managed certificates](security.md#managed-certificates) cause no expiry warnings; see `failure.agent-ca` and `failure.auto-encrypt`.", remedies::REPLACE_CERTIFICATE;
@@ -87,7 +88,7 @@ macro_rules! cluster {
         }
         "Lasting failures" {
             FailureRepeated "failure.repeated" Warning, "Any message without another code. Ends when it stops.", "Fix the cause that the message gives. consul monitor on that agent shows its context.";
-            FailureGossip "failure.gossip" Warning, "Errors on the gossip port. Ends when they stop.", "Allow TCP and UDP on the gossip port between all agents, and keep other programs off it.";
+            FailureGossip "failure.gossip" Warning, "Errors on the gossip port. Ends when they stop.", "Fix the cause that the message gives. If it names none, allow TCP and UDP on the gossip port between all agents, and keep other programs off it.";
             FailureRpc "failure.rpc" Warning, "Rejected RPC connections. Ends when they stop.", "Correct or stop the agent or program at the address that the message names.";
             FailureSync "failure.sync" Warning, "Syncing has failed for 10 s. Ends at the next sync.", "Fix the cause that the message gives. The agent retries by itself.";
             FailureJoin "failure.join" Warning, "`retry_join` reaches no agent. Ends at a join.", "Fix the cause that the message gives, or correct retry_join and restart the agent.";

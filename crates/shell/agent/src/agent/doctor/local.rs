@@ -121,6 +121,8 @@ pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup)
     // Many clusters never use DNS, and need no token for it.
     let checks_dns = agent.cluster().acls_enabled() && has_served_dns(agent.metrics());
     let (disk, ()) = tokio::join!(read_disk(agent), resolve_tokens(agent, checks_dns, lookup));
+    let write_denial = disk.as_ref().and_then(|read| read.as_ref().ok()?.1.clone());
+    let disk = disk.map(|read| read.map(|(disk, _)| disk));
     let status = agent.server().map(Server::local_status);
     let now = wall_clock::now();
     let leader = agent.server().filter(|_| status.as_ref().is_some_and(is_leader));
@@ -137,6 +139,7 @@ pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup)
         now,
         write_failure: agent.server().and_then(Server::write_failure),
         disk,
+        write_denial,
         open_files: files.map(|(used, limit)| OpenFiles { used, limit }),
         rate_limited_ago: agent.rate_limiter().seconds_since_rejection(),
         undecryptable: senders.iter().map(ToString::to_string).collect(),
@@ -224,20 +227,26 @@ fn raft_view(server: &Server, status: &LocalStatus) -> RaftView {
     }
 }
 
-async fn read_disk(agent: &Agent) -> Option<Result<Disk, String>> {
+/// Returns the file system of the data directory, and the error if the agent may not write there.
+async fn read_disk(agent: &Agent) -> Option<Result<(Disk, Option<String>), String>> {
     let directory = agent.startup_config().data_dir.clone()?;
     let permits = Arc::clone(&agent.shared.node.doctor.disk_permit);
     let read = async move {
         let permit = permits.acquire_owned().await;
-        let task = tokio::task::spawn_blocking(move || (rustix::fs::statvfs(&directory), permit).0);
-        let stats = task.await.map_err(|error| error.to_string())?;
+        let task = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            let access = rustix::fs::access(&directory, rustix::fs::Access::WRITE_OK);
+            (rustix::fs::statvfs(&directory), access.err())
+        });
+        let (stats, denial) = task.await.map_err(|error| error.to_string())?;
         let stats = stats.map_err(|error| error.to_string())?;
-        Ok::<Disk, String>(Disk {
+        let disk = Disk {
             available_bytes: stats.f_bavail.saturating_mul(stats.f_frsize),
             total_bytes: stats.f_blocks.saturating_mul(stats.f_frsize),
             available_inodes: stats.f_favail,
             total_inodes: stats.f_files,
-        })
+        };
+        Ok::<_, String>((disk, denial.map(|error| error.to_string())))
     };
     let late = |_| Err(format!("the file system did not respond within {DISK_TIMEOUT:?}"));
     Some(tokio::time::timeout(DISK_TIMEOUT, read).await.unwrap_or_else(late))

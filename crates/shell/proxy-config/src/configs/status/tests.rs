@@ -183,3 +183,16 @@ async fn built_in_proxy_whose_reports_stop_is_not_idle() {
         }
     }
 }
+
+#[tokio::test]
+async fn wait_for_a_certificate_is_reported_until_it_or_the_stream_ends() {
+    let registry = Arc::new(OneProxy::default());
+    let board = Arc::new(StatusBoard::new(registry, TaskTracker::new(), CancellationToken::new()));
+    let mut stream = reconnect(&board, 1, "token");
+    for error in [Some("sealed"), None, Some("sealed")] {
+        stream.set_awaited_leaf(error.map(str::to_owned));
+        assert_eq!(board.get(&id()).awaited_leaf.as_deref(), error);
+    }
+    drop(stream);
+    assert_eq!(board.get(&id()).awaited_leaf, None);
+}
