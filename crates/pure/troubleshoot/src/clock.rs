@@ -1,4 +1,4 @@
-//! Recognizes the TLS errors that concern a certificate's dates, and so may come from a wrong clock.
+//! Recognizes the TLS errors about a certificate's dates, which may come from a wrong clock.
 //!
 //! rustls and Envoy report them only as text, which is classified here, once.
 

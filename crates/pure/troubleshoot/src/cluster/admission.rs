@@ -121,7 +121,7 @@ impl AdmissionErrors {
                 server.status = Status::Unknown;
             }
         }
-        // No clock can be compared without a connection, but the error shows that this one is wrong.
+        // Without a connection no clocks are compared, but the error shows that this one is wrong.
         let mut errors = self.connection.iter().chain(&self.auto_encrypt);
         if errors.any(|error| DateError::of(error) == Some(DateError::NotYetValid)) {
             let summary = format!(
