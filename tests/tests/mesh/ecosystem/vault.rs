@@ -5,7 +5,7 @@ mod oracle;
 mod pair;
 pub(crate) mod server;
 
-use product_tests::mesh::{self, ClusterSpec};
+use product_tests::mesh::{self, ClusterSpec, Proxy, ServiceSpec};
 use product_tests::scratch::Scratch;
 use serde_json::json;
 
@@ -93,6 +93,15 @@ fn sealed_vault_blocks_only_signing_even_after_a_restart() {
     let error = sign(&east).unwrap_err();
     assert!(error.contains("is sealed; unseal it"), "{error}");
     wait_for_finding(&east, "is sealed; unseal it");
+
+    // A new sidecar runs, and needs only the certificate.
+    let late = east.register(ServiceSpec::client("late"));
+    let _sidecar = east.start_sidecar(&late, Proxy::BuiltIn);
+    let report = mesh::wait("the sidecar waits for its certificate", || {
+        let report = format!("{:?}", cli(&east, &["troubleshoot", "proxies"]));
+        if report.contains("waits for its certificate") { Ok(report) } else { Err(report) }
+    });
+    assert!(report.contains("is sealed; unseal it") && !report.contains("Start it"), "{report}");
 
     vault.unseal();
     sign(&east).unwrap();

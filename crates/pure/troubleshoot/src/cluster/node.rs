@@ -270,8 +270,7 @@ fn certificate_finding(
     if now.0 < not_before.0 {
         let finding = invalid(format!("is not valid before {not_before}"));
         return Some(finding.detail(format!(
-            "The agent's clock shows {now}. If that is wrong, synchronize it with NTP instead of \
-             replacing the certificate."
+            "The agent's clock shows {now}. If that is wrong, synchronize it with NTP."
         )));
     }
     let notice = (seconds_between(not_before, not_after) / 10 * 4).min(28 * DAY_SECONDS);
@@ -290,7 +289,8 @@ fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Findin
     let min_notice = if facts.reloads_automatically { 0 } else { 3 * DAY_SECONDS };
     for (file, validity) in &facts.certificates {
         let subject = format!("the certificate of {name} in {file}");
-        let remedy = format!("Replace the file, then run consul reload on {name}.");
+        let action = if now.0 < validity.not_before.0 { "Otherwise replace" } else { "Replace" };
+        let remedy = format!("{action} the file, then run consul reload on {name}.");
         let finding = certificate_finding(&subject, *validity, now, min_notice);
         findings.extend(finding.map(|finding| finding.detail(remedy)));
     }
