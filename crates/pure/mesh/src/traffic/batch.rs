@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use model::mesh::traffic::{Counts, FlowKey, LastError, Reason};
+use model::{
+    Str,
+    mesh::traffic::{Counts, Coverage, FailedDial, Flow, FlowKey, LastError, Reason},
+};
 use serde::{Deserialize, Serialize};
 
 use super::histogram::Histogram;
@@ -16,6 +19,21 @@ pub struct Batch {
     pub latency: Histogram,
     /// The last error. Its age is ignored, because a window uses the batch's time of arrival.
     pub last_error: Option<LastError>,
+    /// The open calls that are stalled, and the open connections whose data was just answered. It
+    /// replaces the counts of an earlier batch, which otherwise last for a few seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub open: Option<Counts>,
+    /// Samples of the time that the data on a TCP connection waited for a response.
+    #[serde(default, skip_serializing_if = "Histogram::is_empty")]
+    pub response_times: Histogram,
+    /// The addresses that are unreachable, each with its failures since the previous batch.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed_dials: Vec<FailedDial>,
+    /// The addresses that are no longer unreachable.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reached: Vec<Str>,
+    #[serde(default)]
+    pub coverage: Coverage,
 }
 
 /// The built-in proxy's report to `/v1/agent/connect/proxy-traffic`.
@@ -31,8 +49,46 @@ pub struct Report {
 
 impl Batch {
     pub fn new(key: FlowKey, is_http: bool) -> Self {
-        let (counts, latency) = Default::default();
-        Self { key, is_http, counts, latency, last_error: None }
+        Self {
+            key,
+            is_http,
+            counts: Counts::default(),
+            latency: Histogram::default(),
+            last_error: None,
+            open: None,
+            response_times: Histogram::default(),
+            failed_dials: Vec::new(),
+            reached: Vec::new(),
+            coverage: Coverage::default(),
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.counts.calls == 0
+            && self.open.is_none()
+            && self.failed_dials.is_empty()
+            && self.reached.is_empty()
+    }
+
+    /// Returns `true` if a call has failed, or is stalled.
+    pub fn has_failures(&self) -> bool {
+        self.counts.failed() > 0 || self.open.as_ref().is_some_and(|open| open.failed() > 0)
+    }
+
+    /// Adds open calls: stalled ones with `error`, and otherwise connections that were answered.
+    pub fn add_open(&mut self, count: u64, error: Option<LastError>) {
+        let open = self.open.get_or_insert_default();
+        open.calls = open.calls.saturating_add(count);
+        if let Some(error) = error.filter(|_| count > 0) {
+            let failed = open.failures.entry(error.reason).or_default();
+            *failed = failed.saturating_add(count);
+            self.last_error.get_or_insert(error);
+        }
+    }
+
+    /// Notes that `endpoint` is unreachable, and that `count` further dials have failed.
+    pub fn add_failed_dial(&mut self, endpoint: Str, reason: Reason, count: u64) {
+        merge_dial(&mut self.failed_dials, FailedDial { endpoint, reason, count });
     }
 
     /// Adds a sample that stands for `weight` calls.
@@ -46,6 +102,14 @@ impl Batch {
             *failed = failed.saturating_add(weight);
             self.last_error = Some(error);
         }
+    }
+}
+
+fn merge_dial(dials: &mut Vec<FailedDial>, dial: FailedDial) {
+    if let Some(known) = dials.iter_mut().find(|it| it.endpoint == dial.endpoint) {
+        *known = FailedDial { count: known.count.saturating_add(dial.count), ..dial };
+    } else if dials.len() < Flow::MAX_FAILED_DIALS {
+        dials.push(dial);
     }
 }
 

@@ -33,9 +33,24 @@ impl Histogram {
         other.0.iter().for_each(|(bucket, count)| self.add(*bucket, *count));
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn total(&self) -> u64 {
+        self.0.iter().map(|(_, count)| u64::from(*count)).sum()
+    }
+
+    pub(super) fn halve(&mut self) {
+        self.0.retain_mut(|(_, count)| {
+            *count /= 2;
+            *count > 0
+        });
+    }
+
     /// Returns `None` if the histogram is empty.
     pub fn percentiles(&self) -> Option<Latency> {
-        let total: u64 = self.0.iter().map(|(_, count)| u64::from(*count)).sum();
+        let total = self.total();
         let percentile = |percent: u64| {
             let mut seen = 0;
             let (bucket, _) = self.0.iter().find(|(_, count)| {

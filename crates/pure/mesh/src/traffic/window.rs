@@ -5,14 +5,17 @@ use std::time::Duration;
 use model::{
     Str,
     mesh::traffic::{
-        Counts, Flow, FlowKey, FlowState, LATEST_PERIOD, LastError, Reason, Traffic, WINDOW,
+        CURRENT_AGE, Counts, Coverage, FailedDial, Flow, FlowKey, FlowState, LATEST_PERIOD,
+        LastError, Reason, Traffic, WINDOW,
     },
 };
 
-use super::{batch::Batch, histogram::Histogram};
+use super::{batch::Batch, histogram::Histogram, slowdown::ResponseTimes};
 
 /// Calls leave the window in steps of this length.
 const STEP_SECONDS: u64 = 10;
+/// Time for which the open calls of a batch count, unless a later batch replaces them.
+const OPEN_CALLS_AGE: Duration = Duration::from_secs(8);
 
 /// The recent calls of one proxy, by flow. The `now` argument of each method is the time since an
 /// origin that the caller chooses, and must never decrease.
@@ -35,6 +38,14 @@ struct History {
     /// last call, and the period before it.
     latency: [Histogram; 2],
     last_error: Option<Box<(Duration, LastError)>>,
+    /// The last [`Batch::open`], and its time.
+    open: (Counts, Duration),
+    /// The time of the last batch with new calls, if none of them got through.
+    refused_at: Option<Duration>,
+    /// The unreachable addresses, each with the time of its last mention.
+    failed_dials: Vec<(FailedDial, Duration)>,
+    response_times: ResponseTimes,
+    coverage: Coverage,
 }
 
 /// Numbers of calls by their second and their outcome.
@@ -116,10 +127,62 @@ impl History {
             by_second: Tally::default(),
             latency: Default::default(),
             last_error: None,
+            open: Default::default(),
+            refused_at: None,
+            failed_dials: Vec::new(),
+            response_times: ResponseTimes::default(),
+            coverage: Coverage::default(),
         }
     }
 
-    fn add(&mut self, batch: Batch, now: Duration) {
+    fn add(&mut self, mut batch: Batch, now: Duration) {
+        self.coverage = batch.coverage;
+        self.add_dials(&mut batch, now);
+        let times = if batch.is_http { &batch.latency } else { &batch.response_times };
+        self.response_times.add(times, now);
+        let has_open_calls = self.replace_open(&mut batch, now);
+        if has_open_calls || batch.counts.calls > 0 {
+            self.add_calls(batch, now);
+        }
+    }
+
+    fn add_dials(&mut self, batch: &mut Batch, now: Duration) {
+        self.failed_dials.retain(|(dial, at)| {
+            now.saturating_sub(*at) <= CURRENT_AGE && !batch.reached.contains(&dial.endpoint)
+        });
+        for mut dial in batch.failed_dials.drain(..).filter(|it| is_printable(&it.endpoint)) {
+            let known = self.failed_dials.iter_mut().find(|(it, _)| it.endpoint == dial.endpoint);
+            if let Some(known) = known {
+                dial.count = dial.count.saturating_add(known.0.count);
+                *known = (dial, now);
+            } else if self.failed_dials.len() < Flow::MAX_FAILED_DIALS {
+                dial.count = dial.count.max(1);
+                self.failed_dials.push((dial, now));
+            }
+        }
+    }
+
+    /// Returns `true` if the batch has open calls that count.
+    fn replace_open(&mut self, batch: &mut Batch, now: Duration) -> bool {
+        let Batch { counts, open, .. } = batch;
+        if counts.calls > 0 {
+            let waited = [Reason::Canceled, Reason::Unanswered].map(|it| counts.failed_for(it));
+            let is_refused = counts.failed() >= counts.calls && waited == [0, 0];
+            self.refused_at = is_refused.then_some(now);
+        }
+        let is_new = open.is_some();
+        if is_new || now.saturating_sub(self.open.1) > OPEN_CALLS_AGE {
+            self.open = (open.take().unwrap_or_default(), now);
+        }
+        let (open, _) = &mut self.open;
+        open.client_errors = 0;
+        // A pool whose old connections work must not hide that no new one can be opened.
+        let is_refusing = self.refused_at.is_some_and(|at| now.saturating_sub(at) <= CURRENT_AGE);
+        open.calls = if is_refusing { open.failed() } else { open.calls.max(open.failed()) };
+        is_new && open.calls > 0
+    }
+
+    fn add_calls(&mut self, batch: Batch, now: Duration) {
         let half = |time: Duration| time.as_secs() / (WINDOW.as_secs() / 2);
         let [current, previous] = &mut self.latency;
         for _ in 0..half(now).saturating_sub(half(self.last_call_at)).min(2) {
@@ -139,20 +202,24 @@ impl History {
     }
 
     fn has_failures(&self) -> bool {
-        self.by_second.0.iter().any(|(_, outcome, _)| matches!(outcome, Outcome::Failure(_)))
+        self.open.0.failed() > 0
+            || self.by_second.0.iter().any(|(_, outcome, _)| matches!(outcome, Outcome::Failure(_)))
     }
 
     /// Returns the flow with only the fields that decide its state.
     fn latest(&self, now: Duration) -> Flow {
+        let mut latest = self.by_second.since(0);
+        latest.add(&self.open.0);
+        let dials = self.failed_dials.iter();
+        let dials = dials.filter(|(_, at)| now.saturating_sub(*at) <= CURRENT_AGE);
+        let last_call_age = now.saturating_sub(self.last_call_at);
         Flow {
-            key: self.key.clone(),
-            is_http: self.is_http,
-            recent: Counts::default(),
-            period: Duration::ZERO,
-            latest: self.by_second.since(0),
-            last_call_age: now.saturating_sub(self.last_call_at),
-            latency: None,
-            last_error: None,
+            latest,
+            last_call_age,
+            failed_dials: dials.map(|(dial, _)| dial.clone()).collect(),
+            slowdown: self.response_times.slowdown().filter(|_| last_call_age <= CURRENT_AGE),
+            coverage: self.coverage,
+            ..Flow::new(self.key.clone(), self.is_http)
         }
     }
 
@@ -170,8 +237,14 @@ impl History {
         // Add a second, because the first batch holds the calls of about one second before it
         // arrived.
         let lifetime = now.saturating_sub(self.first_call_at) + Duration::from_secs(1);
+        // Count the stalled calls. Count the connections of a pool only if there is no other call,
+        // because they were counted when they opened.
+        let mut recent = self.by_step.since(start.as_secs());
+        let (open, _) = &self.open;
+        let calls = if recent.calls == 0 { open.calls } else { open.failed() };
+        recent.add(&Counts { calls, ..open.clone() });
         Flow {
-            recent: self.by_step.since(start.as_secs()),
+            recent,
             period: if self.first_call_at < start {
                 now.saturating_sub(start)
             } else {
@@ -190,7 +263,7 @@ impl Window {
     pub fn record(&mut self, batches: impl IntoIterator<Item = Batch>, now: Duration) -> bool {
         self.expire(now);
         let mut has_changed = false;
-        for batch in batches.into_iter().filter(|batch| batch.counts.calls > 0) {
+        for batch in batches.into_iter().filter(|batch| !batch.is_empty()) {
             if let Some(history) = self.history_for(&batch, now) {
                 let before = history.verdict(now);
                 history.add(batch, now);
@@ -225,6 +298,9 @@ impl Window {
         if let Ok(index) = self.flows.binary_search_by(|history| history.key.cmp(key)) {
             return self.flows.get_mut(index);
         }
+        if batch.counts.calls == 0 && batch.open.as_ref().is_none_or(|open| open.calls == 0) {
+            return None;
+        }
         if !key.names().all(is_printable) {
             self.mark_truncated(now);
             return None;
@@ -233,7 +309,7 @@ impl Window {
             self.mark_truncated(now);
             // Only a flow with failures may evict another. Evict a flow without failures if there
             // is one, and among equals the one whose last call is oldest.
-            if batch.counts.failed() == 0 {
+            if !batch.has_failures() {
                 return None;
             }
             let flows = self.flows.iter().enumerate();

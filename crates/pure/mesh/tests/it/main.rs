@@ -20,6 +20,7 @@ mod plans;
 mod registrations;
 mod requests;
 mod sidecar;
+mod stalls;
 mod traffic;
 mod transparent;
 mod upstreams;

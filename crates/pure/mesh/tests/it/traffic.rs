@@ -52,6 +52,83 @@ fn fault_and_repair_show_within_seconds_and_only_changes_wake() {
     assert_eq!(window.traffic(at(179)), Traffic::default());
 }
 
+fn open(count: u64, reason: Option<Reason>) -> Batch {
+    let mut batch = calls("db", 0, None);
+    batch.add_open(count, reason.map(|reason| error(reason, "")));
+    batch
+}
+
+/// Records a batch in each second, and returns the changes of the flow's state.
+fn changes(seconds: u64, batch: impl Fn(u64) -> Option<Batch>) -> Vec<(u64, FlowState)> {
+    let mut window = Window::default();
+    let mut states = Vec::new();
+    for second in 0..seconds {
+        window.record(batch(second), at(second));
+        states.push((second, window.traffic(at(second)).flows[0].state()));
+    }
+    states.dedup_by_key(|(_, state)| *state);
+    states
+}
+
+#[test]
+fn stall_shows_for_as_long_as_it_lasts() {
+    let found = changes(220, |second| match second {
+        0 => Some(calls("db", 100, None)),
+        10..200 => Some(open(1, Some(Reason::Unanswered))),
+        200 => Some(open(1, None)),
+        _ => None,
+    });
+    assert_eq!(
+        found,
+        [(0, FlowState::Succeeding), (10, FlowState::Failing), (200, FlowState::Succeeding)]
+    );
+}
+
+#[test]
+fn working_pool_does_not_hide_that_new_connections_fail() {
+    let found = changes(30, |second| match second {
+        10 => Some(calls("db", 1, Some(Reason::Tls))),
+        20 => Some(calls("db", 1, None)),
+        _ => Some(open(50, None)),
+    });
+    assert_eq!(
+        found,
+        [(0, FlowState::Succeeding), (10, FlowState::Failing), (20, FlowState::Succeeding)]
+    );
+}
+
+#[test]
+fn unreachable_address_degrades_a_flow_until_it_is_reached_or_forgotten() {
+    let found = changes(70, |second| {
+        let mut batch = calls("db", 1, None);
+        match second {
+            10 | 30 => batch.add_failed_dial("10.0.0.2:21000".into(), Reason::ConnectTimeout, 1),
+            20 => batch.reached.push("10.0.0.2:21000".into()),
+            _ => {}
+        }
+        Some(batch)
+    });
+    let seconds: Vec<_> = found.iter().map(|(second, _)| *second).collect();
+    assert_eq!((seconds, found[1].1), (vec![0, 10, 20, 30, 51], FlowState::Degraded));
+}
+
+#[test]
+fn flow_is_slow_only_in_comparison_with_its_own_past() {
+    let timed = |fast, slow| {
+        let mut batch = calls("db", fast, None);
+        batch.add(slow, Some(Duration::from_millis(2_500)), None);
+        Some(batch)
+    };
+    let found = changes(400, |it| if (30..300).contains(&it) { timed(0, 2) } else { timed(9, 0) });
+    assert_eq!(
+        found,
+        [(0, FlowState::Succeeding), (32, FlowState::Degraded), (300, FlowState::Succeeding)]
+    );
+    assert_eq!(changes(60, |_| timed(0, 2)), [(0, FlowState::Succeeding)]);
+    let long_polls = changes(60, |second| timed(if second < 30 { 9 } else { 0 }, 1));
+    assert_eq!(long_polls, [(0, FlowState::Succeeding)]);
+}
+
 #[test]
 fn failing_flows_survive_truncation() {
     let mut window = Window::default();
