@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::agent_client::ClientFactory;
 use crate::errors::ApiError;
+use crate::spare::SpareDescriptor;
 use crate::transport::ApiRequest;
 
 /// Time that new listeners get to bind before their errors are read.
@@ -45,6 +46,7 @@ pub(crate) async fn acknowledge_updates(
     let mut ignored_stream = None;
     let mut repeat_at = Instant::now();
     let mut cached_client = None;
+    let mut spare = SpareDescriptor::default();
     loop {
         if let Ok(Err(_)) = timeout(RECHECK_INTERVAL, position.changed()).await {
             return;
@@ -65,12 +67,12 @@ pub(crate) async fn acknowledge_updates(
             continue;
         }
         let Ok(body) = serde_json::to_value(&ack) else { return };
+        spare.release();
         // A new client reads the token and certificate files, so one is made only after a failure.
         let Ok(client) = cached_client.take().map_or_else(connect, Ok) else { continue };
         let sending = client.send(&ApiRequest::new(Method::PUT, &path).json(&body));
         let result = timeout(RECHECK_INTERVAL, sending).await;
-        // An idle connection would count against the agent's limit per client address.
-        client.close_idle_connection();
+        spare.reclaim(&*client);
         match result {
             Ok(Ok(_)) => {
                 (delivered, cached_client) = (Some(ack), Some(client));

@@ -15,6 +15,7 @@ mod errors;
 mod registration;
 mod report;
 mod session;
+mod spare;
 mod transport;
 mod watch;
 

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use http::Method;
-use mesh::traffic::Report;
+use mesh::traffic::{Batch, Report};
 use tokio::sync::watch::Receiver;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::acknowledge::Position;
 use crate::agent_client::ClientFactory;
 use crate::errors::ApiError;
+use crate::spare::SpareDescriptor;
 use crate::transport::ApiRequest;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -36,6 +37,7 @@ pub(crate) async fn report_calls(
     let mut accepted_stream = None;
     let mut ignored_stream = None;
     let mut cached_client = None;
+    let mut spare = SpareDescriptor::default();
     let mut has_lost_failures = false;
     let mut idle_until = Instant::now();
     loop {
@@ -51,19 +53,18 @@ pub(crate) async fn report_calls(
             continue;
         }
         idle_until = now + IDLE_INTERVAL;
-        has_lost_failures |= report.batches.iter().any(|batch| batch.counts.failed() > 0);
+        has_lost_failures |= report.batches.iter().any(Batch::has_failures);
         let Ok(body) = serde_json::to_value(Report { stream, is_truncated, ..report }) else {
             continue;
         };
+        spare.release();
         // Create a new client for a new stream, because the token may have changed.
         let Ok(client) = cached_client.take().filter(|_| is_known).map_or_else(connect, Ok) else {
             continue;
         };
         let sending = client.send(&ApiRequest::new(Method::PUT, &path).json(&body));
         let result = timeout(REQUEST_TIMEOUT, sending).await;
-        // Close the connection between reports, because it would count against the agent's limit on
-        // connections per client address.
-        client.close_idle_connection();
+        spare.reclaim(&*client);
         match result {
             Ok(Ok(_)) => {
                 accepted_stream = Some(stream);
@@ -89,7 +90,6 @@ mod tests {
     use std::rc::Rc;
 
     use bytes::Bytes;
-    use mesh::traffic::Batch;
     use model::mesh::traffic::{Direction, FlowKey, Reason};
 
     use super::*;

@@ -113,6 +113,13 @@ impl Cluster {
         Some(target(ApplicationAddress::Tcp(host_port(endpoint))))
     }
 
+    /// Returns the target that is the same endpoint as `old`, if that is still a healthy one.
+    pub(crate) fn find(self: &Arc<Self>, old: &Target) -> Option<Target> {
+        let endpoints = self.endpoints.as_ref()?.get();
+        choose(&endpoints.endpoints, 0, |endpoint| old.is(endpoint))?;
+        Some(Target { cluster: Arc::clone(self), address: old.address.clone() })
+    }
+
     /// Explains why [`Self::pick`] found nothing.
     pub(crate) fn unavailable_reason(&self) -> String {
         if self.config.discovery == Discovery::OriginalDestination {

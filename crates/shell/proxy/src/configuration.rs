@@ -246,9 +246,14 @@ impl ListenerState {
                 stats: Arc::clone(&stats),
             });
         };
+        let shared = Arc::clone(server);
+        let table = self.table.subscribe();
+        let on_file_limit =
+            move |error: &std::io::Error| shared.count_file_limit(&table.borrow(), error);
         let description = self.description.clone();
         let port = Port { address: address.clone(), description, stats: Arc::clone(&self.stats) };
-        self.accept_loop = Some(Listener::start(&server.connections, port, on_accept));
+        self.accept_loop =
+            Some(Listener::start(&server.connections, port, on_accept, on_file_limit));
     }
 
     async fn close(&mut self) {

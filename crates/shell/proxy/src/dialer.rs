@@ -1,19 +1,33 @@
 //! Connection establishment to the endpoints of a cluster. Endpoints that were recently unreachable
 //! are tried last.
 
-use std::{fmt, io, sync::Arc, time::Instant};
+use std::{
+    collections::HashMap,
+    fmt, io,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
 
-use mesh::plan::{Discovery, HOST_WAS_REMOVED, UpstreamTls};
-use model::mesh::traffic::{LastError, Reason};
-use parking_lot::RwLock;
-use tokio::time::timeout;
+use mesh::{
+    ApplicationAddress,
+    plan::{Discovery, HOST_WAS_REMOVED, UpstreamTls},
+};
+use model::{
+    Str,
+    mesh::traffic::{LastError, Reason},
+};
+use parking_lot::{Mutex, RwLock};
+use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 pub(crate) use crate::cluster::Target;
 use crate::{
     cluster::{Cluster, Clusters},
     connection::ConnectionContext,
-    flows::{failure, reason_of},
+    flows::{FlowStats, Outage, failure, reason_of},
     log_throttle::ThrottledLog,
     read_ahead::ReadAhead,
     removals::Removals,
@@ -22,6 +36,9 @@ use crate::{
     stream::Stream,
     tls::NOT_A_DNS_NAME,
 };
+
+/// Pause between the dials that test whether an unreachable endpoint is back.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A permit for one connection under a cluster's limit, released on drop.
 pub(crate) type ClusterPermit = GaugeGuard;
@@ -79,13 +96,20 @@ impl std::error::Error for DialError {}
 #[derive(Debug)]
 pub(crate) struct Dialer {
     connections: ConnectionContext,
-    clusters: RwLock<Arc<Clusters>>,
+    clusters: Arc<RwLock<Arc<Clusters>>>,
+    /// The outages that flows report, by cluster and endpoint.
+    outages: Mutex<HashMap<(Str, ApplicationAddress), Weak<Outage>>>,
     failures: ThrottledLog,
 }
 
 impl Dialer {
     pub(crate) fn new(connections: ConnectionContext) -> Self {
-        Self { connections, clusters: RwLock::default(), failures: ThrottledLog::default() }
+        Self {
+            connections,
+            clusters: Arc::default(),
+            outages: Mutex::default(),
+            failures: ThrottledLog::default(),
+        }
     }
 
     pub(crate) fn clusters(&self) -> Arc<Clusters> {
@@ -97,7 +121,11 @@ impl Dialer {
     }
 
     /// Connects to an endpoint of the cluster `name`, trying others if the first is unreachable.
-    pub(crate) async fn connect(&self, name: &str) -> Result<Upstream, DialError> {
+    pub(crate) async fn connect(
+        &self,
+        name: &str,
+        flow: Option<&FlowStats>,
+    ) -> Result<Upstream, DialError> {
         let mut target = self.select(name, &[])?;
         let mut tried = Vec::new();
         loop {
@@ -105,14 +133,41 @@ impl Dialer {
                 Err(error @ DialError::Failed(_)) => error,
                 result => return result,
             };
-            tried.push(target);
+            tried.push(target.clone());
             match self.select(name, &tried) {
                 Ok(next) if tried.len() < self.connections.limits.max_dial_attempts => {
-                    target = next
+                    self.note_outage(&target, &error, flow);
+                    target = next;
                 }
                 _ => return Err(error),
             }
         }
+    }
+
+    /// Reports a failed dial that the call survives, until the endpoint is reachable again.
+    pub(crate) fn note_outage(&self, target: &Target, error: &DialError, flow: Option<&FlowStats>) {
+        let (Some(flow), DialError::Failed(error)) = (flow, error) else { return };
+        if error.reason == Reason::FileLimit {
+            return;
+        }
+        let mut outages = self.outages.lock();
+        outages.retain(|_, it| it.upgrade().is_some_and(|it| !it.has_ended.load(Relaxed)));
+        let known = outages.entry((target.name().clone(), target.address.clone())).or_default();
+        let outage = known.upgrade().unwrap_or_else(|| {
+            let outage = Arc::new(Outage {
+                endpoint: error.endpoint.clone(),
+                reason: error.reason,
+                has_ended: AtomicBool::new(false),
+            });
+            *known = Arc::downgrade(&outage);
+            let ConnectionContext { tasks, draining, removals, .. } = &self.connections;
+            let clusters = Arc::clone(&self.clusters);
+            let probing =
+                probe(Arc::downgrade(&outage), target.clone(), clusters, Arc::clone(removals));
+            tasks.spawn(draining.clone().run_until_cancelled_owned(Box::pin(probing)));
+            outage
+        });
+        flow.record_outage(outage);
     }
 
     /// Chooses an endpoint that is not in `tried`. Of a failover cluster's members, the first with
@@ -201,6 +256,28 @@ impl Dialer {
             _ => self.failures.warn(format_args!("cannot reach {target}: {reason}")),
         }
         Err(DialError::failed(target, kind, reason))
+    }
+}
+
+/// Ends an outage once its endpoint is reachable, unhealthy or removed. Calls cannot show that in
+/// time, because they avoid an ejected endpoint.
+async fn probe(
+    outage: Weak<Outage>,
+    target: Target,
+    clusters: Arc<RwLock<Arc<Clusters>>>,
+    removals: Arc<Removals>,
+) {
+    while outage.strong_count() > 0 {
+        sleep(PROBE_INTERVAL).await;
+        let cluster = clusters.read().get(target.name()).cloned();
+        let Some(current) = cluster.and_then(|cluster| cluster.find(&target)) else { break };
+        let result = timeout(current.config().connect_timeout, open(&current, &removals)).await;
+        if matches!(result, Ok(Ok(_))) {
+            break;
+        }
+    }
+    if let Some(outage) = outage.upgrade() {
+        outage.has_ended.store(true, Relaxed);
     }
 }
 

@@ -1,10 +1,11 @@
 //! The calls of each flow since the previous report to the agent.
 
+mod waiting;
+
 use std::{
     collections::BTreeMap,
     fmt::Display,
     io,
-    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -12,18 +13,25 @@ use std::{
     time::Duration,
 };
 
-use mesh::traffic::{Batch, Report};
-use model::mesh::traffic::{FlowKey, LastError, Reason, Traffic};
+use mesh::{
+    ApplicationAddress,
+    traffic::{Baseline, Batch, BodyKind, Report},
+};
+use model::{
+    Str,
+    mesh::traffic::{Coverage, Flow, FlowKey, LastError, Reason, Traffic, WINDOW},
+};
+use nix::errno::Errno;
 use parking_lot::Mutex;
+use tokio::time::Instant;
+
+pub(crate) use self::waiting::BodyProgress;
+use self::waiting::{Bodies, Requests};
 
 /// Maximum number of flows in memory.
 const MAX_TRACKED: usize = 16_384;
 /// Number of reports for which an unused flow keeps what it has learned about its next hop.
 const MAX_IDLE_REPORTS: u64 = 600;
-/// Number of reports with new requests but no response after which the next hop counts as hung. A
-/// single long request, such as a blocking query, is new in only one report and so does not
-/// suffice.
-const STALLED_REPORTS: u64 = 5;
 
 /// The flow of a filter chain's calls, without the caller of an inbound one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +47,7 @@ pub(crate) struct Flows {
     is_truncated: AtomicBool,
 }
 
-/// The calls of one flow. Each connection looks its flow up once, so a call costs one short lock.
+/// The calls of one flow. Each connection looks its flow up once, so a call costs two short locks.
 #[derive(Debug)]
 pub(crate) struct FlowStats {
     pub(crate) reaches_application: bool,
@@ -50,62 +58,86 @@ pub(crate) struct FlowStats {
     idle_reports: AtomicU64,
     /// The number of the next request.
     next_request: AtomicU64,
+    /// The number after that of the last request whose response may rightly take any time.
+    after_open_ended: AtomicU64,
+    created_at: Instant,
     unreported: Mutex<Unreported>,
 }
 
 #[derive(Debug)]
 struct Unreported {
     batch: Batch,
-    stall: Stall,
+    /// A second for each report so far. It is the clock of the HTTP calls.
+    now: Duration,
+    active_at: Duration,
+    requests: Requests,
+    bodies: Bodies,
+    connections: Connections,
+    had_stalls: bool,
+    outages: Vec<Arc<Outage>>,
 }
 
-/// The state for counting requests to a hung next hop as they arrive instead of when they end,
-/// because a request without a timeout may never end.
+/// The relayed connections of a flow.
 #[derive(Debug, Default)]
-struct Stall {
-    /// The number of the first request since the previous report.
-    first_new: u64,
-    /// Number of requests from `first_new` on that have ended.
-    ended_new: u64,
-    reports: u64,
-    max_latency: Duration,
-    /// The requests that were counted while they waited, and are not counted again at their end.
-    counted: Range<u64>,
-    /// The most recent failure of a waiting request. It is assumed to be the cause for the requests
-    /// that still wait.
-    cause: Option<Box<LastError>>,
+struct Connections {
+    /// The history of their first responses, and that of their later ones.
+    baselines: [Baseline; 2],
+    /// Number of them that had a later response since the previous report.
+    answered: u64,
+    stalled: u64,
+    last_stall: Option<Box<LastError>>,
 }
 
-impl Stall {
-    const fn is_detected(&self) -> bool {
-        self.reports >= STALLED_REPORTS + 2 * self.max_latency.as_secs()
-    }
+/// An endpoint that is unreachable, so that its calls go to another one.
+#[derive(Debug)]
+pub(crate) struct Outage {
+    pub(crate) endpoint: Str,
+    pub(crate) reason: Reason,
+    pub(crate) has_ended: AtomicBool,
+}
 
-    /// Notes the end of a request. Returns `false` if the request was already counted while it
-    /// waited.
-    fn end(&mut self, request: u64) -> bool {
-        self.ended_new += u64::from(request >= self.first_new);
-        !self.counted.contains(&request)
-    }
-
-    fn count_waiting(&mut self, next_request: u64, batch: &mut Batch) {
-        let first = std::mem::replace(&mut self.first_new, next_request);
-        let waiting = (next_request - first).saturating_sub(std::mem::take(&mut self.ended_new));
-        if !self.is_detected() {
-            let has_calls = batch.counts.calls > 0;
-            self.reports = if has_calls { 0 } else { self.reports + u64::from(waiting > 0) };
-            if !self.is_detected() {
-                return;
-            }
-            self.counted.start = first;
-            self.cause = None;
-        }
-        self.counted.end = next_request;
+impl Unreported {
+    fn add_open_calls(&mut self, next_request: u64, after_open_ended: u64) {
+        let Self { batch, now, requests, bodies, connections, had_stalls, .. } = self;
+        let waiting = requests.count_stalled(next_request, after_open_ended, *now);
         if waiting > 0 {
             let unknown =
-                || failure(Reason::Other, "requests are waiting, and none gets a response");
-            batch.add(waiting, None, Some(self.cause.as_deref().cloned().unwrap_or_else(unknown)));
+                || failure(Reason::Unanswered, "requests are waiting, and none gets a response");
+            let cause = requests.cause.as_deref().cloned().unwrap_or_else(unknown);
+            batch.add_open(waiting, Some(cause));
         }
+        if let Some((count, endpoint)) = bodies.count_stalled(*now) {
+            let error = failure(Reason::Stalled, "the response has stopped before its end");
+            let endpoint = endpoint.to_string().into();
+            batch.add_open(count, Some(LastError { endpoint, ..error }));
+        }
+        if connections.stalled > 0 {
+            batch.add_open(connections.stalled, connections.last_stall.as_deref().cloned());
+        }
+        // Report the end of a stall too, so that the agent need not wait for it to expire.
+        let answered = std::mem::take(&mut connections.answered);
+        if std::mem::replace(had_stalls, batch.open.is_some()) || answered > 0 {
+            batch.add_open(answered, None);
+        }
+    }
+
+    /// Repeats the outages until they end, or the flow has been idle for a whole window.
+    fn add_outages(&mut self) {
+        let Self { batch, now, active_at, outages, .. } = self;
+        if !batch.is_empty() {
+            *active_at = *now;
+        }
+        let is_idle = now.saturating_sub(*active_at) >= WINDOW;
+        outages.retain(|outage| {
+            let has_ended = is_idle || outage.has_ended.load(Relaxed);
+            if has_ended {
+                batch.failed_dials.retain(|dial| dial.endpoint != outage.endpoint);
+                batch.reached.push(outage.endpoint.clone());
+            } else {
+                batch.add_failed_dial(outage.endpoint.clone(), outage.reason, 0);
+            }
+            !has_ended
+        });
     }
 }
 
@@ -116,11 +148,17 @@ pub(crate) fn failure(reason: Reason, detail: impl Display) -> LastError {
     LastError { reason, age, http_status, endpoint, detail: detail.into() }
 }
 
+/// Returns `true` if the process or the system has no free file descriptor.
+pub fn is_out_of_files(error: &io::Error) -> bool {
+    [Errno::EMFILE, Errno::ENFILE].iter().any(|errno| error.raw_os_error() == Some(*errno as i32))
+}
+
 /// Classifies an error of a connection to the next hop.
 pub(crate) fn reason_of(error: &io::Error) -> Reason {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, NotConnected, TimedOut, UnexpectedEof};
     match error.kind() {
         _ if error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()) => Reason::Tls,
+        _ if is_out_of_files(error) => Reason::FileLimit,
         BrokenPipe | ConnectionReset | NotConnected | UnexpectedEof => Reason::Reset,
         TimedOut => Reason::ConnectTimeout,
         _ => Reason::ConnectFailed,
@@ -139,7 +177,7 @@ impl Flows {
 
     pub(crate) fn fail(&self, spec: Option<FlowSpec>, error: LastError) {
         if let Some(flow) = spec.and_then(|spec| self.get(spec)) {
-            flow.record(None, Some(error));
+            flow.record_failure(error);
         }
     }
 
@@ -154,34 +192,75 @@ impl Flows {
         });
         let is_truncated =
             self.is_truncated.swap(false, Relaxed) || batches.len() > Traffic::MAX_FLOWS;
-        batches.sort_by_key(|batch| batch.counts.failures.is_empty());
+        batches.sort_by_key(|batch| !batch.has_failures());
         batches.truncate(Traffic::MAX_FLOWS);
         Report { batches, is_truncated, ..Report::default() }
     }
 }
 
+fn empty_batch(key: FlowKey, is_http: bool) -> Batch {
+    Batch { coverage: Coverage::FULL, ..Batch::new(key, is_http) }
+}
+
 impl FlowStats {
     fn new(spec: &FlowSpec) -> Arc<Self> {
-        let batch = Batch::new(spec.key.clone(), spec.is_http);
-        let unreported = Unreported { batch, stall: Stall::default() };
+        let unreported = Unreported {
+            batch: empty_batch(spec.key.clone(), spec.is_http),
+            now: Duration::ZERO,
+            active_at: Duration::ZERO,
+            requests: Requests::default(),
+            bodies: Bodies::default(),
+            connections: Connections::default(),
+            had_stalls: false,
+            outages: Vec::new(),
+        };
         Arc::new(Self {
             reaches_application: spec.reaches_application,
             responds: AtomicBool::new(false),
             greets: AtomicBool::new(false),
             idle_reports: AtomicU64::new(0),
             next_request: AtomicU64::new(0),
+            after_open_ended: AtomicU64::new(0),
+            created_at: Instant::now(),
             unreported: Mutex::new(unreported),
         })
     }
 
-    /// Returns the number of a new request.
-    pub(crate) fn begin_request(&self) -> u64 {
-        self.next_request.fetch_add(1, Relaxed)
+    pub(crate) fn record_failure(&self, error: LastError) {
+        self.unreported.lock().batch.add(1, None, Some(error));
     }
 
-    /// Records a connection.
-    pub(crate) fn record(&self, latency: Option<Duration>, error: Option<LastError>) {
-        self.unreported.lock().batch.add(1, latency, error);
+    /// Records a failed dial of a call that goes on to another endpoint.
+    pub(crate) fn record_outage(&self, outage: Arc<Outage>) {
+        let Unreported { batch, outages, .. } = &mut *self.unreported.lock();
+        batch.add_failed_dial(outage.endpoint.clone(), outage.reason, 1);
+        outages.retain(|known| known.endpoint != outage.endpoint);
+        if outages.len() < Flow::MAX_FAILED_DIALS {
+            outages.push(outage);
+        }
+    }
+
+    fn take(&self) -> Option<Batch> {
+        let unreported = &mut *self.unreported.lock();
+        unreported.now += Duration::from_secs(1);
+        let next_request = self.next_request.load(Relaxed);
+        unreported.add_open_calls(next_request, self.after_open_ended.load(Relaxed));
+        unreported.add_outages();
+        let batch = &mut unreported.batch;
+        let empty = (!batch.is_empty()).then(|| empty_batch(batch.key.clone(), batch.is_http))?;
+        Some(std::mem::replace(batch, empty))
+    }
+}
+
+/// HTTP requests.
+impl FlowStats {
+    /// Returns the number of a new request. It `is_open_ended` if its response may take any time.
+    pub(crate) fn begin_request(&self, is_open_ended: bool) -> u64 {
+        let number = self.next_request.fetch_add(1, Relaxed);
+        if is_open_ended {
+            self.after_open_ended.fetch_max(number + 1, Relaxed);
+        }
+        number
     }
 
     /// Records a request that has ended without a response of the next hop.
@@ -191,33 +270,59 @@ impl FlowStats {
         latency: Option<Duration>,
         error: Option<LastError>,
     ) {
-        let Unreported { batch, stall } = &mut *self.unreported.lock();
-        if request < stall.first_new && stall.is_detected() {
-            stall.cause = error.clone().map(Box::new);
-        }
-        if stall.end(request) {
-            batch.add(1, latency, error);
-        }
+        let Unreported { batch, now, requests, .. } = &mut *self.unreported.lock();
+        requests.end(request, error.as_ref(), *now);
+        batch.add(1, latency, error);
     }
 
-    /// Records the next hop's response. Returns `true` if it was counted as a success.
+    /// Records a response whose head decides the outcome.
     pub(crate) fn record_response(
         &self,
-        request: u64,
         latency: Duration,
         error: Option<LastError>,
         is_4xx: bool,
-    ) -> bool {
-        let Unreported { batch, stall } = &mut *self.unreported.lock();
-        stall.reports = 0;
-        stall.max_latency = stall.max_latency.max(latency);
-        if !stall.end(request) {
-            return false;
-        }
-        let is_success = error.is_none();
-        batch.counts.client_errors += u64::from(is_4xx && is_success);
+    ) {
+        let Unreported { batch, now, requests, .. } = &mut *self.unreported.lock();
+        requests.respond(self.next_request.load(Relaxed), latency, *now);
+        batch.counts.client_errors += u64::from(is_4xx && error.is_none());
         batch.add(1, Some(latency), error);
-        is_success
+    }
+
+    /// Records the head of a response that is counted at its end. Also returns the present time.
+    pub(crate) fn begin_body(
+        &self,
+        latency: Duration,
+        kind: BodyKind,
+        endpoint: ApplicationAddress,
+    ) -> (BodyProgress, Duration) {
+        let Unreported { batch, now, requests, bodies, .. } = &mut *self.unreported.lock();
+        requests.respond(self.next_request.load(Relaxed), latency, *now);
+        batch.latency.record(latency, 1);
+        (bodies.begin(kind, endpoint, *now), *now)
+    }
+
+    /// Records a successful body. `unsized_wait` is the time that one without a length has taken.
+    pub(crate) fn record_body(&self, unsized_wait: Option<Duration>) {
+        let Unreported { batch, now, bodies, .. } = &mut *self.unreported.lock();
+        if let Some(wait) = unsized_wait {
+            bodies.baseline.end(wait, *now);
+        }
+        batch.add(1, None, None);
+    }
+
+    /// Returns `true` if a body whose caller has left after `silence` is a failure.
+    pub(crate) fn is_abandoned(
+        &self,
+        kind: BodyKind,
+        silence: Duration,
+        began_at: Duration,
+    ) -> bool {
+        let Unreported { now, bodies, .. } = &mut *self.unreported.lock();
+        let is_abandoned = kind.is_abandoned(silence, began_at, &bodies.baseline, *now);
+        if is_abandoned {
+            bodies.baseline.abandon(*now);
+        }
+        is_abandoned
     }
 
     /// Records the failure of a call that was counted as a success when its response began.
@@ -226,12 +331,51 @@ impl FlowStats {
         batch.counts.calls -= u64::from(batch.counts.calls > batch.counts.failed());
         batch.add(1, None, Some(error));
     }
+}
 
-    fn take(&self) -> Option<Batch> {
-        let Unreported { batch, stall } = &mut *self.unreported.lock();
-        stall.count_waiting(self.next_request.load(Relaxed), batch);
-        let empty =
-            (batch.counts.calls > 0).then(|| Batch::new(batch.key.clone(), batch.is_http))?;
-        Some(std::mem::replace(batch, empty))
+/// Relayed connections. Each `now` is from [`Self::connection_time`].
+impl FlowStats {
+    pub(crate) fn connection_time(&self, instant: Instant) -> Duration {
+        instant.duration_since(self.created_at)
+    }
+
+    /// Returns the history of the first responses, and that of the later ones.
+    pub(crate) fn connection_baselines(&self) -> [Baseline; 2] {
+        self.unreported.lock().connections.baselines
+    }
+
+    /// Records a connection at its first response, for which the caller has waited for `wait`.
+    pub(crate) fn record_connection(&self, latency: Duration, wait: Duration, now: Duration) {
+        let Unreported { batch, connections, .. } = &mut *self.unreported.lock();
+        connections.baselines[0].end(wait, now);
+        batch.response_times.record(wait, 1);
+        batch.add(1, Some(latency), None);
+    }
+
+    pub(crate) fn record_failed_connection(&self, error: LastError, now: Duration) {
+        let Unreported { batch, connections, .. } = &mut *self.unreported.lock();
+        connections.baselines.iter_mut().for_each(|baseline| baseline.abandon(now));
+        batch.add(1, None, Some(error));
+    }
+
+    /// Records a later response. Each connection is counted at most once a second.
+    pub(crate) fn record_answer(&self, wait: Option<Duration>, is_counted: bool, now: Duration) {
+        let Unreported { batch, connections, .. } = &mut *self.unreported.lock();
+        connections.answered += u64::from(is_counted);
+        if let Some(wait) = wait {
+            connections.baselines[1].end(wait, now);
+            batch.response_times.record(wait, 1);
+        }
+    }
+
+    /// Counts a connection as stalled until [`Self::end_stall`].
+    pub(crate) fn begin_stall(&self, error: LastError) {
+        let connections = &mut self.unreported.lock().connections;
+        connections.stalled += 1;
+        connections.last_stall = Some(Box::new(error));
+    }
+
+    pub(crate) fn end_stall(&self) {
+        self.unreported.lock().connections.stalled -= 1;
     }
 }

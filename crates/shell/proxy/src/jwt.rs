@@ -6,8 +6,10 @@ use std::{sync::Arc, time::UNIX_EPOCH};
 
 use http::request::Parts;
 use mesh::jwt::{Key, Provider, Token, Verified};
+use model::mesh::traffic::{LastError, Reason};
 
 use self::key_cache::KeyCache;
+use crate::flows::failure;
 
 /// The JWT providers of a filter chain, with their keys.
 #[derive(Debug)]
@@ -25,16 +27,20 @@ impl JwtVerifier {
     }
 
     /// Stores each provider's result in the request, and edits the headers as it prescribes.
-    pub(crate) async fn verify(&self, head: &mut Parts) {
+    /// Returns the failure if a token needed a key set that cannot be loaded.
+    pub(crate) async fn verify(&self, head: &mut Parts) -> Option<Box<LastError>> {
         // Remove the caller's copies of the headers that carry a verified payload, because the
         // application trusts those headers.
         for name in self.0.iter().filter_map(|(provider, _)| provider.payload_header.as_deref()) {
             head.headers.remove(name);
         }
         let mut verified = Verified::default();
+        let mut key_failure = None;
         for (provider, cache) in &self.0 {
             for token in provider.tokens(head) {
-                let result = verify_token(provider, cache, &token, head, &mut verified).await;
+                let result =
+                    verify_token(provider, cache, &token, head, &mut verified, &mut key_failure)
+                        .await;
                 if let Err(reason) = result {
                     verified.0.entry(provider.name.clone()).or_insert(Err(reason));
                     break;
@@ -42,6 +48,7 @@ impl JwtVerifier {
             }
         }
         head.extensions.insert(verified);
+        key_failure
     }
 }
 
@@ -51,10 +58,14 @@ async fn verify_token(
     token: &Token<'_>,
     head: &mut Parts,
     verified: &mut Verified,
+    key_failure: &mut Option<Box<LastError>>,
 ) -> Result<(), String> {
     let now = UNIX_EPOCH.elapsed().map_err(|_| "the proxy's clock is before 1970")?;
     let jwt = provider.check(token, now.as_secs())?;
-    let keys = cache.get(provider).await?;
+    let keys = cache.get(provider).await.inspect_err(|error| {
+        let detail = format!("jwt-provider {}: {error}", provider.name);
+        *key_failure = Some(Box::new(failure(Reason::KeySet, detail)));
+    })?;
     let is_signed = keys.candidates(&jwt).any(|key| match key {
         Key::Public(key) => pki::is_signed_by(&jwt, key),
         Key::Hmac(secret) => pki::has_valid_hmac(&jwt, secret.expose()),

@@ -91,6 +91,7 @@ mod configuration;
 mod run;
 
 pub use authorizer::{Authority, PendingDecision, PlanOnlyAuthority};
+pub use flows::is_out_of_files;
 pub use limits::Limits;
 pub use run::Proxy;
 pub use stats::{CounterSnapshot, Counters, Status};

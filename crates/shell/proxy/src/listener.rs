@@ -12,6 +12,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     connection::ConnectionContext,
+    flows::is_out_of_files,
     socket::{Socket, configure_tcp},
     stats::ListenerStats,
     unix_listener::UnixSocketListener,
@@ -46,9 +47,11 @@ impl Listener {
         connections: &ConnectionContext,
         port: Port,
         on_accept: impl FnMut(Socket, Option<SocketAddr>) + Send + 'static,
+        on_file_limit: impl Fn(&io::Error) + Send + Sync + 'static,
     ) -> Self {
         let stop = CancellationToken::new();
-        let listening = stop.clone().run_until_cancelled_owned(port.listen(on_accept));
+        let listening =
+            stop.clone().run_until_cancelled_owned(port.listen(on_accept, on_file_limit));
         Self { stop: stop.drop_guard(), task: connections.tasks.spawn(listening) }
     }
 
@@ -61,7 +64,11 @@ impl Listener {
 }
 
 impl Port {
-    async fn listen(self, mut on_accept: impl FnMut(Socket, Option<SocketAddr>)) {
+    async fn listen(
+        self,
+        mut on_accept: impl FnMut(Socket, Option<SocketAddr>),
+        on_file_limit: impl Fn(&io::Error),
+    ) {
         match &self.address {
             BindAddress::Tcp(address) => {
                 let listener = self.bind_with_retry(|| bind_tcp(address)).await;
@@ -71,7 +78,7 @@ impl Port {
                             configure_tcp(&stream);
                             on_accept(Socket::Tcp(stream), Some(from));
                         }
-                        Err(error) => self.handle_accept_error(&error).await,
+                        Err(error) => self.handle_accept_error(&error, &on_file_limit).await,
                     }
                 }
             }
@@ -81,15 +88,18 @@ impl Port {
                 loop {
                     match file.listener.accept().await {
                         Ok((stream, _)) => on_accept(Socket::Unix(stream), None),
-                        Err(error) => self.handle_accept_error(&error).await,
+                        Err(error) => self.handle_accept_error(&error, &on_file_limit).await,
                     }
                 }
             }
         }
     }
 
-    async fn handle_accept_error(&self, error: &io::Error) {
+    async fn handle_accept_error(&self, error: &io::Error, on_file_limit: &impl Fn(&io::Error)) {
         let Self { address, description, .. } = self;
+        if is_out_of_files(error) {
+            on_file_limit(error);
+        }
         if !is_connection_error(error) {
             tracing::warn!("cannot accept connections for {description} on {address}: {error}");
             sleep(RETRY_DELAY).await;

@@ -54,7 +54,8 @@ enum CopyError {
 #[derive(Debug, Default)]
 struct Direction {
     state: DirectionState,
-    has_read: bool,
+    /// Number of bytes that were read.
+    read: u64,
     /// `true` once an I/O operation on this direction's source socket has failed. The failed
     /// operation consumes the socket's pending error, so the next read returns EOF. This flag keeps
     /// that EOF from being forwarded as a clean close.
@@ -95,7 +96,9 @@ pub(crate) async fn relay(
             sent => sent.is_ready(),
         };
         let received = to_downstream.poll(cx, upstream, downstream, progress);
-        call.observe(cx, to_upstream.sender(), to_downstream.sender());
+        let is_rejected = matches!(received, Poll::Ready(Err(CopyError::Receiver(_))));
+        let is_caller_gone = || is_rejected || downstream.is_reset();
+        call.observe(cx, to_upstream.sender(), to_downstream.sender(), is_caller_gone);
         let closed = match received {
             Poll::Ready(Err(CopyError::Sender(error))) => return Poll::Ready(Some((error, false))),
             Poll::Ready(Err(CopyError::Receiver(error))) => {
@@ -134,13 +137,13 @@ pub(crate) async fn relay(
         }
     };
     let _ = timeout(limits.linger_timeout, rest).await;
-    Err(RelayError { error, received_data: to_downstream.has_read })
+    Err(RelayError { error, received_data: to_downstream.read > 0 })
 }
 
 impl Direction {
     const fn sender(&self) -> End {
         let has_closed = matches!(self.state, DirectionState::ShuttingDown | DirectionState::Ended);
-        End { has_sent: self.has_read, has_closed }
+        End { bytes: self.read, has_closed }
     }
 
     /// Flushes the data already received from the failed stream `from` to `to`.
@@ -224,7 +227,7 @@ impl Direction {
                             DirectionState::ShuttingDown
                         };
                     } else {
-                        self.has_read = true;
+                        self.read += self.end as u64;
                     }
                 }
                 DirectionState::ShuttingDown => {

@@ -135,6 +135,14 @@ impl Server {
         self.connections.tasks.spawn(async move { server.serve(incoming, key, permit).await });
     }
 
+    /// Counts a connection that cannot be accepted, because no file descriptor is free.
+    pub(crate) fn count_file_limit(&self, table: &ChainTable, error: &io::Error) {
+        let chain = table.find(&ChainKey::default());
+        let flow = chain.and_then(|it| it.flow.clone()).or_else(|| table.unmatched_flow.clone());
+        let detail = format!("cannot accept connections: {error}");
+        self.count_failure(flow, Reason::FileLimit, &detail);
+    }
+
     fn count_failure(&self, flow: Option<FlowSpec>, reason: Reason, detail: &str) {
         self.connections.counters.flows.fail(flow, failure(reason, detail));
     }
@@ -353,12 +361,15 @@ impl Server {
         let flows = &self.connections.counters.flows;
         let started_at = Instant::now();
         let mut record = self.connections.record(&downstream.stream, &downstream.chain, uri);
+        let flow = chain.flow_of(uri, None).and_then(|flow| flows.get(flow));
         let count = |error: DialError| {
             record.set_unreachable(&error);
-            flows.fail(chain.flow_of(uri, None), error.to_failure());
+            if let Some(flow) = &flow {
+                flow.record_failure(error.to_failure());
+            }
         };
         let Ok(Upstream { stream: mut upstream, target, permit: _permit }) =
-            Box::pin(self.dialer.connect(cluster)).await.map_err(count)
+            Box::pin(self.dialer.connect(cluster, flow.as_deref())).await.map_err(count)
         else {
             stats.failed_connects.increment();
             // Reset the connection, so that the client does not mistake the close for an empty
@@ -368,7 +379,6 @@ impl Server {
         stats.forwarded.increment();
         let _open = stats.open.acquire(None);
         let handle = downstream.chain.clone();
-        let flow = chain.flow_of(uri, None).and_then(|flow| flows.get(flow));
         let call = TcpCall::connected(flow, &target.address, started_at);
         let revoked = async {
             if chain.config.authorization.is_some() {

@@ -4,11 +4,13 @@ use std::{
     future::poll_fn,
     io::{self, IoSlice},
     net::SocketAddr,
+    os::fd::AsFd,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
 };
 
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::TlsStream;
 
@@ -88,6 +90,14 @@ impl Stream {
             Socket::Unix(stream) => stream.take_error(),
         };
         !matches!(error, Ok(None))
+    }
+
+    /// Like [`Self::has_failed`], but leaves the error for the next read or write.
+    pub(crate) fn is_reset(&self) -> bool {
+        let Socket::Tcp(stream) = self.socket() else { return false };
+        let mut socket = [PollFd::new(stream.as_fd(), PollFlags::empty())];
+        poll(&mut socket, PollTimeout::ZERO).is_ok()
+            && socket[0].revents().is_some_and(|events| events.contains(PollFlags::POLLERR))
     }
 
     /// Returns the remote and the local address, or `None` for a Unix socket.

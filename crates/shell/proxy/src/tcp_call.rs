@@ -3,6 +3,9 @@
 //! An established connection proves little, because the next proxy authorizes it and dials its own
 //! next hop only afterwards. The first byte of a response decides instead. Without one, the order
 //! in which the ends close tells a failure from a protocol that needs no response.
+//!
+//! After that, a [`Dialogue`] follows the connection. It has a timer only while data is unanswered,
+//! and the timer is not reset for each request.
 
 use std::{
     fmt::Display,
@@ -12,46 +15,160 @@ use std::{
     time::Duration,
 };
 
-use mesh::ApplicationAddress;
+use mesh::{
+    ApplicationAddress,
+    traffic::{Dialogue, MIN_WAIT, PROMPT_TIME, STALL_TIME},
+};
 use model::mesh::traffic::{LastError, Reason};
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::flows::{FlowStats, failure};
 
-/// Age from which a caller's close means that it has given up. A caller that closes sooner has only
-/// ended its request, and may still await the response.
-const MIN_WAIT: Duration = Duration::from_millis(200);
 /// Time that the next hop has to respond, or to close in turn, after a waiting caller has closed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Age from which a connection without any data is assumed to be an unused member of a connection
 /// pool, whose end is not a failed call.
 const UNUSED_AGE: Duration = Duration::from_secs(10);
+/// Minimum interval at which a long wait is evaluated again.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Number of a connection's responses that its flow learns of. Later ones are sampled.
+const UNSAMPLED_RESPONSES: u8 = 8;
+/// Size of a first request from which it may be an upload that takes long, in bytes.
+const UPLOAD_BYTES: u64 = 64 << 10;
 
 /// The progress of one end of a connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct End {
-    pub(crate) has_sent: bool,
+    /// Number of bytes that it has sent.
+    pub(crate) bytes: u64,
     pub(crate) has_closed: bool,
 }
 
-/// A call whose outcome is undecided. Empty if the connection is not counted, or was counted
-/// already.
+/// A call in progress. Empty if the connection is not counted, or its outcome is final.
 #[derive(Debug, Default)]
-pub(crate) struct TcpCall(Option<Box<Undecided>>);
+pub(crate) struct TcpCall(Option<Box<Call>>);
 
+/// Times are on the clock of [`FlowStats::connection_time`].
 #[derive(Debug)]
-struct Undecided {
+struct Call {
     flow: Arc<FlowStats>,
     endpoint: ApplicationAddress,
-    started_at: Instant,
+    started_at: Duration,
     latency: Duration,
     caller: End,
+    /// Number of bytes from the next hop. The connection is counted at the first one.
+    received: u64,
+    /// The time from which the caller has waited for that byte.
+    first_wait: Option<Duration>,
+    dialogue: Dialogue,
+    responses: u8,
+    sampled_at: Duration,
+    is_stalled: bool,
     close_timer: Option<Pin<Box<Sleep>>>,
+    stall_timer: Option<Pin<Box<Sleep>>>,
 }
 
-impl Undecided {
+impl Call {
+    fn now(&self) -> Duration {
+        self.flow.connection_time(Instant::now())
+    }
+
     fn age(&self) -> Duration {
-        Instant::now().duration_since(self.started_at)
+        self.now().saturating_sub(self.started_at)
+    }
+
+    fn error(&self, reason: Reason, detail: impl Display) -> LastError {
+        LastError { endpoint: self.endpoint.to_string().into(), ..failure(reason, detail) }
+    }
+
+    fn count_first_response(&mut self, bytes: u64) {
+        let now = self.now();
+        self.received = bytes;
+        self.close_timer = None;
+        self.sampled_at = now;
+        self.dialogue.received(now);
+        self.set_stalled(false);
+        self.flow.greets.store(self.caller.bytes == 0, Relaxed);
+        let wait = self.first_wait.take().map_or(Duration::ZERO, |since| now.saturating_sub(since));
+        self.flow.record_connection(self.latency, wait, now);
+    }
+
+    /// Passes the new data of a connection that has been counted to its dialogue.
+    fn follow(&mut self, sent: u64, received: u64) {
+        let has_received = std::mem::replace(&mut self.received, received) != received;
+        if sent == 0 && !has_received {
+            return;
+        }
+        let now = self.now();
+        if sent > 0 {
+            self.dialogue.sent(sent, now);
+        }
+        if !has_received {
+            return;
+        }
+        let wait = self.dialogue.received(now);
+        let was_stalled = self.is_stalled;
+        self.set_stalled(false);
+        let is_due = now.saturating_sub(self.sampled_at) >= PROMPT_TIME;
+        if was_stalled || wait.is_some() && (is_due || self.responses < UNSAMPLED_RESPONSES) {
+            self.responses = self.responses.saturating_add(1);
+            if is_due {
+                self.sampled_at = now;
+            }
+            self.flow.record_answer(wait, is_due, now);
+        }
+    }
+
+    fn waiting_since(&self) -> Option<Duration> {
+        self.first_wait.or_else(|| self.dialogue.waiting_since())
+    }
+
+    fn poll_stall(&mut self, cx: &mut Context<'_>) {
+        if self.stall_timer.is_none() && self.waiting_since().is_some() {
+            self.stall_timer = Some(Box::pin(sleep(STALL_TIME)));
+        }
+        while self.stall_timer.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
+            self.stall_timer = None;
+            let Some(since) = self.waiting_since() else { return };
+            let now = self.now();
+            let [first, later] = self.flow.connection_baselines();
+            self.set_stalled(if self.received == 0 {
+                first.is_overdue(since, now) || later.is_overdue(since, now)
+            } else {
+                self.dialogue.is_stalled(&later, now)
+            });
+            let waited = now.saturating_sub(since);
+            let delay = if waited < STALL_TIME {
+                STALL_TIME - waited
+            } else if self.is_stalled {
+                RECHECK_INTERVAL
+            } else {
+                (waited / 4).clamp(RECHECK_INTERVAL, STALL_TIME)
+            };
+            self.stall_timer = Some(Box::pin(sleep(delay)));
+        }
+    }
+
+    fn set_stalled(&mut self, is_stalled: bool) {
+        if std::mem::replace(&mut self.is_stalled, is_stalled) == is_stalled {
+            return;
+        }
+        if is_stalled {
+            let detail = "the data on an open connection gets no response";
+            self.flow.begin_stall(self.error(Reason::Unanswered, detail));
+        } else {
+            self.flow.end_stall();
+        }
+    }
+
+    fn count_failure(&self, reason: Reason, detail: impl Display) {
+        self.flow.record_failed_connection(self.error(reason, detail), self.now());
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        self.set_stalled(false);
     }
 }
 
@@ -62,31 +179,65 @@ impl TcpCall {
         started_at: Instant,
     ) -> Self {
         Self(flow.map(|flow| {
-            Box::new(Undecided {
-                flow,
+            let now = flow.connection_time(Instant::now());
+            let latency = Instant::now().duration_since(started_at);
+            Box::new(Call {
                 endpoint: endpoint.clone(),
-                started_at,
-                latency: Instant::now().duration_since(started_at),
+                started_at: now.saturating_sub(latency),
+                latency,
                 caller: End::default(),
+                received: 0,
+                first_wait: flow.greets.load(Relaxed).then_some(now),
+                dialogue: Dialogue::new(now),
+                responses: 0,
+                sampled_at: now,
+                is_stalled: false,
                 close_timer: None,
+                stall_timer: None,
+                flow,
             })
         }))
     }
 
-    pub(crate) fn observe(&mut self, cx: &mut Context<'_>, caller: End, next_hop: End) {
+    /// `is_caller_gone` returns `true` if the caller has rejected the data that was sent to it.
+    pub(crate) fn observe(
+        &mut self,
+        cx: &mut Context<'_>,
+        caller: End,
+        next_hop: End,
+        is_caller_gone: impl FnOnce() -> bool,
+    ) {
         let Some(call) = &mut self.0 else { return };
-        let had_closed = std::mem::replace(&mut call.caller, caller).has_closed;
-        if next_hop.has_sent {
-            call.flow.responds.store(true, Relaxed);
-            call.flow.greets.store(!caller.has_sent, Relaxed);
-            call.flow.record(Some(call.latency), None);
-            self.0 = None;
+        let before = std::mem::replace(&mut call.caller, caller);
+        let sent = caller.bytes - before.bytes;
+        if call.received > 0 {
+            call.follow(sent, next_hop.bytes);
+            if caller.has_closed || next_hop.has_closed && call.is_stalled {
+                self.cancel();
+            } else if next_hop.has_closed {
+                self.0 = None;
+            } else {
+                call.poll_stall(cx);
+            }
             return;
         }
-        if caller.has_closed && !had_closed && call.age() >= MIN_WAIT {
+        if next_hop.bytes > 0 {
+            call.flow.responds.store(true, Relaxed);
+            // A caller that has only ended its request reads the response. One that has given up
+            // resets the connection.
+            if caller.has_closed && call.age() >= MIN_WAIT && is_caller_gone() {
+                return self.cancel();
+            }
+            return call.count_first_response(next_hop.bytes);
+        }
+        if sent > 0 && (call.first_wait.is_none() || caller.bytes > UPLOAD_BYTES) {
+            call.first_wait = Some(call.now());
+        }
+        call.poll_stall(cx);
+        if caller.has_closed && !before.has_closed && call.age() >= MIN_WAIT {
             call.close_timer = Some(Box::pin(sleep(CLOSE_TIMEOUT)));
         }
-        if caller.has_closed && !caller.has_sent {
+        if caller.has_closed && caller.bytes == 0 {
             self.cancel();
         } else if caller.has_closed && next_hop.has_closed && !call.flow.responds.load(Relaxed) {
             // Do not count the connection. Both ends have closed, but the protocol may have no
@@ -103,19 +254,34 @@ impl TcpCall {
 
     /// Notes that the caller has gone.
     pub(crate) fn cancel(&mut self) {
+        if let Some(call) = self.0.take_if(|call| call.received > 0) {
+            let is_abandoned = || {
+                let [_, later] = call.flow.connection_baselines();
+                call.dialogue.is_abandoned(&later, call.now())
+            };
+            if call.waiting_since().is_some() && is_abandoned() {
+                let detail = "the connection was closed after its data got no response";
+                call.count_failure(Reason::Unanswered, detail);
+            }
+            return;
+        }
         // Do not count a caller that has sent nothing: it is a health check or a probe, unless it
         // has waited for the server's greeting.
-        let has_waited =
-            |call: &Undecided| call.flow.greets.load(Relaxed) && call.age() >= MIN_WAIT;
-        self.0.take_if(|call| !call.caller.has_sent && !has_waited(call));
+        let has_waited = |call: &Call| call.flow.greets.load(Relaxed) && call.age() >= MIN_WAIT;
+        self.0.take_if(|call| call.caller.bytes == 0 && !has_waited(call));
         self.fail(Reason::Canceled, "the caller closed the connection before any response");
     }
 
     pub(crate) fn fail(&mut self, reason: Reason, detail: impl Display) {
         let Some(call) = self.0.take() else { return };
-        if call.caller.has_sent || call.flow.greets.load(Relaxed) || call.age() < UNUSED_AGE {
-            let endpoint = call.endpoint.to_string().into();
-            call.flow.record(None, Some(LastError { endpoint, ..failure(reason, detail) }));
+        let is_failure = if call.received > 0 {
+            let [_, later] = call.flow.connection_baselines();
+            call.dialogue.expects_response(&later)
+        } else {
+            call.caller.bytes > 0 || call.flow.greets.load(Relaxed) || call.age() < UNUSED_AGE
+        };
+        if is_failure {
+            call.count_failure(reason, detail);
         }
     }
 }

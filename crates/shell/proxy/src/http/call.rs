@@ -1,17 +1,30 @@
 //! Counts a request in its flow, with the reason if it failed.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
-use http::{HeaderMap, Response};
-use mesh::traffic::response_failure;
+use http::{
+    HeaderMap, Response,
+    header::{ACCEPT, CONTENT_TYPE},
+};
+use hyper::body::{Body, Incoming};
+use mesh::{
+    request::is_grpc,
+    traffic::{BodyKind, PROMPT_TIME, response_failure},
+};
 use model::mesh::traffic::{LastError, Reason};
 
 use super::reply::LocalReply;
 use crate::{
     access_log::Record,
     dialer::Target,
-    flows::{FlowStats, failure},
+    flows::{BodyProgress, FlowStats, failure},
 };
+
+/// Size of a request's body from which it may take long to send, in bytes.
+const UPLOAD_BYTES: u64 = 64 << 10;
 
 /// A request that awaits the head of its response. Dropping it then means that the caller gave up.
 #[derive(Debug)]
@@ -27,8 +40,18 @@ pub(super) struct Call {
 }
 
 impl Call {
-    pub(super) fn begin(flow: Option<Arc<FlowStats>>) -> Self {
-        let number = flow.as_ref().map_or(0, |flow| flow.begin_request());
+    pub(super) fn begin(
+        flow: Option<Arc<FlowStats>>,
+        headers: &HeaderMap,
+        body: &Incoming,
+    ) -> Self {
+        let is_open_ended = || {
+            let is_upload = body.size_hint().exact().is_none_or(|bytes| bytes > UPLOAD_BYTES);
+            is_upload && !body.is_end_stream()
+                || is_grpc(headers)
+                || headers.get(ACCEPT).is_some_and(|value| value == "text/event-stream")
+        };
+        let number = flow.as_ref().map_or(0, |flow| flow.begin_request(is_open_ended()));
         Self {
             counted: flow.map(|flow| (flow, Instant::now())),
             number,
@@ -38,14 +61,41 @@ impl Call {
         }
     }
 
-    /// Counts the next hop's response. Returns the flow of a success, whose body may yet fail.
-    pub(super) fn respond<B>(&mut self, response: &Response<B>) -> Option<Arc<FlowStats>> {
+    pub(super) fn flow(&self) -> Option<&FlowStats> {
+        self.counted.as_ref().map(|(flow, _)| &**flow)
+    }
+
+    /// Notes the head of the next hop's response. Returns the call unless that is a failure.
+    pub(super) fn respond(
+        &mut self,
+        response: &Response<Incoming>,
+        is_upgraded: bool,
+    ) -> Option<RespondedCall> {
         let (flow, started_at) = self.counted.take()?;
-        let error = status_failure(&flow, response.status().as_u16(), response.headers());
-        let error = error.map(|error| self.locate(error));
-        let latency = Instant::now().duration_since(started_at);
-        flow.record_response(self.number, latency, error, response.status().is_client_error())
-            .then_some(flow)
+        let responded_at = Instant::now();
+        let latency = responded_at.duration_since(started_at);
+        if let Some(error) = status_failure(&flow, response.status().as_u16(), response.headers()) {
+            flow.record_response(latency, Some(self.locate(error)), false);
+            return None;
+        }
+        let is_4xx = response.status().is_client_error();
+        let body = response.body();
+        let kind = if body.size_hint().exact().is_some() {
+            BodyKind::Sized
+        } else {
+            let content_type = response.headers().get(CONTENT_TYPE);
+            BodyKind::of(false, content_type.and_then(|it| it.to_str().ok()).unwrap_or_default())
+        };
+        let is_decided = is_4xx || is_upgraded || body.is_end_stream() || kind == BodyKind::Stream;
+        let unfinished = self.target.as_ref().filter(|_| !is_decided).map(|target| {
+            let (progress, began_at) = flow.begin_body(latency, kind, target.address.clone());
+            let max_pause = Duration::ZERO;
+            Unfinished { progress, kind, began_at, responded_at, awaited_at: None, max_pause }
+        });
+        if unfinished.is_none() {
+            flow.record_response(latency, None, is_4xx);
+        }
+        Some(RespondedCall { flow, unfinished })
     }
 
     pub(super) fn reply(&mut self, reply: &LocalReply) {
@@ -79,6 +129,77 @@ impl Drop for Call {
                 None,
                 Some(self.locate(failure(Reason::Canceled, detail))),
             );
+        }
+    }
+}
+
+/// A call whose response has begun, and may yet fail.
+#[derive(Debug)]
+pub(super) struct RespondedCall {
+    pub(super) flow: Arc<FlowStats>,
+    /// `None` once the call has been counted as a success, which a stream is from its start.
+    unfinished: Option<Unfinished>,
+}
+
+#[derive(Debug)]
+struct Unfinished {
+    progress: BodyProgress,
+    kind: BodyKind,
+    /// The time of the head, on the flow's clock.
+    began_at: Duration,
+    responded_at: Instant,
+    /// Set while the body waits for the next hop.
+    awaited_at: Option<Instant>,
+    max_pause: Duration,
+}
+
+impl RespondedCall {
+    /// Notes that the next hop has no more data yet.
+    pub(super) fn wait(&mut self) {
+        if let Some(body) = self.unfinished.as_mut().filter(|body| body.awaited_at.is_none()) {
+            body.awaited_at = Some(Instant::now());
+            body.progress.toggle();
+        }
+    }
+
+    /// Notes data of the body, or its end.
+    pub(super) fn advance(&mut self, is_complete: bool) {
+        let Some(body) = &mut self.unfinished else { return };
+        if body.awaited_at.is_some() {
+            body.progress.toggle();
+        }
+        let awaited_at = body.awaited_at.take();
+        let age = (body.kind == BodyKind::Unsized)
+            .then(|| Instant::now().duration_since(body.responded_at));
+        // A body without a length that is still arriving after a while is a stream.
+        if is_complete || age.is_some_and(|age| age >= PROMPT_TIME) {
+            self.unfinished = None;
+            self.flow.record_body(age);
+        } else if let Some(awaited_at) = awaited_at {
+            body.max_pause = body.max_pause.max(Instant::now().duration_since(awaited_at));
+        }
+    }
+
+    /// Notes that the caller has left. Returns the failure if it has given up on a stalled body.
+    pub(super) fn abandon(&mut self) -> Option<LastError> {
+        let body = self.unfinished.as_ref()?;
+        let waited = body.awaited_at.map_or(Duration::ZERO, |at| Instant::now().duration_since(at));
+        // A download that a caller cancels during one of its usual pauses has not stalled.
+        let silence = waited.saturating_sub(2 * body.max_pause);
+        if self.flow.is_abandoned(body.kind, silence, body.began_at) {
+            let detail = format!("the caller gave up after the response stopped for {waited:.1?}");
+            return Some(failure(Reason::Stalled, detail));
+        }
+        self.unfinished = None;
+        self.flow.record_body(None);
+        None
+    }
+
+    pub(super) fn fail(self, error: LastError) {
+        if self.unfinished.is_some() {
+            self.flow.record_failure(error);
+        } else {
+            self.flow.record_late_failure(error);
         }
     }
 }

@@ -16,6 +16,7 @@ use hyper::{
     upgrade::OnUpgrade,
 };
 use mesh::request::{is_grpc, remove_hop_by_hop, sanitize, sanitize_as_root};
+use model::mesh::traffic::Reason;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -101,16 +102,17 @@ impl Session {
         }
         let mut is_body_abandoned = !body.is_end_stream();
         let chain = self.chain.current();
-        let mut call = Call::begin(match &chain {
+        let flow = match &chain {
             Some(chain) => self.client.flow(chain, &head.headers),
             None => {
                 let flow = self.chain.flow_of(&self.client.uri);
                 flow.and_then(|flow| self.connections.counters.flows.get(flow))
             }
-        });
+        };
+        let mut call = Call::begin(flow, &head.headers, &body);
         call.record = record;
         let result = match chain.as_ref().and_then(|chain| Some((chain, chain.http.as_ref()?))) {
-            Some((chain, rules)) => match self.admit(chain, rules, &mut head).await {
+            Some((chain, rules)) => match self.admit(chain, rules, &mut head, &mut call).await {
                 Ok(target) => {
                     self.forward(
                         rules,
@@ -160,6 +162,7 @@ impl Session {
         chain: &Arc<Chain>,
         rules: &HttpRules,
         head: &mut Parts,
+        call: &mut Call,
     ) -> Result<Option<Box<Uri>>, LocalReply> {
         let is_verbatim = head.version != Version::HTTP_2
             && (head.method == Method::CONNECT
@@ -175,14 +178,18 @@ impl Session {
         if let Some(normalizer) = &rules.normalizer {
             normalizer.apply(head)?;
         }
+        let mut key_failure = None;
         if let Some(verifier) = &rules.jwt {
             // Box this future, so that it does not enlarge the future of requests that need no JWT.
-            Box::pin(verifier.verify(head)).await;
+            key_failure = Box::pin(verifier.verify(head)).await;
         }
         let decision = self.client.check_host().and_then(|()| self.client.authorize(chain, head));
         decision.map_err(|(reason, denial)| {
             chain.stats.count_denial();
             self.connections.denials.warn(format_args!("{denial}"));
+            if reason == Reason::JwtRejected {
+                call.cause = key_failure;
+            }
             LocalReply::Denied(reason)
         })?;
         Ok(target)
@@ -246,7 +253,7 @@ impl Session {
         {
             return Err(LocalReply::ProtocolError);
         }
-        let flow = call.respond(&response);
+        let responded = call.respond(&response, is_upgraded);
 
         // Prepare the response for the client's connection. A 101 keeps its hop-by-hop headers,
         // which name the new protocol.
@@ -263,7 +270,7 @@ impl Session {
             headers.append(SET_COOKIE, cookie);
         }
         let Some((downstream, head)) = upgrade.filter(|_| is_upgraded) else {
-            let forward = |body| ForwardedBody::new(body, lease, deadline, in_progress, flow);
+            let forward = |body| ForwardedBody::new(body, lease, deadline, in_progress, responded);
             return Ok(response.map(|body| Either::Left(forward(body))));
         };
 

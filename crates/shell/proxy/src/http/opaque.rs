@@ -70,7 +70,7 @@ impl Undetected<'_> {
         let upstream = match detected {
             Detected::Http => return false,
             Detected::Other(Some(upstream)) => Ok(*upstream),
-            Detected::Other(None) => Box::pin(dialer.connect(&cluster)).await.map_err(Some),
+            Detected::Other(None) => Box::pin(dialer.connect(&cluster, None)).await.map_err(Some),
             Detected::Unreachable(error) => Err(error),
         };
 
@@ -181,7 +181,7 @@ async fn detect(client: &mut Stream, dialer: &Dialer, cluster: &str) -> Detected
     // Wait for the client's first bytes, or for the greeting of a server that speaks first.
     let greeting = async {
         sleep(FIRST_BYTE_TIMEOUT).await;
-        if let Ok(dialed) = Box::pin(dialer.connect(cluster)).await {
+        if let Ok(dialed) = Box::pin(dialer.connect(cluster, None)).await {
             let server = &mut upstream.insert(Box::new(dialed)).stream;
             if has_more(server.peek_more().await).is_some() {
                 return Some(Opening::of_server(server.peeked()));
@@ -204,7 +204,7 @@ async fn detect(client: &mut Stream, dialer: &Dialer, cluster: &str) -> Detected
             // The client may be waiting for a reply, so pass its bytes to the server.
             let mut error = None;
             if upstream.is_none() {
-                let dialed = Box::pin(dialer.connect(cluster)).await;
+                let dialed = Box::pin(dialer.connect(cluster, None)).await;
                 upstream = dialed.map_err(|cause| error = Some(cause)).ok().map(Box::new);
             }
             let opening = match &mut upstream {

@@ -3,7 +3,7 @@
 use std::{
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
     time::Duration,
 };
 
@@ -12,11 +12,13 @@ use http_body_util::{Either, Full};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use model::mesh::traffic::{LastError, Reason};
 
-use super::{call::status_failure, deadline::Deadline, pool::Lease, request_body::BodyError};
-use crate::{
-    flows::{FlowStats, failure},
-    stats::Counter,
+use super::{
+    call::{RespondedCall, status_failure},
+    deadline::Deadline,
+    pool::Lease,
+    request_body::BodyError,
 };
+use crate::{flows::failure, stats::Counter};
 
 pub(super) type ResponseBody = Either<ForwardedBody, Full<Bytes>>;
 
@@ -59,8 +61,7 @@ pub(super) struct ForwardedBody {
     incoming: Incoming,
     lease: Option<Lease>,
     deadline: Option<Deadline>,
-    /// The flow that has counted the call as a success.
-    flow: Option<Arc<FlowStats>>,
+    call: Option<RespondedCall>,
     _request: InProgress,
 }
 
@@ -70,17 +71,17 @@ impl ForwardedBody {
         lease: Lease,
         deadline: Option<Deadline>,
         request: InProgress,
-        flow: Option<Arc<FlowStats>>,
+        call: Option<RespondedCall>,
     ) -> Self {
-        let mut body = Self { incoming, lease: Some(lease), deadline, flow, _request: request };
+        let mut body = Self { incoming, lease: Some(lease), deadline, call, _request: request };
         body.record_progress(false);
         body
     }
 
     fn count_failure(&mut self, mut error: LastError) {
-        if let Some((flow, lease)) = self.flow.take().zip(self.lease.as_ref()) {
+        if let Some((call, lease)) = self.call.take().zip(self.lease.as_ref()) {
             error.endpoint = lease.target.address.to_string().into();
-            flow.record_late_failure(error);
+            call.fail(error);
         }
     }
 
@@ -88,8 +89,20 @@ impl ForwardedBody {
         if let Some(deadline) = &self.deadline {
             deadline.progress.record(false);
         }
-        if let Some(lease) = self.lease.take_if(|_| has_ended || self.incoming.is_end_stream()) {
+        let has_ended = has_ended || self.incoming.is_end_stream();
+        if let Some(call) = &mut self.call {
+            call.advance(has_ended || self.incoming.size_hint().exact() == Some(0));
+        }
+        if let Some(lease) = self.lease.take_if(|_| has_ended) {
             lease.release();
+        }
+    }
+}
+
+impl Drop for ForwardedBody {
+    fn drop(&mut self) {
+        if let Some(error) = self.call.as_mut().and_then(RespondedCall::abandon) {
+            self.count_failure(error);
         }
     }
 }
@@ -107,10 +120,17 @@ impl Body for ForwardedBody {
             self.count_failure(failure(reason, "the timeout expired during the response"));
             return Poll::Ready(Some(Err("the route's timeout expired".into())));
         }
-        let frame = ready!(Pin::new(&mut self.incoming).poll_frame(cx)).transpose();
+        let Poll::Ready(frame) = Pin::new(&mut self.incoming).poll_frame(cx) else {
+            if let Some(call) = &mut self.call {
+                call.wait();
+            }
+            return Poll::Pending;
+        };
+        let frame = frame.transpose();
         let frame = frame.inspect_err(|error| self.count_failure(failure(Reason::Reset, error)))?;
         if let Some(trailers) = frame.as_ref().and_then(Frame::trailers_ref)
-            && let Some(error) = self.flow.as_ref().and_then(|it| status_failure(it, 200, trailers))
+            && let Some(error) =
+                self.call.as_ref().and_then(|it| status_failure(&it.flow, 200, trailers))
         {
             self.count_failure(error);
         }

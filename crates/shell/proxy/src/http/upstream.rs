@@ -226,9 +226,10 @@ impl Delivery<'_> {
                 Err(error @ DialError::Failed(_)) => error,
                 result => return result,
             };
-            tried.push(target);
+            tried.push(target.clone());
             match self.select(&tried, &attempts.retried) {
                 Ok(next) if tried.len() < self.connections.limits.max_dial_attempts => {
+                    self.dialer.note_outage(&target, &error, attempts.current.flow());
                     target = next;
                 }
                 _ => return Err(error),

@@ -6,11 +6,14 @@ use mesh::{
     plan::{Forwarding, Plan},
     traffic::Batch,
 };
-use model::mesh::traffic::Reason;
-use tokio::time::timeout;
+use model::mesh::traffic::{Counts, Reason};
+use tokio::{net::TcpListener, time::timeout};
 
 use crate::{
-    http_fixture::{HttpProxy, chain, deny_admin, require_intention, route},
+    http_fixture::{
+        HttpProxy, app_cluster, chain, deny_admin, require_intention, route, static_cluster,
+    },
+    sidecar::free_port,
     wait::poll_until,
 };
 
@@ -140,24 +143,118 @@ async fn requests_that_pile_up_fail_but_one_long_request_does_not() {
         client.get("/", "").await;
         waiting.push((client, proxy.server().await));
     }
-    assert_eq!(next_call(&proxy).await, Some(Reason::Other));
+    assert_eq!(stalls(&proxy), Some((Reason::Unanswered, 5)));
     let (client, _server) = waiting.remove(0);
     drop(client);
-    assert_eq!(next_call(&proxy).await, Some(Reason::Canceled));
-
-    // A new request is counted on arrival with that reason, and not again when it ends.
-    let mut client = proxy.client().await;
-    client.get("/", "").await;
-    let mut server = proxy.server().await;
-    server.head().await;
-    assert_eq!(next_call(&proxy).await, Some(Reason::Canceled));
-    server.respond(200, "late").await;
-    client.response().await;
-    assert_eq!(proxy.counters.take_calls().unwrap().batches, []);
+    poll_until("the reason of the first failure", || async {
+        stalls(&proxy).filter(|found| *found == (Reason::Canceled, 4))
+    })
+    .await;
 
     let (mut client, mut server) = waiting.remove(0);
     server.head().await;
     server.respond(200, "late").await;
     client.response().await;
+    let Batch { counts, open, .. } = next_batch(&proxy).await;
+    assert_eq!((counts.calls, counts.failed(), open), (1, 0, Some(Counts::default())));
+}
+
+/// Takes one report, which advances the clock of HTTP calls by a second.
+fn stalls(proxy: &HttpProxy) -> Option<(Reason, u64)> {
+    let open = proxy.counters.take_calls()?.batches.pop()?.open?;
+    Some((open.main_reason()?, open.failed()))
+}
+
+#[tokio::test]
+async fn single_request_stalls_in_a_flow_that_was_prompt_unless_it_is_open_ended() {
+    let proxy = HttpProxy::start(|_| {}).await;
+    for (headers, expected) in
+        [("", Some((Reason::Unanswered, 1))), ("accept: text/event-stream\n", None)]
+    {
+        let mut client = proxy.client().await;
+        for round in 0..21 {
+            client.get("/", headers).await;
+            let mut server = proxy.server().await;
+            server.head().await;
+            if round == 20 {
+                let found: Vec<_> = (0..100).map(|_| stalls(&proxy)).collect();
+                assert_eq!([found[5], found[12], found[99]], [None, expected, expected]);
+            }
+            server.send("HTTP/1.1 200 OK\nconnection: close\ncontent-length: 0\n\n").await;
+            client.response().await;
+        }
+        assert_eq!(stalls(&proxy), None);
+    }
+}
+
+#[tokio::test]
+async fn body_succeeds_at_its_end_and_fails_while_it_is_stalled() {
+    let proxy = HttpProxy::start(|_| {}).await;
+    let begin = async |headers: &str| {
+        let mut client = proxy.client().await;
+        client.get("/", "").await;
+        let mut server = proxy.server().await;
+        server.head().await;
+        server.send(&format!("HTTP/1.1 200 OK\nconnection: close\n{headers}\n\ndo")).await;
+        client.read_until("do").await;
+        (client, server)
+    };
+    let (mut client, mut server) = begin("content-length: 4").await;
+    assert_eq!(proxy.counters.take_calls().unwrap().batches, []);
+    let found = poll_until("a stall", || async { stalls(&proxy) }).await;
+    assert_eq!(found, (Reason::Stalled, 1));
+    server.send("ne").await;
+    client.read_until("ne").await;
     assert_eq!(next_call(&proxy).await, None);
+
+    for (headers, expected) in
+        [("content-length: 4", Some(Reason::Stalled)), ("content-type: text/event-stream", None)]
+    {
+        let (mut client, mut server) = begin(headers).await;
+        timeout(Duration::from_secs(1), client.read_until("ne")).await.unwrap_err();
+        drop(client);
+        server.rest().await;
+        assert_eq!(next_call(&proxy).await, expected, "{headers}");
+    }
+}
+
+#[tokio::test]
+async fn response_to_a_caller_that_has_left_is_a_failure() {
+    let proxy = HttpProxy::start(use_tcp).await;
+    for (has_left, expected) in [(false, None), (true, Some(Reason::Canceled))] {
+        let mut client = proxy.client().await;
+        client.send("query\n").await;
+        client.half_close().await;
+        let mut server = proxy.server().await;
+        server.rest().await;
+        timeout(Duration::from_millis(300), client.has_data()).await.unwrap_err();
+        let _waiting = (!has_left).then_some(client);
+        server.send("late\n").await;
+        assert_eq!(next_call(&proxy).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn unreachable_endpoint_is_reported_until_it_is_back_although_calls_succeed() {
+    let closed = free_port().await;
+    let mut proxy = HttpProxy::start(use_tcp).await;
+    let ports = [closed, proxy.app.local_addr().unwrap().port()];
+    proxy.update(|plan| *app_cluster(plan) = static_cluster(&ports)).await;
+    while proxy.counters.read().failed_dials == 0 {
+        let mut client = proxy.client().await;
+        proxy.server().await.send("hello\n").await;
+        assert!(client.has_data().await);
+    }
+    let address = format!("127.0.0.1:{closed}");
+    for count in [1, 0] {
+        let Batch { counts, failed_dials, .. } = next_batch(&proxy).await;
+        let found: Vec<_> = failed_dials.iter().map(|it| (&*it.endpoint, it.count)).collect();
+        assert_eq!((found, counts.failed()), (vec![(&*address, count)], 0));
+    }
+    let _back = TcpListener::bind(&address).await.unwrap();
+    let reached = poll_until("the repair", || async {
+        proxy.counters.take_calls()?.batches.pop()?.reached.pop()
+    });
+    assert_eq!(*reached.await, *address);
+    assert_eq!(proxy.counters.take_calls().unwrap().batches, []);
 }
