@@ -119,6 +119,8 @@ pub struct Coverage {
     pub open_calls: bool,
     /// Failed dials of calls that then succeed at another address.
     pub retried_dials: bool,
+    /// The time and the order of the data on a TCP connection.
+    pub data_timing: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -351,7 +353,8 @@ impl Counts {
 }
 
 impl Coverage {
-    pub const FULL: Self = Self { abandoned_calls: true, open_calls: true, retried_dials: true };
+    pub const FULL: Self =
+        Self { abandoned_calls: true, open_calls: true, retried_dials: true, data_timing: true };
 
     /// Returns the faults that both can observe.
     #[must_use]
@@ -360,6 +363,7 @@ impl Coverage {
             abandoned_calls: self.abandoned_calls && other.abandoned_calls,
             open_calls: self.open_calls && other.open_calls,
             retried_dials: self.retried_dials && other.retried_dials,
+            data_timing: self.data_timing && other.data_timing,
         }
     }
 
@@ -370,6 +374,7 @@ impl Coverage {
             abandoned_calls: self.abandoned_calls || other.abandoned_calls,
             open_calls: self.open_calls || other.open_calls,
             retried_dials: self.retried_dials || other.retried_dials,
+            data_timing: self.data_timing || other.data_timing,
         }
     }
 
@@ -379,6 +384,10 @@ impl Coverage {
             (self.abandoned_calls, "responses that never finish"),
             (self.open_calls, "open calls that hang"),
             (self.retried_dials, "failed dials that a retry hides"),
+            (
+                self.data_timing,
+                "slow TCP responses, or a hang that begins directly after a response",
+            ),
         ];
         faults.into_iter().filter(|(is_covered, _)| !is_covered).map(|(_, fault)| fault)
     }
