@@ -42,6 +42,7 @@ pub mod released;
 pub mod access_log;
 pub mod builtin;
 mod choose;
+pub mod failover;
 pub mod traffic;
 
 // Authorization for the API and the CLI.

@@ -47,7 +47,6 @@ mod altered;
 mod chain_budget;
 mod entries;
 mod entry_tenancy;
-mod export_warnings;
 mod hash;
 mod ignored;
 pub mod permissions;

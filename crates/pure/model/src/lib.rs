@@ -52,6 +52,7 @@ pub mod agent;
 pub mod agent_ca;
 pub mod autopilot;
 pub mod catalog;
+pub mod certificate;
 pub mod config_entry;
 pub mod connect;
 pub mod coordinate;

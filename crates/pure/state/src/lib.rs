@@ -78,6 +78,7 @@ mod acl_warnings;
 mod agent_nodes;
 mod chain_warnings;
 mod permissions;
+pub mod references;
 pub mod spelling;
 mod usage;
 pub mod validation;

@@ -19,6 +19,7 @@ pub(crate) mod keyring;
 pub(crate) mod member_calls;
 mod options;
 mod proxy_reports;
+pub(crate) mod references;
 mod reload;
 mod remote_exec;
 pub(crate) mod removal;

@@ -7,7 +7,7 @@
 //! and this agent's DNS listener.
 
 mod branch;
-mod dns;
+pub(crate) mod dns;
 mod evidence;
 mod listener;
 mod probe;

@@ -28,6 +28,10 @@ impl ConfigEntry {
 
     /// Returns a warning if the entry has no effect, or if not every proxy applies its settings.
     pub fn no_effect_warning(&self) -> Option<String> {
+        if let Self::ExportedServices(exports) = self {
+            let exports_consul = exports.services.iter().any(|service| service.name.is_consul());
+            return exports_consul.then(|| "the service consul is never exported".to_owned());
+        }
         let Some(problem) = self.gateway_problem() else { return self.ignored_settings() };
         Some(format!("{} {:?} {problem}", self.kind(), &**self.name()))
     }

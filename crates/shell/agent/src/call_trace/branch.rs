@@ -25,6 +25,10 @@ use super::{
     probe::{Handshake, liveness},
     tracer::Tracer,
 };
+use crate::agent::references::standby;
+
+/// Maximum number of a branch's standby targets whose exports, proxies and intentions are checked.
+const MAX_STANDBYS: usize = 4;
 
 /// The sidecar whose calls are traced.
 pub(super) struct Origin<'o> {
@@ -70,6 +74,14 @@ pub(super) async fn trace(
     let target = member.target.as_ref().unwrap_or(destination);
     let mut context = branch.context(destination);
     for (index, (other, theirs)) in members.iter().enumerate().filter(|(at, _)| *at != chosen) {
+        if index > chosen
+            && may_be_used(found.error)
+            && let Some(cause) = standby_fault(tracer, target, other, index - chosen).await
+        {
+            let warning = route::failover_warning(other, member, true, &cause.summary);
+            tracer.trail.push(standby::with_cause(warning, cause))?;
+            continue;
+        }
         let Some(error) = theirs.error.filter(|_| !may_be_used(theirs.error)) else { continue };
         let why = error.to_string();
         if may_be_used(found.error) {
@@ -98,6 +110,17 @@ pub(super) async fn trace(
         }
     }
     tracer.check_destination(target).await
+}
+
+/// Returns the reason why calls would fail at the standby that is `rank` places after `active`.
+async fn standby_fault(
+    tracer: &Tracer<'_>,
+    active: &Target,
+    member: &Member,
+    rank: usize,
+) -> Option<Finding> {
+    let target = member.target.as_ref().filter(|it| rank <= MAX_STANDBYS && !it.is_same(active))?;
+    Box::pin(standby::fault(tracer.agent, tracer.caller, &tracer.request.source, target)).await
 }
 
 async fn read_endpoints(tracer: &mut Tracer<'_>, member: &Member) -> Result<Endpoints, Stopped> {

@@ -22,6 +22,7 @@ use troubleshoot::{
 };
 
 use super::{request::send, tracer::Tracer};
+use crate::Agent;
 
 /// Maximum size of an answer over UDP without EDNS, in bytes.
 const MAX_ANSWER_BYTES: usize = 512;
@@ -93,22 +94,12 @@ pub(super) async fn check_virtual(tracer: &mut Tracer<'_>) -> Result<(), Stopped
     tracer.trail.push(answer)
 }
 
-/// Sends the destination's name to this agent's DNS listener.
 async fn look_up(tracer: &Tracer<'_>, kind: &str, instances: &[CheckServiceNode]) -> Finding {
     let target = &tracer.request.destination;
     let startup = tracer.agent.startup_config();
     let partition = &tracer.agent.local().node().partition;
     let name = lookup::name(target, kind, partition, &startup.dns.domain);
-    let answer = match (startup.listeners.dns.first(), DomainName::parse(&name)) {
-        (None, _) => Answer::Disabled,
-        (_, None) => Answer::InvalidName,
-        (Some(bound), Some(name)) => {
-            let server = dial_address(*bound);
-            let answer = timeout(TIMEOUT, resolve(server, &name)).await;
-            let answer = answer.unwrap_or_else(|elapsed| Err(elapsed.into()));
-            answer.unwrap_or_else(|error| Answer::Failed { server, reason: error.to_string() })
-        }
-    };
+    let answer = ask(tracer.agent, &name).await;
     let lookup = Lookup {
         target,
         name: &name,
@@ -118,6 +109,20 @@ async fn look_up(tracer: &Tracer<'_>, kind: &str, instances: &[CheckServiceNode]
         shows_addresses: tracer.may_read_nodes(target),
     };
     lookup.evaluate(&answer)
+}
+
+/// Sends `name` to this agent's DNS listener.
+pub(crate) async fn ask(agent: &Agent, name: &str) -> Answer {
+    match (agent.startup_config().listeners.dns.first(), DomainName::parse(name)) {
+        (None, _) => Answer::Disabled,
+        (_, None) => Answer::InvalidName,
+        (Some(bound), Some(name)) => {
+            let server = dial_address(*bound);
+            let answer = timeout(TIMEOUT, resolve(server, &name)).await;
+            let answer = answer.unwrap_or_else(|elapsed| Err(elapsed.into()));
+            answer.unwrap_or_else(|error| Answer::Failed { server, reason: error.to_string() })
+        }
+    }
 }
 
 async fn resolve(server: SocketAddr, name: &DomainName) -> io::Result<Answer> {

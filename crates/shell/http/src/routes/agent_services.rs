@@ -7,10 +7,11 @@ use agent::{
     local::{RegisterOptions, Source},
 };
 use model::{
-    Caller, Scope,
+    Caller, Scope, Tenancy,
     agent::{AgentService, ScopedId, ServiceDefinition},
     tenancy::ALL_NAMESPACES,
 };
+use state::references::Reference;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
@@ -19,7 +20,10 @@ use crate::{
     filter::fields::AGENT_SERVICE,
     request::{decode::DECODE_FAILED, tenancy::BodyTenancy},
     response::reply::Reply,
-    routes::agent::{maintenance_mode, parse_enable},
+    routes::{
+        agent::{maintenance_mode, parse_enable},
+        config::references,
+    },
 };
 
 /// Default wait time of a blocking query with `?hash=`.
@@ -98,9 +102,29 @@ pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
         replace_existing_checks: call.flag_param("replace-existing-checks")?,
     };
     call.api.agent().registration_acl().authorize_service(&call.caller, &definition).await?;
+    let referenced = upstream_references(&definition);
     call.api.agent().local().register_service(definition, options).await?;
     call.flush_local().await;
-    Ok(Reply::empty_ok())
+    Ok(references::warn(&call, referenced, Reply::empty_ok()).await)
+}
+
+/// Returns the peers, partitions, namespaces and prepared queries that the upstreams name. Their
+/// services are left to `consul doctor`, because services start in any order.
+fn upstream_references(definition: &ServiceDefinition) -> Vec<Reference> {
+    let proxy = &definition.connect.sidecar_service.as_deref().unwrap_or(definition).proxy;
+    let partition = definition.partition.clone();
+    let home = Tenancy { partition, namespace: definition.namespace.clone() };
+    let container = |reference| match reference {
+        Reference::Service { scope, .. } if !scope.is_local() => {
+            Some(Reference::Peer { scope, is_exact: false })
+        }
+        Reference::Service { scope, service, .. } => {
+            let tenancy = Tenancy { partition: scope.partition, namespace: service.namespace };
+            (tenancy != home).then_some(Reference::Tenancy(tenancy))
+        }
+        other => Some(other),
+    };
+    Reference::of_upstreams(&home, &proxy.upstreams).into_iter().filter_map(container).collect()
 }
 
 /// Sets the partition and namespace of the service, its sidecar and its checks. Also uses the

@@ -2,6 +2,7 @@
 
 mod jwt_check;
 pub(super) mod path_check;
+pub(super) mod references;
 mod route_check;
 
 use std::sync::Arc;
@@ -9,12 +10,11 @@ use std::sync::Arc;
 use http::{Method, StatusCode};
 use model::{
     ConfigEntry, Str, Tenancy,
-    config_entry::{DecodeError, EntryKind, ExportedServices, KINDS, UnwritableKind},
+    config_entry::{DecodeError, KINDS, UnwritableKind},
 };
-use state::{Command, query};
+use state::{Command, query, references::Reference};
 
 use self::{jwt_check::JwtCheck, path_check::PathCheck, route_check::RouteCheck};
-use super::exports;
 use crate::{
     call::Call,
     error::HttpError,
@@ -50,11 +50,13 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
     let mut command = Command::ConfigPut { tenancy, entry, cas: call.number_param("cas")? };
     // Validate first, so that the warnings describe the normalized entry.
     command.validate(None)?;
-    let (exports, no_effect_warning) = match &command {
+    let (referenced, mut warnings) = match &command {
         Command::ConfigPut { entry, .. } => {
-            (ExportedServices::of(entry).cloned(), entry.no_effect_warning())
+            let mut warnings = references::dates(entry, call.cluster().now());
+            warnings.extend(entry.no_effect_warning());
+            (Reference::of_entry(entry), warnings)
         }
-        _ => (None, None),
+        _ => (Vec::new(), Vec::new()),
     };
     let jwt_check = match &command {
         Command::ConfigPut { tenancy, entry, .. } => JwtCheck::of(entry, tenancy),
@@ -67,23 +69,22 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
         _ => None,
     };
     let applied = call.apply_command(command).await?.is_success();
-    let mut warnings = match exports.filter(|_| applied) {
-        Some(exports) => exports::ineffective_export_warnings(&call, &exports).await,
-        None => no_effect_warning.filter(|_| applied).into_iter().collect(),
-    };
-    warnings.extend(altered_values.into_iter().filter(|_| applied));
-    if let Some(check) = route_check.filter(|_| applied) {
+    if !applied {
+        return call.json(&false);
+    }
+    warnings.extend(references::missing(&call, referenced).await);
+    warnings.extend(altered_values);
+    if let Some(check) = route_check {
         warnings.extend(check.warnings(&call).await);
     }
-    if let Some(check) = jwt_check.filter(|_| applied) {
+    if let Some(check) = jwt_check {
         warnings.extend(check.warning(&call).await);
     }
-    if let Some(check) = path_check.filter(|_| applied) {
+    if let Some(check) = path_check {
         warnings.extend(check.warning(&call, &partition).await);
     }
-    warnings
-        .extend(value.as_object().filter(|_| applied).and_then(syntax::whitespace::first_warning));
-    Ok(warnings.iter().fold(call.json(&applied)?, |reply, warning| reply.with_warning(warning)))
+    warnings.extend(value.as_object().and_then(syntax::whitespace::first_warning));
+    Ok(warnings.iter().fold(call.json(&true)?, |reply, warning| reply.with_warning(warning)))
 }
 
 /// Returns Consul's error for a config entry kind that clients cannot write.
@@ -187,7 +188,7 @@ async fn delete(call: &Call, kind: Str, name: Str) -> Result<Reply, HttpError> {
     let route_check = RouteCheck::begin(call, &tenancy, &kind, &name).await;
     let partition = tenancy.partition.clone();
     let path_check = PathCheck::of_kind(&kind);
-    let command = Command::ConfigDelete { tenancy, kind, name, cas };
+    let command = Command::ConfigDelete { tenancy, kind: kind.clone(), name, cas };
     let applied = call.apply_command(command).await?.is_success();
     let reply =
         if cas.is_some() { call.json(&applied)? } else { call.json(&serde_json::Map::new())? };
@@ -195,6 +196,9 @@ async fn delete(call: &Call, kind: Str, name: Str) -> Result<Reply, HttpError> {
         Some(check) => check.warnings(call).await,
         None => Vec::new(),
     };
+    if applied {
+        warnings.extend(references::after_deletion(call, &partition, &kind).await);
+    }
     if let Some(check) = path_check.filter(|_| applied) {
         warnings.extend(check.warning(call, &partition).await);
     }

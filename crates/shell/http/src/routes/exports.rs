@@ -3,11 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{
-    Scope, Str, Tenancy,
-    config_entry::ExportedServices,
-    tenancy::{ALL_NAMESPACES, namespace_matches},
-};
+use model::{Str, Tenancy, tenancy::namespace_matches};
 use server::RpcQuery;
 use state::{exports::ResolvedExport, query};
 
@@ -38,47 +34,6 @@ pub(super) async fn list_exported_to_peer(call: Call) -> Result<Reply, HttpError
         .map(|service| ServiceRow::from_exported(service, call.datacenter()))
         .collect();
     Ok(call.json(&rows)?.with_meta(&meta))
-}
-
-/// Returns a warning for each export in a newly written `exported-services` entry that has no
-/// effect yet. Read errors are ignored, because the write has already succeeded.
-pub(super) async fn ineffective_export_warnings(
-    call: &Call,
-    entry: &ExportedServices,
-) -> Vec<String> {
-    let partition = entry.tenancy.partition().clone();
-    let queries = (
-        query::ServiceList { scope: Scope::local(&partition), namespace: ALL_NAMESPACES.into() },
-        query::PeeringList { partition: partition.clone() },
-    );
-    let Ok(request) = call.read_options() else { return Vec::new() };
-    let Ok(read) = call.query(&queries, request.non_blocking()).await else { return Vec::new() };
-    let ((services, peerings), meta) = read.into_parts();
-    // Do not report objects as missing when ACLs may have hidden them.
-    if meta.filtered_by_acls {
-        return Vec::new();
-    }
-    let services: Vec<&str> = services.keys().map(|name| &**name).collect();
-    let peers: Vec<&str> = peerings.iter().map(|stored| &*stored.peering.name).collect();
-    let mut warnings = entry.ineffective_exports(&services, &peers);
-    warnings.extend(unknown_group_warnings(call, entry, &partition).await.unwrap_or_default());
-    warnings
-}
-
-async fn unknown_group_warnings(
-    call: &Call,
-    entry: &ExportedServices,
-    partition: &str,
-) -> Option<Vec<String>> {
-    if entry.unknown_groups(&[]).is_empty() {
-        return None;
-    }
-    let tenancy = Tenancy::of_partition(partition);
-    let query = query::ConfigEntryList { tenancy, kind: "sameness-group".into() };
-    let read = call.query(&query, call.read_options().ok()?.non_blocking()).await.ok()?;
-    let (groups, _) = read.into_parts();
-    let names: Vec<&str> = groups.iter().map(|group| &**group.name()).collect();
-    Some(entry.unknown_groups(&names))
 }
 
 /// Reads the exports of the request's partition, limited to one namespace if `?ns=` is given.

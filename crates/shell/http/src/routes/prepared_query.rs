@@ -8,8 +8,10 @@ use server::{ReadOptions, RpcError, RpcQuery, SetPreparedQuery};
 use state::{
     Command, ExecuteRequest,
     query::{self, QueryLookupError},
+    references::Reference,
 };
 
+use super::config::references;
 use crate::{
     call::{Call, peer_meta::PeeringLookup, read::with_effective_consistency},
     error::HttpError,
@@ -34,8 +36,10 @@ async fn create(call: &Call) -> Result<Reply, HttpError> {
     if !query.id.is_empty() {
         return Err(HttpError::internal("ID must be empty when creating a new prepared query"));
     }
+    let referenced = Reference::of_query(&query);
     let id = call.operate(SetPreparedQuery(query)).await?;
-    call.json(&BTreeMap::from([("ID", id)]))
+    let reply = call.json(&BTreeMap::from([("ID", id)]))?;
+    Ok(references::warn(call, referenced, reply).await)
 }
 
 /// Decodes the prepared query in the request body and resolves its partition.
@@ -65,8 +69,9 @@ pub(super) async fn by_id_or_name(call: Call) -> Result<Reply, HttpError> {
             } else {
                 decode_query(&call)?
             };
+            let referenced = Reference::of_query(&body);
             call.operate(SetPreparedQuery(PreparedQuery { id, ..body })).await?;
-            Ok(Reply::empty_ok())
+            Ok(references::warn(&call, referenced, Reply::empty_ok()).await)
         }
         Method::DELETE => {
             call.require_datacenter()?;

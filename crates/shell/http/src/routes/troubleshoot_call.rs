@@ -20,7 +20,7 @@ pub(super) async fn trace(call: Call) -> Result<Reply, HttpError> {
     if !request.uses_dns {
         require_connect(&call)?;
     }
-    let report = agent::troubleshoot_call(call.api.agent(), &call.caller, &request).await?;
+    let report = agent::troubleshoot_name(call.api.agent(), &call.caller, &request).await?;
     call.json(&report)
 }
 

@@ -9,6 +9,7 @@ use crate::cluster::Cluster;
 #[tokio::test]
 async fn stores_ineffective_entry_with_warning() {
     let cluster = Cluster::with_config("").await;
+    assert_eq!(cluster.put("/v1/agent/service/register", r#"{"Name":"db"}"#).await.status, 200);
     let entry = json!({"Kind": "tcp-route", "Name": "edge", "Services": [{"Name": "db"}],
         "Parents": [{"Name": "gateway", "Partition": "other"}]});
     let written = cluster.put("/v1/config", &entry.to_string()).await;
@@ -137,6 +138,8 @@ async fn change_that_fails_a_gateway_rule_warns_once() {
         |rules: serde_json::Value| json!({"Kind": "http-route", "Name": "all", "Rules": rules});
     for name in ["rpc", "shop"] {
         assert_eq!(write(defaults(name, "http")).await, "");
+        let service = json!({"Name": name}).to_string();
+        assert_eq!(cluster.put("/v1/agent/service/register", &service).await.status, 200);
     }
     let shop = json!([{"Name": "shop"}]);
     for (mut rule, expected) in [
@@ -155,5 +158,68 @@ async fn change_that_fails_a_gateway_rule_warns_once() {
     assert_eq!(write(defaults("other", "grpc")).await, "");
     let deleted = cluster.call("DELETE", "/v1/config/service-defaults/shop", "").await;
     assert!(deleted.headers.contains_key("x-consul-warning"));
+    cluster.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_kind_of_write_warns_of_a_missing_object() {
+    let cluster = Cluster::with_config("").await;
+    let warning = async |method: &str, path: &str, body: serde_json::Value| {
+        let written = cluster.call(method, path, &body.to_string()).await;
+        assert_eq!(written.status, 200, "{}", written.body);
+        written.headers.get("x-consul-warning").cloned().unwrap_or_default()
+    };
+    let no_peer = "there is no peering \"east\"";
+    let resolver = json!({"Kind": "service-resolver", "Name": "db",
+        "Failover": {"*": {"Targets": [{"Peer": "east"}]}}});
+    assert_eq!(warning("PUT", "/v1/config", resolver).await, no_peer);
+    let query = json!({"Name": "db", "Service": {"Service": "db", "Peer": "east"}});
+    assert_eq!(warning("POST", "/v1/query", query).await, no_peer);
+    for (peer, expected) in [("east", no_peer), ("", "")] {
+        let upstream = json!({"DestinationName": "later", "DestinationPeer": peer,
+            "LocalBindPort": 9191});
+        let sidecar = json!({"Name": "web-proxy", "Kind": "connect-proxy", "Port": 21000,
+            "Proxy": {"DestinationServiceName": "web", "Upstreams": [upstream]}});
+        assert_eq!(warning("PUT", "/v1/agent/service/register", sidecar).await, expected);
+    }
+    let gateway = json!({"Kind": "api-gateway", "Name": "edge",
+        "Listeners": [{"Name": "main", "Port": 8080, "Protocol": "tcp"}]});
+    let route = json!({"Kind": "tcp-route", "Name": "db", "Services": [{"Name": "db"}],
+        "Parents": [{"Name": "edge"}]});
+    for entry in [gateway, route] {
+        assert_eq!(warning("PUT", "/v1/config", entry).await, "");
+    }
+    let deleted = cluster.call("DELETE", "/v1/config/api-gateway/edge", "").await;
+    assert_eq!(
+        deleted.headers["x-consul-warning"],
+        "tcp-route \"db\": there is no api-gateway \"edge\""
+    );
+    cluster.agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn trace_follows_every_kind_of_dns_name_to_its_service() {
+    let cluster = Cluster::with_config("").await;
+    let query = json!({"Name": "geo", "Service": {"Service": "db"}}).to_string();
+    assert_eq!(cluster.call("POST", "/v1/query", &query).await.status, 200);
+    let group = json!({"Kind": "sameness-group", "Name": "all", "IncludeLocal": true}).to_string();
+    assert_eq!(cluster.put("/v1/config", &group).await.status, 200);
+    for (name, cause) in [
+        ("db.service.consul", "db is not registered"),
+        ("v2.db.service.consul.", "db is not registered"),
+        ("_db._tcp.consul", "db is not registered"),
+        ("db.service.all.sg.consul", "db is not registered"),
+        ("geo.query.consul", "db is not registered"),
+        ("db.service.none.sg.consul", "there is no sameness group none"),
+        ("gone.query.consul", "the prepared query gone cannot be executed"),
+        ("db.service.east.peer.consul", "east"),
+        ("db.service.far.dc.consul", "another datacenter"),
+    ] {
+        let path = format!("/v1/agent/troubleshoot/call?source=web&destination={name}");
+        let report = cluster.get(&path).await.json();
+        let last = report["Findings"].as_array().and_then(|all| all.last()).unwrap();
+        assert_eq!(report["Status"], "broken", "{report}");
+        assert!(last["Summary"].as_str().unwrap().contains(cause), "{report}");
+    }
     cluster.agent.shutdown().await;
 }

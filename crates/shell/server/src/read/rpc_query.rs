@@ -214,6 +214,9 @@ rpc_queries! {
     ReleasedProxyPlan: mesh::released::ReleasedPlanQuery,
     ProxyStatusList: troubleshoot::proxies::ProxyStatusQuery,
     TrafficList: troubleshoot::pairs::TrafficQuery,
+    MissingReferences: state::references::CheckReferences,
+    ConfigurationCheck: state::references::CheckConfiguration,
+    StandbyList: mesh::failover::StandbyQuery,
     ServiceCallers: mesh::CallersQuery,
     BoundGateways: mesh::consul_agent::BoundGateways,
     CentralConfig: mesh::consul_agent::CentralConfig,
@@ -266,6 +269,10 @@ impl QueryRequest {
         if matches!(self, Self::ExcludedHosts(_) | Self::HostList(_)) {
             let text =
                 "a server does not list hosts; upgrade all servers to Proconsul 0.5.0 or later";
+            return Some(RpcError::InvalidRequest(text.to_owned()));
+        }
+        if matches!(self, Self::ConfigurationCheck(_) | Self::StandbyList(_)) {
+            let text = "a server lacks this check; upgrade all servers to Proconsul 0.5.0 or later";
             return Some(RpcError::InvalidRequest(text.to_owned()));
         }
         let feature = match self {

@@ -97,13 +97,14 @@ impl Subcommand for Register {
         let client = call.client(&self.http)?;
         for definition in definitions {
             let name = definition.name();
-            client
+            let response = client
                 .put("/v1/agent/service/register")
                 .json(&definition.body)
                 .send_ok()
                 .await
                 .context(&format!("Error registering service \"{name}\""))?;
-            call.print(&Report::line(format!("Registered service: {name}")));
+            let report = Report::line(format!("Registered service: {name}"));
+            call.print(&report.warnings(response.warnings()));
         }
         Ok(Report::silent())
     }

@@ -39,7 +39,7 @@ impl Subcommand for Call {
              The calls that the proxies have recently observed decide the verdict.",
             "$ consul troubleshoot call web db",
             "A name has the form [[PARTITION/]NAMESPACE/]SERVICE, or peer:PEER/[NAMESPACE/]SERVICE \
-             for a service in a peer:",
+             for a service in a peer. DESTINATION may also be a DNS name, such as geo.query.consul:",
             "$ consul troubleshoot call web peer:east/api",
             "The agent connects to the destination with the source's certificate. Use the agent \
              on the source's node: from any other, the network is unknown. \

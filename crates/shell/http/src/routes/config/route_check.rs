@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use mesh::planner::invalid_matches;
 use model::{
     ConfigEntry, Tenancy,
-    config_entry::{EntryKind, HttpRoute, HttpRouteRule, JwtIssuer, TcpRoute},
+    config_entry::{EntryKind, HttpRoute, TcpRoute},
     mesh::config_graph::RouteVerdict,
 };
 use state::query::ConfigEntryList;
@@ -13,8 +13,7 @@ use state::query::ConfigEntryList;
 use crate::call::Call;
 
 /// Kinds other than routes on which the rules of a route depend.
-const DEPENDENCIES: [&str; 7] = [
-    "jwt-provider",
+const DEPENDENCIES: [&str; 6] = [
     "proxy-defaults",
     "sameness-group",
     "service-defaults",
@@ -74,21 +73,18 @@ impl RouteCheck {
         faults.difference(&self.known_faults).take(MAX_WARNINGS).map(printable).collect()
     }
 
-    /// Reads the routes and JWT providers. A failure must not fail the write, so it yields none.
+    /// Reads the routes. A failure must not fail the write, so it yields none.
     async fn read(&self, call: &Call) -> Vec<Arc<ConfigEntry>> {
         let list = |tenancy, kind: &str| ConfigEntryList { tenancy, kind: kind.into() };
         let queries = vec![
             list(self.tenancy.clone(), HttpRoute::KIND),
             list(self.tenancy.clone(), TcpRoute::KIND),
-            list(Tenancy::of_partition(&self.tenancy.partition), JwtIssuer::KIND),
         ];
         let Ok(result) = call.read_non_blocking(&queries).await else { return Vec::new() };
         result.into_parts().0.into_iter().flatten().collect()
     }
 
     fn faults(&self, entries: &[Arc<ConfigEntry>]) -> BTreeSet<String> {
-        let providers = entries.iter().filter_map(|entry| JwtIssuer::of(entry));
-        let providers: BTreeSet<String> = providers.map(|it| it.name.to_lowercase()).collect();
         let mut faults = BTreeSet::new();
         for entry in entries {
             let is_other = |(kind, name): &(String, String)| {
@@ -106,12 +102,6 @@ impl RouteCheck {
                 add(format!("{problem}; fix the backend's config entries, or the route"));
             }
             let Some(route) = HttpRoute::of(entry) else { continue };
-            let required = route.rules.iter().flat_map(HttpRouteRule::jwt_requirements);
-            for provider in required.flat_map(|jwt| &jwt.providers) {
-                if !providers.contains(&provider.name.to_lowercase()) {
-                    add(format!("there is no jwt-provider {:?}; write it", &*provider.name));
-                }
-            }
             // Compiling patterns is costly, and only a write of the route changes them.
             if self.route.is_some() {
                 for (index, problem) in invalid_matches(route) {

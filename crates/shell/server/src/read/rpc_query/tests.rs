@@ -158,6 +158,11 @@ fn check_mesh(checker: &mut RoundTripChecker) {
     checker.check(HostList { partition: default_name() });
     checker.check(JoinTokenList { partition: "default".into() });
     checker.check(CaRootsGet);
+    checker.check(state::references::CheckConfiguration { partition: None });
+    let missing =
+        state::references::Reference::Peer { scope: Scope::peer("default", "x"), is_exact: true };
+    checker.check(state::references::CheckReferences { references: vec![missing] });
+    checker.check(mesh::failover::StandbyQuery { datacenter: "dc1".into(), partition: None });
     checker.check(DeniedHosts { partition: default_name() });
     let agent_token = model::Secret::default();
     checker.check(OwnHostTokens { partition: default_name(), node: "node-1".into(), agent_token });
