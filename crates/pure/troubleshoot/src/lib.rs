@@ -7,6 +7,7 @@
 mod address;
 pub mod authorization;
 pub mod call;
+pub mod certificates;
 pub mod clock;
 pub mod cluster;
 pub mod destination;

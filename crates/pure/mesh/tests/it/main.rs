@@ -17,6 +17,7 @@ mod locality;
 mod mesh_gateway;
 mod peer_access;
 mod plans;
+mod references;
 mod registrations;
 mod requests;
 mod sidecar;

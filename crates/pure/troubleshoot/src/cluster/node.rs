@@ -2,7 +2,8 @@
 //!
 //! The findings also feed the `doctor.findings` gauge, so that alerts and `consul doctor` agree.
 
-use model::Timestamp;
+pub use model::certificate::Validity;
+use model::{Timestamp, certificate::MANUAL_NOTICE_SECONDS};
 use syntax::shell::quoted;
 
 use super::{error_cause::write_remedy, format_span, list_names, partition_flag, seconds_between};
@@ -38,7 +39,6 @@ pub const GAUGE_CODES: [Code; 21] = [
 
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
-const DAY_SECONDS: u64 = 86_400;
 /// Time for which a rejection by the rate limit is reported.
 const RATE_LIMIT_SECONDS: u64 = 60;
 
@@ -82,12 +82,6 @@ pub struct Disk {
 pub struct OpenFiles {
     pub used: u64,
     pub limit: u64,
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Validity {
-    pub not_before: Timestamp,
-    pub not_after: Timestamp,
 }
 
 /// A wrong name, chain or key usage of a configured certificate.
@@ -253,13 +247,11 @@ fn format_size(bytes: u64) -> String {
     }
 }
 
-/// Warns during the last 28 days, or the last 40% of a shorter lifetime, but at least
-/// `min_notice` seconds ahead.
 fn certificate_finding(
     subject: &str,
     validity: Validity,
     now: Timestamp,
-    min_notice: u64,
+    min_notice: i64,
 ) -> Option<Finding> {
     let Validity { not_before, not_after } = validity;
     let invalid =
@@ -273,9 +265,8 @@ fn certificate_finding(
             "The agent's clock shows {now}. If that is wrong, synchronize it with NTP."
         )));
     }
-    let notice = (seconds_between(not_before, not_after) / 10 * 4).min(28 * DAY_SECONDS);
     let remaining = seconds_between(now, not_after);
-    (remaining < notice.max(min_notice)).then(|| {
+    validity.is_expiring(now, min_notice).then(|| {
         let summary = format!("{subject} expires in {}, on {not_after}", format_span(remaining));
         Finding::new(Code::CertificateExpiring, summary)
     })
@@ -285,8 +276,7 @@ fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Findin
     let name = &node.name;
     let now = node.now;
     let mut findings = Vec::new();
-    // A renewal by hand needs some days, however short the certificate's lifetime is.
-    let min_notice = if facts.reloads_automatically { 0 } else { 3 * DAY_SECONDS };
+    let min_notice = if facts.reloads_automatically { 0 } else { MANUAL_NOTICE_SECONDS };
     for (file, validity) in &facts.certificates {
         let subject = format!("the certificate of {name} in {file}");
         let action = if now.0 < validity.not_before.0 { "Otherwise replace" } else { "Replace" };

@@ -88,7 +88,7 @@ async fn check(
             let path = test_path.map(str::parse::<RequestPath>).transpose();
             let path = path.map_err(|error| HttpError::bad_request(error.to_string()))?;
             let request = CallRequest { path, ..call_request(tenancy, draft)? };
-            let report = agent::troubleshoot_call(agent, caller, &request).await?;
+            let report = agent::troubleshoot_name(agent, caller, &request).await?;
             Ok(ReportContent::Findings(report.findings))
         }
         (ReportKind::Call, _) => Err(HttpError::bad_request("this page names no call")),

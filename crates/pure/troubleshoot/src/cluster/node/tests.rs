@@ -3,7 +3,7 @@
 use super::*;
 
 const fn day(number: u64) -> Timestamp {
-    Timestamp::from_millis(number * DAY_SECONDS * 1_000)
+    Timestamp::from_millis(number * 86_400 * 1_000)
 }
 
 fn evaluate(change: impl FnOnce(&mut NodeFacts, &mut Configuration)) -> Vec<Finding> {

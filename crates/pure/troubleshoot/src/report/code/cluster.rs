@@ -40,7 +40,7 @@ macro_rules! cluster {
             ClockSkew "clock.skew" Warning | Broken, "An agent's clock differs from the majority's by 10 s. Broken at 60 s, and if a TLS handshake fails because of a clock.", "Synchronize the clocks with NTP.";
         }
         "Certificates and CAs" {
-            CertificateExpiring "certificate.expiring" Warning, "A `cert_file`, a `ca_file` or `ca_path`, or the mesh CA's root is in its last 28 days, or the last 40% of a shorter lifetime. Without `auto_reload_config`, a file is always reported in its last 3 days. [Managed certificates](security.md#managed-certificates) cause no expiry warnings; see `failure.agent-ca` and `failure.auto-encrypt`.", remedies::REPLACE_CERTIFICATE;
+            CertificateExpiring "certificate.expiring" Warning, "A `cert_file`, a `ca_file` or `ca_path`, the mesh CA's root or a [stored certificate](../diagnosis/references.md#dates) is in its last 28 days, or the last 40% of a shorter lifetime. Without `auto_reload_config`, a file is always reported in its last 3 days. [Managed certificates](security.md#managed-certificates) cause no expiry warnings; see `failure.agent-ca` and `failure.auto-encrypt`.", remedies::REPLACE_CERTIFICATE;
             CertificateInvalid "certificate.invalid" Broken, "A certificate that `certificate.expiring` covers has expired or is not valid yet, or a `cert_file` has a [wrong name, chain or key usage](security.md#certificate-checks).", remedies::REPLACE_CERTIFICATE;
             CertificateOtherCa "certificate.other-ca" Warning, "The RPC certificate of a client agent or a single server is not from a CA in its own `ca_file`. It works only if the other agents trust its CA.", "Add that CA to `ca_file`, or replace the certificate.";
             AgentCaRotation "agent-ca.rotation" Warning | Broken | Ok, "A rotation of the [agent CA](../operations/keys.md#rotate-the-agent-ca) has waited for a server for more than 5 s. The commands that rotate the CA also report their result with this code.", "Start that server, or remove it.";
@@ -66,6 +66,11 @@ macro_rules! cluster {
             SettingsAclsDisabled "settings.acls-disabled" Warning, "A server's data has ACL tokens, but ACLs are disabled.", "Unless that is intended, set `acl.enabled` and restart the server.";
         }
         "Catalog and mesh" {
+            ReferencePeer "reference.peer" Warning, "[Stored configuration](../diagnosis/references.md) names a peer that has no peering.", "Correct the name, or create the peering.";
+            ReferenceTenancy "reference.tenancy" Warning, "Stored configuration names a partition or namespace that does not exist.", "Correct the name, or create the partition or namespace.";
+            ReferenceEntry "reference.entry" Warning, "Stored configuration names a sameness group, JWT provider, certificate, API gateway, listener, subset or prepared query that does not exist.", "Correct the name, or write what is missing.";
+            ReferenceImport "reference.import" Warning, "Stored configuration names a service that a peer or a sameness group does not provide.", "Correct the name, or register the service in the peer and export it with `consul services export`.";
+            ReferenceService "reference.service" Warning, "Stored configuration names a service that is not registered.", "Correct the name, or deploy the service.";
             CatalogMixedSpelling "catalog.mixed-spelling" Warning, "Registrations or config entries spell one service's name in [different letter case](../operations/acls.md#write-rules).", "Use one spelling.";
             CatalogUnverifiedGateway "catalog.unverified-gateway" Warning, "A mesh gateway is not used, because it has shown no [`mesh` permission](peering.md#permissions-of-a-mesh-gateway).", "Give its token that permission.";
             PeeringFormerSharedCa "peering.former-shared-ca" Warning, "A former peer has the key of a CA that is still trusted.", "Rotate that CA.";
@@ -75,6 +80,7 @@ macro_rules! cluster {
             IntentionDefaultMismatch "intention.default-mismatch" Warning, "A server denies the calls that match no intention, but the settings of the named agents allow them.", remedies::ALIGN_SETTINGS;
         }
         "Checks that could not be made" {
+            ReferenceNotChecked "reference.not-checked" Warning, "[Stored configuration](../diagnosis/references.md) was not checked in full.", "Use a token with read access to `mesh`, `peering`, `acl` and all services, intentions and prepared queries.";
             QuorumNotChecked "quorum.not-checked" Unknown, "No server described the quorum.", "Run `consul operator raft list-peers -stale`.";
             ServerNotChecked "server.not-checked" Unknown, "A server was not checked.", remedies::FIX_CAUSE;
             AgentNotChecked "agent.not-checked" Unknown, "A client agent was not checked.", "Run `consul doctor` on that node.";
