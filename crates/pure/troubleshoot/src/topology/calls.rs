@@ -53,6 +53,9 @@ pub struct Call {
     /// describes everything that the stream does to this call.
     #[serde(default)]
     pub has_only_quota_trouble: bool,
+    /// The last error of the peering's stream, if the token may read it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peering_trouble: Option<String>,
     /// `true` if the deciding intention or the source's route requires a JWT for some requests.
     #[serde(default)]
     pub needs_jwt: bool,
@@ -69,11 +72,14 @@ pub struct Call {
 pub struct DeliveryFault {
     pub status: Status,
     pub summary: String,
+    /// Evidence and advice.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub details: Vec<String>,
 }
 
 impl From<Finding> for DeliveryFault {
     fn from(finding: Finding) -> Self {
-        Self { status: finding.status, summary: finding.summary }
+        Self { details: finding.explanation(), status: finding.status, summary: finding.summary }
     }
 }
 
@@ -83,7 +89,7 @@ impl DeliveryFault {
         let Presence::Known { healthy, instances, .. } = endpoints else { return None };
         let status = endpoints.status();
         let summary = format!("{healthy} of {instances} imported sidecars or gateways get calls");
-        (status != Status::Ok).then_some(Self { status, summary })
+        (status != Status::Ok).then_some(Self { status, summary, details: Vec::new() })
     }
 }
 
@@ -164,7 +170,7 @@ impl<'l> Calls<'l> {
             leader,
             datacenter: datacenter.clone(),
             directory: Directory::new(reader, leader, partition),
-            flows: FlowIndex::new(reader, leader, &gateways),
+            flows: FlowIndex::new(reader, leader, partition, datacenter),
             faults: BTreeMap::new(),
             streams: BTreeMap::new(),
             rules: BTreeMap::new(),
@@ -199,7 +205,7 @@ impl<'l> Calls<'l> {
         }
         let mut chains = Chains::new(&self.datacenter);
         for service in services {
-            for (from, to) in self.flows.pairs(reader, service) {
+            for (from, to) in self.flows.pairs(service) {
                 // Skip a peer's calls to a service that is not exported. They are the second leg of
                 // a call, which a mesh gateway routes from an export to a target of its chain.
                 let is_second_leg = !from.peer.is_local() && !self.is_exported(reader, &from, &to);
@@ -253,9 +259,10 @@ impl<'l> Calls<'l> {
         let quota_fault = self.quota_hop(reader, &link, may_have_endpoints).map(Into::into);
         let far = if link.source.peer.is_local() { to } else { &link.source };
         let live = self.streams.get(&(far.partition.clone(), far.peer.clone()));
-        let has_only_quota_trouble = live
-            .and_then(Option::as_ref)
-            .is_some_and(|it| it.trouble.is_some() && it.trouble == it.quota_trouble());
+        let live = live.and_then(Option::as_ref).filter(|it| it.trouble.is_some());
+        let has_only_quota_trouble = live.is_some_and(|it| it.trouble == it.quota_trouble());
+        let peering_trouble =
+            live.filter(|_| !self.may_hide_peering).and_then(|it| it.trouble.clone());
         let mut empty_subsets = Vec::new();
         for (name, subset) in &link.subsets {
             let is_down = || to.subset_presence(reader, subset).is_none_or(Presence::is_down);
@@ -293,6 +300,7 @@ impl<'l> Calls<'l> {
             delivery_faults,
             quota_fault,
             has_only_quota_trouble,
+            peering_trouble,
             needs_jwt,
         }
     }

@@ -8,7 +8,7 @@ use model::{
     catalog::selectors::InstanceFilter,
     config_entry::{Entries, Subset},
     intention::Service,
-    mesh::discovery_chain::ChainTarget,
+    mesh::{discovery_chain::ChainTarget, traffic::FlowEnd},
 };
 use serde::{Deserialize, Serialize};
 use state::{Reader, ServiceQuery, query::LeaderView};
@@ -20,6 +20,7 @@ use super::{
 use crate::{
     extensions::Filters,
     health::{Availability, Health, gets_calls},
+    pairs::folded,
     report::Status,
 };
 
@@ -67,6 +68,11 @@ impl ServiceRef {
     /// Returns a copy for comparisons, because service names match in any case.
     pub fn key(&self) -> Self {
         Self { name: self.name.folded(), ..self.clone() }
+    }
+
+    /// Returns the service as [`crate::pairs`] names it.
+    pub(crate) fn flow_end(&self) -> FlowEnd {
+        folded(&FlowEnd::new(&self.peer, &self.partition, &self.namespace, &self.name))
     }
 
     pub fn is_wildcard(&self) -> bool {

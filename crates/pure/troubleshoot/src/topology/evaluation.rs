@@ -20,7 +20,8 @@ use crate::{
     report::{Code, Group, Status},
 };
 
-const PEER_DECIDES: &str = "Peer decides";
+/// Labels of the reasons that state only a symptom, whose cause a hop of the trace names.
+const SYMPTOMS: [&str; 5] = ["Down", "Checks fail", "Calls fail", "Gateway down", "Gateway fault"];
 const PROXY_FAULT: &str = "Proxy fault";
 
 /// The state of a call, worst first.
@@ -71,8 +72,8 @@ pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
     if let Origin::BrokenChain(error) = &call.origin {
         reasons.push(reason(Broken, "No route", format!("The upstream has no route: {error}.")));
     }
-    if let Some(DeliveryFault { status, summary }) = &call.quota_fault {
-        reasons.push(reason(state_of(call, *status), "Import quota", sentence(summary)));
+    if let Some(DeliveryFault { status, summary, details }) = &call.quota_fault {
+        reasons.push(reason(state_of(call, *status), "Import quota", paragraph(summary, details)));
     }
     if call.needs_jwt {
         reasons.push(reason(Unknown, "Needs JWT", "Some or all requests need a valid JWT."));
@@ -85,7 +86,9 @@ pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
     }
     reasons.extend(delivery_reasons(call, context));
     for subset in &call.empty_subsets {
-        let text = format!("The subset {subset} has no healthy instance.");
+        let text = format!(
+            "The subset {subset} has no healthy instance. Compare its Filter with the instances."
+        );
         reasons.push(reason(Degraded, "Subset down", text));
     }
     if call.may_hide_sidecars {
@@ -118,8 +121,18 @@ pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
     reasons
 }
 
-/// Adds a reason for each fault that the destination's peer reports, unless `reasons` already has
-/// one that is at least as severe.
+/// Adds a hop of a trace. It replaces the text of a symptom that is as severe, and otherwise counts
+/// only if it is worse than every reason so far, which usually describe the same fault.
+fn add_hop(reasons: &mut Vec<Reason>, hop: Reason) {
+    let mut symptoms = reasons.iter_mut().filter(|it| SYMPTOMS.contains(&it.label));
+    if let Some(symptom) = symptoms.find(|it| it.state == hop.state) {
+        symptom.text = hop.text;
+    } else if reasons.iter().all(|it| it.state > hop.state) {
+        reasons.push(hop);
+    }
+}
+
+/// Adds the faults that the destination's peer reports.
 fn add_peer_reasons(call: &Call, reasons: &mut Vec<Reason>) {
     for finding in call.peer_decision.iter().flat_map(|it| it.faults.iter().rev()) {
         let state = state_of(call, finding.status);
@@ -132,18 +145,17 @@ fn add_peer_reasons(call: &Call, reasons: &mut Vec<Reason>) {
             code if code.group() == Group::Intention => "Denied",
             _ => "Fault at peer",
         };
-        if reasons.iter().all(|it| it.state > state) {
-            let text = format!("In {}: {}.", call.destination.service.peer, finding.summary);
-            reasons.push(reason(state, label, text));
-        }
+        let summary = format!("in {}: {}", call.destination.service.peer, finding.summary);
+        add_hop(reasons, reason(state, label, paragraph(&summary, &finding.explanation())));
     }
 }
 
 /// Lets the observed calls overrule the predictions in `reasons`.
 fn apply_recent_calls(call: &Call, reasons: &mut Vec<Reason>) {
     let Some(recent) = &call.recent else { return };
-    if recent.state == FlowState::Succeeding {
-        reasons.retain(|it| it.label != PEER_DECIDES);
+    let is_summary = call.source.service.is_wildcard();
+    if recent.status == Status::Ok && recent.failed < recent.calls && !is_summary {
+        reasons.retain(|it| it.state != Unknown || it.label == PROXY_FAULT);
     }
     if recent.is_succeeding {
         // Calls succeed, so downgrade each predicted fault. It becomes unknown, not OK, because the
@@ -170,7 +182,12 @@ fn apply_recent_calls(call: &Call, reasons: &mut Vec<Reason>) {
     // Insert an observed failure last, so that a predicted fault, which names the cause, stays the
     // first reason.
     let position = if state == Unknown { 0 } else { reasons.len() };
-    reasons.insert(position, reason(state, label, sentence(&recent.summary)));
+    let mut text = paragraph(&recent.summary, &[]);
+    let is_named = reasons.iter().any(|it| it.state <= state);
+    if let Some(cause) = recent.cause.as_ref().filter(|_| !is_named) {
+        text = format!("{text} {}", paragraph(&cause.summary, &cause.explanation()));
+    }
+    reasons.insert(position, reason(state, label, text));
 }
 
 /// Returns the reasons about the gateways and the destination.
@@ -180,19 +197,14 @@ fn delivery_reasons(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
     if !call.destination.service.is_hidden() {
         reasons.extend(destination_reason(call, context));
     }
-    // Iterate in reverse, because a broken hop comes last and makes the others redundant.
-    for DeliveryFault { status, summary } in call.delivery_faults.iter().rev() {
-        let (label, effect) = match status {
-            Status::Broken => ("Calls fail", "Calls fail"),
-            Status::Warning => ("Checks fail", "Calls avoid an endpoint"),
-            Status::Unknown | Status::Ok => ("Unknown", "Calls may fail"),
+    let worst = call.delivery_faults.iter().min_by_key(|it| state_of(call, it.status));
+    if let Some(DeliveryFault { status, summary, details }) = worst {
+        let label = match status {
+            Status::Broken => "Calls fail",
+            Status::Warning => "Checks fail",
+            Status::Unknown | Status::Ok => "Unknown",
         };
-        let found = reason(state_of(call, *status), label, format!("{effect}: {summary}."));
-        // Add the fault only if it is worse than every reason so far. Those have more specific
-        // labels, and usually describe the same fault.
-        if reasons.iter().all(|it| it.state > found.state) {
-            reasons.push(found);
-        }
+        add_hop(&mut reasons, reason(state_of(call, *status), label, paragraph(summary, details)));
     }
     reasons
 }
@@ -263,7 +275,7 @@ fn authorization(call: &Call, allows_by_default: bool) -> Option<Reason> {
         }
         (Verdict::Elsewhere, _) => {
             let text = format!("The intentions of {}{} decide.", to.peer, to.datacenter);
-            reason(Unknown, PEER_DECIDES, text)
+            reason(Unknown, "Peer decides", text)
         }
         (Verdict::Hidden, _) => unknown("The decision needs service:read on the destination."),
     })
@@ -291,7 +303,8 @@ fn peering(call: &Call, context: &CallContext<'_>) -> Option<Reason> {
     match Condition::of(state, has_instances, has_trouble) {
         Condition::Active => None,
         Condition::Degraded => {
-            let text = format!("The peering with {peer} is degraded: a resource was rejected.");
+            let cause = call.peering_trouble.as_deref().unwrap_or("an update was rejected");
+            let text = format!("The peering with {peer} is degraded: {cause}.");
             Some(reason(Degraded, "Peer degraded", text))
         }
         Condition::Stale => {
@@ -334,16 +347,18 @@ fn receiver_reason(call: &Call, fault: &ProxyFault) -> Reason {
     found
 }
 
-fn sentence(summary: &str) -> String {
+/// Formats a finding's summary as a sentence, followed by its details.
+fn paragraph(summary: &str, details: &[String]) -> String {
     let mut chars = summary.chars();
     let first = chars.next().map(|c| c.to_ascii_uppercase());
-    first.into_iter().chain(chars).chain(['.']).collect()
+    let sentence: String = first.into_iter().chain(chars).chain(['.']).collect();
+    details.iter().fold(sentence, |text, line| text + " " + line)
 }
 
 /// Converts a fault of a service's proxies to a reason. `total` is the call's state if the fault
 /// affects all of the proxies.
 fn proxy_reason(fault: &ProxyFault, total: CallState) -> Reason {
-    let text = sentence(&fault.summary);
+    let text = paragraph(&fault.summary, &[]);
     match fault.status {
         Status::Unknown => unknown(text),
         _ => reason(if fault.is_total { total } else { Degraded }, PROXY_FAULT, text),

@@ -13,7 +13,6 @@ use model::{
     mesh::central_config::merge_central_config,
     mesh::config_graph::{RouteChecker, RouteVerdict, gateway_routes},
     mesh::discovery_chain::{Chain, ChainError, ChainNode, ChainRequest, Overrides, ServiceId},
-    tenancy::default_name,
 };
 use serde::{Deserialize, Serialize};
 use state::{Reader, query};
@@ -325,11 +324,10 @@ impl Chains {
     ) -> Vec<Link> {
         let or = |name: &Str, other: &Str| if name.is_empty() { other } else { name }.clone();
         let peer = &upstream.destination_peer;
-        let own_namespace = if peer.is_local() { proxy.namespace.clone() } else { default_name() };
         let mut destination = ServiceRef::new(
             peer,
             &or(&upstream.destination_partition, partition),
-            &or(&upstream.destination_namespace, &own_namespace),
+            &or(&upstream.destination_namespace, &proxy.namespace),
             &upstream.destination_name,
         )
         .in_datacenter(&upstream.datacenter, &self.datacenter);

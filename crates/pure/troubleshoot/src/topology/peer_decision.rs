@@ -16,7 +16,7 @@ pub struct PeerDecision {
     /// The effect of the peer's intentions on the call. `None` if an earlier hop is broken, so that
     /// the intentions were not reached.
     pub effect: Option<Effect>,
-    /// The hops that are not OK, without their remedies.
+    /// The hops that are not OK.
     pub faults: Vec<Finding>,
 }
 
@@ -47,12 +47,6 @@ impl PeerDecision {
                     matches!(it.code, Code::IntentionL7 | Code::IntentionJwt).then_some(Effect::L7)
                 }
             });
-        let faults = findings.into_iter().filter(|it| it.status != Status::Ok);
-        Self {
-            effect,
-            faults: faults
-                .map(|it| Finding::new(it.code, it.summary).with_status(it.status))
-                .collect(),
-        }
+        Self { effect, faults: findings.into_iter().filter(|it| it.status != Status::Ok).collect() }
     }
 }

@@ -4,26 +4,28 @@
 //! discovery chain. If the chain has several targets, only their own proxies can tell which target
 //! got a call.
 
-use std::{collections::BTreeMap, rc::Rc};
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    CheckServiceNode, ServiceKind,
-    mesh::traffic::{Direction, Flow, FlowEnd, FlowState, Latency, Reason},
+    Str,
+    mesh::traffic::{FlowEnd, FlowState, Latency, Reason},
 };
 use serde::{Deserialize, Serialize};
-use state::{Reader, ServiceQuery, query::LeaderView};
+use state::{Reader, query::LeaderView};
 
 use super::{
     directory::ServiceRef,
     links::{Link, Origin},
     peer_decision::peer_facts,
-    sidecars::mesh_endpoints_query,
 };
 use crate::{
-    observed::proxy_traffic,
-    report::Status,
+    pairs::{Pair, PairFlows, folded},
+    report::{Finding, Status},
     traffic::{Assessment, Hop, assess},
 };
+
+/// Maximum number of failing calls on one page whose cause is read from the store.
+const MAX_CAUSES: usize = 50;
 
 /// The verdict on the recent calls of one link, and their figures.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +43,9 @@ pub struct RecentCalls {
     /// equality.
     pub calls_per_hour: u32,
     pub latency: Option<Latency>,
+    /// The cause of the failures and its remedy, as the trace gives them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<Finding>,
 }
 
 impl RecentCalls {
@@ -60,149 +65,78 @@ impl RecentCalls {
             failed: assessment.recent.failed(),
             calls_per_hour: (assessment.rate * 3_600.0).round() as u32,
             latency: assessment.latency,
+            cause: None,
         }
     }
 }
 
-type Flows = Vec<(Hop, Flow)>;
-
-/// The flows of a group of proxies, by the keys of their destination and source.
-#[derive(Default)]
-struct Reports {
-    flows: BTreeMap<Option<ServiceRef>, BTreeMap<Option<ServiceRef>, Flows>>,
-    is_reporting: bool,
-    /// `true` if a proxy does not report, or has omitted flows.
-    has_gaps: bool,
-}
-
-fn service_of(end: &FlowEnd) -> ServiceRef {
-    ServiceRef::new(&end.peer, &end.partition, &end.service.namespace, &end.service.name)
-}
-
-impl Reports {
-    fn read(reader: &Reader<'_>, leader: &dyn LeaderView, proxies: &[CheckServiceNode]) -> Self {
-        let mut reports = Self::default();
-        let key = |end: Option<&FlowEnd>| end.map(|end| service_of(end).key());
-        for proxy in proxies.iter().filter(|it| !it.service.kind.is_typical()) {
-            let Some(traffic) = proxy_traffic(reader, leader, proxy) else {
-                reports.has_gaps = true;
-                continue;
-            };
-            reports.is_reporting = true;
-            reports.has_gaps |= traffic.is_truncated;
-            for flow in traffic.flows.into_iter().filter(|it| it.state() != FlowState::Idle) {
-                let hop = match (flow.key.direction, &proxy.service.kind) {
-                    (Direction::Outbound, _) => Hop::Source,
-                    (Direction::Inbound, ServiceKind::MeshGateway) => Hop::Gateway,
-                    (Direction::Inbound, _) => Hop::Destination,
-                };
-                let sources = reports.flows.entry(key(flow.key.destination.as_ref())).or_default();
-                sources.entry(key(flow.key.source.as_ref())).or_default().push((hop, flow));
-            }
-        }
-        reports
-    }
-
-    /// Returns `true` if a pair without a flow had no calls.
-    const fn is_complete(&self) -> bool {
-        self.is_reporting && !self.has_gaps
-    }
-
-    /// Returns the pair's flows at one hop, and those of unidentified callers.
-    fn between(&self, hop: Hop, from: &ServiceRef, to: &ServiceRef) -> Flows {
-        let mut found = Flows::new();
-        if let Some(sources) = self.flows.get(&Some(to.key())) {
-            if from.is_wildcard() {
-                let covers =
-                    |it: &ServiceRef| it.peer == from.peer && it.partition == from.partition;
-                let covered =
-                    sources.iter().filter(|(source, _)| source.as_ref().is_some_and(covers));
-                found.extend(covered.flat_map(|(_, flows)| flows).cloned());
-                // Ignore denied flows, because a more specific intention, which has its own link,
-                // may cause them.
-                found.retain(|(_, flow)| flow.latest.main_reason() != Some(Reason::Denied));
-            }
-            found.extend(
-                [Some(from.key()), None].iter().filter_map(|it| sources.get(it)).flatten().cloned(),
-            );
-        }
-        found.extend(
-            self.flows.get(&None).and_then(|it| it.get(&None)).into_iter().flatten().cloned(),
-        );
-        found.retain(|(at, _)| *at == hop);
-        found
-    }
-}
-
-/// Reads the reports of each service's proxies once per page.
+/// The recent calls of a partition, read once per page.
 pub(super) struct FlowIndex<'l> {
     leader: &'l dyn LeaderView,
-    mesh_gateways: Reports,
-    services: BTreeMap<ServiceRef, Rc<Reports>>,
+    all: PairFlows,
+    /// The pairs that have a flow from or to each service.
+    pairs: BTreeMap<FlowEnd, BTreeSet<Pair>>,
+    unreported: BTreeSet<FlowEnd>,
+    causes: usize,
 }
 
 impl<'l> FlowIndex<'l> {
     pub(super) fn new(
         reader: &Reader<'_>,
         leader: &'l dyn LeaderView,
-        mesh_gateways: &[CheckServiceNode],
+        partition: &str,
+        datacenter: &Str,
     ) -> Self {
-        Self {
-            leader,
-            mesh_gateways: Reports::read(reader, leader, mesh_gateways),
-            services: BTreeMap::new(),
+        let all = PairFlows::read(reader, leader, partition, datacenter);
+        let mut pairs = BTreeMap::<_, BTreeSet<Pair>>::new();
+        for pair in all.pairs() {
+            let active = all.of(pair).filter(|(_, flow)| flow.state() != FlowState::Idle);
+            for end in active.flat_map(|(_, it)| it.key.source.iter().chain(&it.key.destination)) {
+                pairs.entry(folded(end)).or_default().insert(pair.clone());
+            }
         }
-    }
-
-    fn reports(&mut self, reader: &Reader<'_>, service: &ServiceRef) -> Rc<Reports> {
-        if !service.peer.is_local() || !service.is_in_catalog() {
-            return Rc::default();
-        }
-        let read = || {
-            let query = mesh_endpoints_query(service.scope(), &service.namespace, &service.name);
-            let mut proxies = reader.query(&query);
-            proxies.extend(reader.query(&ServiceQuery { connect: false, ..query }));
-            Rc::new(Reports::read(reader, self.leader, &proxies))
-        };
-        Rc::clone(self.services.entry(service.key()).or_insert_with(read))
+        let unreported = all.unreported.iter().map(folded).collect();
+        Self { leader, all, pairs, unreported, causes: 0 }
     }
 
     /// Returns the source and destination of the recent calls that `service` made or received.
-    pub(super) fn pairs(
-        &mut self,
-        reader: &Reader<'_>,
-        service: &ServiceRef,
-    ) -> Vec<(ServiceRef, ServiceRef)> {
-        let reports = self.reports(reader, service);
-        let key = service.key();
-        let at_gateways = self.mesh_gateways.flows.get(&Some(key.clone()));
-        let groups = reports.flows.values().chain(at_gateways).flat_map(BTreeMap::values);
-        let pairs = groups.filter_map(|flows| {
-            let ends = &flows.first()?.1.key;
-            Some((service_of(ends.source.as_ref()?), service_of(ends.destination.as_ref()?)))
-        });
-        pairs.filter(|(from, to)| from.key() == key || to.key() == key).collect()
+    pub(super) fn pairs(&self, service: &ServiceRef) -> Vec<(ServiceRef, ServiceRef)> {
+        let own = service.flow_end();
+        let name = |end: &FlowEnd| {
+            ServiceRef::new(&end.peer, &end.partition, &end.service.namespace, &end.service.name)
+        };
+        let flows = self.pairs.get(&own).into_iter().flatten().flat_map(|pair| self.all.of(pair));
+        let ends =
+            flows.filter_map(|(_, it)| it.key.source.as_ref().zip(it.key.destination.as_ref()));
+        let ends = ends.filter(|(from, to)| from.matches(&own) || to.matches(&own));
+        ends.map(|(from, to)| (name(from), name(to))).collect()
     }
 
-    /// Returns the flows from `from` to `to` at the mesh gateways and the destination's proxies,
-    /// and `true` if the destination's proxies report all of their calls.
-    fn arrivals(
-        &mut self,
-        reader: &Reader<'_>,
-        from: &ServiceRef,
-        to: &ServiceRef,
-    ) -> (Flows, bool) {
-        let mut flows = Flows::new();
-        if from.is_remote() || to.is_remote() || from.partition != to.partition {
-            flows = self.mesh_gateways.between(Hop::Gateway, from, to);
+    /// Assesses the link's calls that arrived at `to`. Also returns `true` if all would be seen.
+    fn arrivals(&self, reader: &Reader<'_>, link: &Link, to: &ServiceRef) -> (Assessment, bool) {
+        if let Some((facts, _)) = peer_facts(reader, self.leader, &link.source, to) {
+            return (assess(facts.flows()), facts.is_reporting());
         }
-        if let Some((facts, _)) = peer_facts(reader, self.leader, from, to) {
-            flows.extend(facts.flows().map(|(hop, flow)| (hop, flow.clone())));
-            return (flows, facts.is_reporting());
-        }
-        let reports = self.reports(reader, to);
-        flows.extend(reports.between(Hop::Destination, from, to));
-        (flows, reports.is_complete())
+        let from = link.source.flow_end();
+        let end = to.flow_end();
+        let is_linked = link.origin == Origin::Linked;
+        let is_summary = is_linked || link.source.is_wildcard();
+        let covers = |it: &FlowEnd| {
+            *it == from
+                || is_linked
+                || (is_summary && it.peer == from.peer && it.partition == from.partition)
+        };
+        let pairs = self.pairs.get(&end).into_iter().flatten();
+        let pairs = pairs.filter(|pair| pair.0.as_ref().is_some_and(covers));
+        // A summary omits denied flows. They never reach a linked service, and a more specific
+        // intention than a wildcard has its own link.
+        let flows = pairs.flat_map(|pair| self.all.of(pair)).filter(|(hop, flow)| {
+            *hop != Hop::Source
+                && flow.key.destination.as_ref().is_some_and(|it| it.matches(&end))
+                && !(is_summary && flow.latest.main_reason() == Some(Reason::Denied))
+        });
+        let observer = if is_linked { &from } else { &end };
+        (assess(flows), observer.peer.is_local() && !self.unreported.contains(observer))
     }
 
     /// Assesses the link's recent calls. Returns `None` if no proxy reports them, which is
@@ -212,54 +146,41 @@ impl<'l> FlowIndex<'l> {
         if !link.destination.is_in_catalog() || !from.is_readable(reader) || from.is_hidden() {
             return None;
         }
-        if link.origin == Origin::Linked {
-            // Use the terminating gateway's flows from all sources, except the denied ones, which
-            // never reach the linked service.
-            let gateway = self.reports(reader, from);
-            let sources = gateway.flows.get(&Some(link.destination.key()));
-            let flows = sources.into_iter().flat_map(BTreeMap::values).flatten();
-            let passed =
-                flows.filter(|(_, flow)| flow.latest.main_reason() != Some(Reason::Denied));
-            let seen = assess(passed.map(|(hop, flow)| (*hop, flow)));
-            return (gateway.is_complete() || sources.is_some())
-                .then(|| RecentCalls::new(&seen, false));
-        }
-        let assess_all = |flows: &Flows| assess(flows.iter().map(|(hop, flow)| (*hop, flow)));
-        let (mut flows, destination_reports) = self.arrivals(reader, from, &link.destination);
-        let arrived = assess_all(&flows);
-        let source = self.reports(reader, from);
-        flows.extend(link.upstreams.iter().flat_map(|it| source.between(Hop::Source, from, it)));
-        let own_flows = flows.len();
-        for other in &link.other_targets {
-            flows.extend(self.arrivals(reader, from, other).0);
-        }
-        let sent = assess_all(&flows);
+        let (arrived, destination_reports) = self.arrivals(reader, link, &link.destination);
+        let has_arrived = arrived.state != FlowState::Idle;
+        let pairs: Vec<Pair> =
+            link.upstreams.iter().map(|it| (Some(from.flow_end()), Some(it.flow_end()))).collect();
+        let verdicts = pairs.iter().map(|pair| self.all.verdict(reader, self.leader, pair));
+        let verdict =
+            verdicts.max_by_key(|it| (it.assessment.status().severity(), it.assessment.state))?;
+        let sent = &verdict.assessment;
+        let is_caller =
+            from.peer.is_local() && !from.is_wildcard() && link.origin != Origin::Linked;
+        let source_reports = is_caller && !self.unreported.contains(&from.flow_end());
         // Ignore connections that the source's proxies did not report, because they are probably
         // the probes of traces and not real calls.
-        let has_only_probes =
-            source.is_complete() && !sent.is_http && sent.measured_at != Some(Hop::Source);
-        if sent.state == FlowState::Idle || has_only_probes {
-            let is_known = if from.peer.is_local() && !from.is_wildcard() {
-                source.is_complete()
-            } else {
-                destination_reports
-            };
-            return is_known.then(|| RecentCalls::new(&Assessment::default(), false));
+        if source_reports && !sent.is_http && sent.measured_at != Some(Hop::Source) {
+            return Some(RecentCalls::new(&Assessment::default(), false));
         }
-        if link.other_targets.is_empty() {
-            return Some(RecentCalls::new(&sent, !from.is_wildcard()));
+        if sent.state == FlowState::Idle {
+            let is_known = has_arrived || (destination_reports && !is_caller);
+            return is_known.then(|| RecentCalls::new(&arrived, false));
         }
         // Attribute the source's failures to this link if no other target explains them, unless the
         // link is a failover that gets no calls.
-        let is_failover = matches!(link.origin, Origin::Failover(_));
-        let is_standby = is_failover && arrived.state == FlowState::Idle;
-        let may_fail_here = sent.cause.is_some_and(|it| it.flow < own_flows) && !is_standby;
-        if may_fail_here && sent.state > arrived.state {
-            Some(RecentCalls::new(&sent, false))
-        } else if destination_reports || arrived.state != FlowState::Idle {
-            Some(RecentCalls::new(&arrived, true))
-        } else {
-            (!is_failover).then(|| RecentCalls::new(&sent, false))
+        let is_standby = matches!(link.origin, Origin::Failover(_)) && !has_arrived;
+        let fails = |other: &ServiceRef| self.arrivals(reader, link, other).0.cause.is_some();
+        let fails_here = sent.cause.is_some()
+            && !is_standby
+            && (arrived.cause.is_some() || !link.other_targets.iter().any(fails));
+        let is_only = link.other_targets.is_empty();
+        if !is_only && !fails_here && (destination_reports || has_arrived) {
+            return Some(RecentCalls::new(&arrived, true));
         }
+        let is_explained = sent.status() != Status::Ok && self.causes < MAX_CAUSES;
+        let cause = is_explained.then(|| verdict.finding(reader, self.leader));
+        let recent = RecentCalls { cause, ..RecentCalls::new(sent, is_only) };
+        self.causes += usize::from(is_explained);
+        (!is_standby).then_some(recent)
     }
 }

@@ -72,7 +72,7 @@ fn allowed_call_is_broken_if_a_hop_is_missing_or_down() {
     mesh_service(&mut sample, "db", "critical", &json!([]));
     let html = sample.html("fra1/services/web/topology");
     for reason in [
-        "No instance of db is healthy",
+        "sidecar of db on node n1 is down",
         "No instance of nosuch is registered",
         "checkout has no sidecar",
         "labels has no sidecar",
@@ -125,7 +125,7 @@ fn call_from_a_peer_needs_an_active_peering() {
     let mut sample = web_and_db();
     let cases = [
         ("ams1", "Available", ""),
-        ("billing", "Degraded", "a resource was rejected"),
+        ("billing", "Degraded", "is degraded"),
         ("warehouse-gdansk", "Degraded", "is failing"),
         ("store-porto", "Blocked", "is pending"),
         ("store-lille", "Blocked", "is terminated"),
