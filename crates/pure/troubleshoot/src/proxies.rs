@@ -18,7 +18,10 @@ use model::{
     acl::{Access::Read, Permission, Required, Resource},
     agent::ScopedId,
     catalog::{SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX},
-    mesh::{proxy_status::ProxyStatus, traffic::Traffic},
+    mesh::{
+        proxy_status::ProxyStatus,
+        traffic::{LATEST_PERIOD, Reason, Traffic},
+    },
     tenancy::namespace_matches,
 };
 use serde::{Deserialize, Serialize};
@@ -31,7 +34,7 @@ use syntax::shell::quoted;
 pub use self::findings::Silence;
 use crate::{
     observed::proxy_traffic,
-    report::{Finding, Status},
+    report::{Code, Finding, Status},
 };
 
 /// Prefix of the ID of the check that an agent adds while a proxy's configuration is broken.
@@ -48,6 +51,11 @@ pub(crate) fn is_synthetic(node: &Node) -> bool {
 pub(crate) fn is_agentless(proxy: &CheckServiceNode, last_report: Option<&ProxyStatus>) -> bool {
     !proxy.service.kind.is_typical()
         && last_report.map_or_else(|| is_synthetic(&proxy.node), |it| it.server.is_some())
+}
+
+fn is_at_file_limit(traffic: &Traffic) -> bool {
+    let mut current = traffic.flows.iter().filter(|it| it.last_call_age <= LATEST_PERIOD * 2);
+    current.any(|flow| flow.latest.failed_for(Reason::FileLimit) > 0)
 }
 
 /// Query for the proxies of a partition that the caller may read, by namespace, name, node and ID.
@@ -84,7 +92,8 @@ pub struct ProxyReport {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub agentless: bool,
     /// The recent calls that the caller may read. `None` if the proxy does not report them, and in
-    /// any result but that of a [`ProxyStatusQuery`] for one service.
+    /// any result but that of a [`ProxyStatusQuery`] for one service, unless they show a fault of
+    /// the proxy itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traffic: Option<Traffic>,
 }
@@ -184,7 +193,12 @@ impl ProxyReport {
             service: &self.service,
             token_commands: &|| self.token_commands(),
         };
-        findings::evaluate(&facts, now)
+        let mut found = findings::evaluate(&facts, now);
+        if self.traffic.as_ref().is_some_and(is_at_file_limit) {
+            let summary = format!("{subject} has run out of file descriptors");
+            found.insert(0, Finding::new(Code::TrafficFileLimit, summary).with_remedy());
+        }
+        found
     }
 
     pub fn diagnose(self, now: Timestamp) -> ProxyDiagnosis {
@@ -314,7 +328,8 @@ impl Query for ProxyStatusQuery {
             .filter(|one| !one.service.kind.is_typical())
             .filter(|one| namespace_matches(namespace, &one.service.namespace))
             .map(|one| ProxyReport {
-                traffic: self.service.as_ref().and_then(|_| proxy_traffic(reader, leader, one)),
+                traffic: proxy_traffic(reader, leader, one)
+                    .filter(|it| self.service.is_some() || is_at_file_limit(it)),
                 ..ProxyReport::of(one, leader)
             })
             .chain(self.withdrawn(reader, leader))
@@ -334,10 +349,10 @@ impl Query for ProxyStatusQuery {
         true
     }
 
-    /// Returns `false` for a query about one service, whose result has traffic figures. They change
-    /// without a write to the store, so a cached result would not be invalidated.
+    /// Returns `false`, because the proxies' reports of calls change without a write to the store,
+    /// so a cached result would not be invalidated.
     fn is_cacheable(&self) -> bool {
-        self.service.is_none()
+        false
     }
 
     fn row_count(proxies: &Self::Output) -> usize {

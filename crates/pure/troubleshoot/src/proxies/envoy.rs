@@ -50,18 +50,17 @@ pub fn upstreams(dump: &Value, clusters: &Value) -> Vec<Upstream> {
 
 /// Checks the certificates in `/certs`. `now` is in RFC 3339 and UTC, like Envoy's times.
 pub fn certificates(certs: &Value, now: &str) -> Finding {
-    const ADVICE: &str = "Run `consul troubleshoot proxies`, and see the agent's log";
     // RFC 3339 times in UTC sort as text. The first 19 bytes end with the seconds.
     let is_before = |a: &str, b: &str| a.bytes().take(19).lt(b.bytes().take(19));
     let all =
         |kind: &'static str| items(&certs["certificates"]).flat_map(move |one| items(&one[kind]));
     if all("cert_chain").next().is_none() {
-        return Finding::new(Code::CertificateMissing, "No certificates found").detail(ADVICE);
+        return Finding::new(Code::CertificateMissing, "No certificates found").with_remedy();
     }
     for (kind, name) in [("cert_chain", "Certificate chain"), ("ca_cert", "CA certificate")] {
         if all(kind).any(|one| is_before(text(&one["expiration_time"]), now)) {
             let summary = format!("{name} is expired");
-            return Finding::new(Code::CertificateExpired, summary).detail(ADVICE);
+            return Finding::new(Code::CertificateExpired, summary).with_remedy();
         }
     }
     Finding::new(Code::Certificate, "Certificates are valid")

@@ -131,11 +131,8 @@ pub fn validate(upstreams: &[Upstream], name: &str) -> Vec<Finding> {
     let mut findings: Vec<Finding> =
         upstreams.iter().filter(is_selected).flat_map(|one| validate_one(one, name)).collect();
     if findings.is_empty() {
-        let finding =
-            Finding::new(Code::ListenerMissing, format!("No listener for upstream {name:?}"))
-                .detail("Run `consul troubleshoot upstreams` for the identifiers that exist")
-                .detail("Add the upstream to the sidecar, or for a transparent proxy an intention");
-        findings.push(finding);
+        let summary = format!("No listener for upstream {name:?}");
+        findings.push(Finding::new(Code::ListenerMissing, summary).with_remedy());
     } else if !findings.iter().any(Finding::is_broken) {
         findings.push(Finding::new(Code::Upstream, "Upstream resources are valid"));
     }
@@ -143,11 +140,10 @@ pub fn validate(upstreams: &[Upstream], name: &str) -> Vec<Finding> {
 }
 
 fn validate_one(upstream: &Upstream, name: &str) -> Vec<Finding> {
-    const TRACE: &str = "Run `consul troubleshoot call SOURCE DESTINATION` for the remedy";
     let of = format!("for upstream {name:?}");
     if let Some(reason) = &upstream.closed {
         let summary = format!("Listener {of} accepts no connections");
-        return vec![Finding::new(Code::ListenerClosed, summary).detail(reason)];
+        return vec![Finding::new(Code::ListenerClosed, summary).detail(reason).with_remedy()];
     }
     let mut findings = vec![Finding::new(Code::Listener, format!("Listener {of} found"))];
     match (upstream.is_http, upstream.clusters.is_empty()) {
@@ -164,7 +160,7 @@ fn validate_one(upstream: &Upstream, name: &str) -> Vec<Finding> {
         findings.extend(match health {
             ClusterHealth::Missing => {
                 let summary = format!("No cluster {cluster:?} {of}");
-                vec![Finding::new(Code::ClusterMissing, summary).detail(TRACE)]
+                vec![Finding::new(Code::ClusterMissing, summary).with_remedy()]
             }
             ClusterHealth::Passthrough => {
                 let summary = format!("Cluster {cluster:?} is a passthrough cluster: no endpoints");
@@ -175,7 +171,7 @@ fn validate_one(upstream: &Upstream, name: &str) -> Vec<Finding> {
             }
             ClusterHealth::Unavailable(reason) => {
                 let finding = Finding::new(Code::EndpointsNone, format!("No healthy {endpoints}"));
-                vec![found, finding.detail(reason).detail(TRACE)]
+                vec![found, finding.detail(reason).with_remedy()]
             }
         });
     }

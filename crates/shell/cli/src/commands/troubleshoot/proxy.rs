@@ -181,7 +181,7 @@ fn format_validation(findings: &[Finding]) -> Vec<String> {
             Status::Unknown => '?',
         };
         lines.push(format!(" {mark} {}", finding.summary));
-        lines.extend(finding.details.iter().map(|detail| format!("  -> {detail}")));
+        lines.extend(finding.explanation().iter().map(|detail| format!("  -> {detail}")));
     }
     if !findings.iter().any(Finding::is_broken) {
         lines.push("  These checks do not cover intentions or the destination:".to_owned());
