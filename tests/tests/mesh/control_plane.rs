@@ -87,7 +87,7 @@ fn gateway_settings_without_a_gateway_warn_and_leave_peering_direct() {
     });
 
     drop(sidecars);
-    wait_for_doctor(&east, "west", "CONNECTED, BUT", "local, remote: no sidecar");
+    wait_for_doctor(&east, "west", "CONNECTED, BUT", "Affected exports: local, remote");
     wait_for_doctor(
         &west,
         "east",
@@ -227,7 +227,7 @@ fn imported_health_covers_the_gateway_and_the_instances_behind_it() {
     call::wait_for_tcp(web.upstream("orders"), "spare");
     east.set_check(&spare, "fail");
     wait_for_import(port, "critical");
-    wait_for_doctor(&east, "west", "CONNECTED, BUT", "orders: no sidecar or terminating gateway");
+    wait_for_doctor(&east, "west", "CONNECTED, BUT", "db (a target of orders)");
     wait_for_doctor(&west, "east", "CONNECTED, BUT", "orders: the mesh gateways or sidecars are");
     east.set_check(&db, "pass");
     wait_for_import(port, "passing");
@@ -238,7 +238,7 @@ fn imported_health_covers_the_gateway_and_the_instances_behind_it() {
     call::wait_for_tcp(web.upstream("orders"), "db");
     drop(gateway);
     wait_for_import(port, "critical");
-    wait_for_doctor(&east, "west", "CONNECTED, BUT", "orders: no mesh gateway is healthy");
+    wait_for_doctor(&east, "west", "CONNECTED, BUT", "the mesh gateway on node");
 }
 
 /// Covers `peering/I-16` in `tests/inventory/peering.md`.

@@ -89,32 +89,6 @@ impl Export<'_> {
         Some(self.local_targets(&chain).map(target_name).collect())
     }
 
-    /// Returns a target of the chain that gets calls, but has neither a healthy instance nor a
-    /// working failover. A router's own service need not exist.
-    pub fn dead_end(self) -> Option<String> {
-        let chain = self.chain()?;
-        let is_virtual = matches!(chain.nodes.get(&chain.start_node)?, ChainNode::Router { .. })
-            && self.reader.exported_instances(self.partition, self.service).is_empty();
-        let summarize: Summarize<'_> =
-            &|name, members, subset| self.summarize(name, members, subset);
-        let works = |target: &discovery_chain::ChainTarget| {
-            let instances = self.instances(&target_name(target), &target.subset, summarize);
-            self.is_local(target) && instances.health(&target.subset) != CheckStatus::Critical
-        };
-        used_resolvers(&chain).into_iter().find_map(|resolver| {
-            let primary = chain.targets.get(&resolver.target)?;
-            let failover = resolver.failover.iter().flat_map(|failover| &failover.targets);
-            let name = target_name(primary);
-            let is_fine = (is_virtual && name == *self.service)
-                || works(primary)
-                || failover.filter_map(|id| chain.targets.get(id)).any(works);
-            (!is_fine).then(|| match &*primary.service_subset {
-                "" => name.to_string(),
-                subset => format!("subset {subset} of {name}"),
-            })
-        })
-    }
-
     /// Returns `true` if the chain sends some calls elsewhere than to all of the service's own
     /// instances, even while those are healthy.
     pub fn is_rerouted(self) -> bool {

@@ -28,7 +28,7 @@ mod proxies;
 mod reachability;
 mod wording;
 
-pub(crate) use delivery::{ProxyCondition, delivery_findings};
+pub(crate) use delivery::delivery_findings;
 pub use disclosure::Inquiry;
 pub use export_dials::ExportDials;
 pub use facts::{Facts, Host};

@@ -9,15 +9,12 @@ mod access;
 mod addresses;
 mod calls;
 mod codes;
-mod delivery;
-mod intentions;
-mod mesh;
-mod proxies;
+mod exports;
+mod imports;
+mod instances;
 mod report;
-mod services;
 mod shared_credentials;
 mod status;
-mod upstreams;
 
 use model::{
     PeeringState, Str, Timestamp,
@@ -30,11 +27,14 @@ pub use access::{AccessReport, AccessSubject};
 pub use addresses::{DialOutcome, ImportedEndpoint, imported_endpoints};
 pub use calls::inquiries;
 pub use codes::code;
-pub use report::{DNS_TOKEN_FLAGS, NO_GATEWAY_WARNING, agent_token_command, peering_command};
-pub use status::{effect_on_calls, label, status};
+pub use report::{NO_GATEWAY_WARNING, peering_command};
+pub use status::{effect_on_calls, finding, label, status};
 
-use crate::quota;
-use report::Report;
+use crate::{
+    agent_token::{DNS_TOKEN_FLAGS, agent_token_command},
+    quota,
+};
+use report::{Report, join_names, render_connection, render_quota};
 use status::is_informational;
 
 /// Stored state, probe result and local settings from which a peering is diagnosed.
@@ -87,19 +87,33 @@ pub struct Observations {
     pub unreachable_exports: Option<Finding>,
 }
 
-/// The findings about one peering.
-#[derive(Default)]
-struct Findings {
+/// The findings about one peering, each with its text.
+struct Findings<'a> {
+    context: &'a ReportContext<'a>,
     /// Findings that decide the verdict, unless they are informational.
-    conclusive: Vec<Finding>,
+    conclusive: Vec<(Finding, Report)>,
     /// Findings that also occur in systems that work as intended. They change the [`label`] and
     /// appear in the summary, but never change the verdict, because scripts depend on it.
-    inconclusive: Vec<Finding>,
+    inconclusive: Vec<(Finding, Report)>,
 }
 
-impl Findings {
-    fn add(&mut self, finding: Finding, is_conclusive: bool) {
-        if is_conclusive { self.conclusive.push(finding) } else { self.inconclusive.push(finding) }
+impl Findings<'_> {
+    fn add(&mut self, finding: Finding, is_conclusive: bool, report: Report) {
+        let list = if is_conclusive { &mut self.conclusive } else { &mut self.inconclusive };
+        list.push((finding, report));
+    }
+
+    /// Like [`Self::add`], and ends the report with the remedy of the finding's [`code`].
+    fn add_with_remedy(&mut self, finding: Finding, is_conclusive: bool, report: Report) {
+        let report = report.with_detail(code(&finding).advice());
+        self.add(finding, is_conclusive, report);
+    }
+
+    fn add_connection(&mut self, findings: impl IntoIterator<Item = Finding>) {
+        for finding in findings {
+            let report = render_connection(&finding, self.context);
+            self.add(finding, true, report);
+        }
     }
 }
 
@@ -119,46 +133,17 @@ pub enum ConnectionProbe {
 pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     let peering = &input.row.peering;
     let reader = Reader::new(input.store);
-    let imported = services::imported_service_health(&reader, input);
-    let exported = services::exported_service_health(&reader, input);
-    let mut found = Findings { conclusive: connection_findings(input), inconclusive: Vec::new() };
-    let verdict = connection_verdict(&found.conclusive);
-    let observed = &input.observed;
-    found
-        .conclusive
-        .extend(observed.write_failure.clone().map(|reason| Finding::CannotWrite { reason }));
-    found.conclusive.extend(observed.competing_dialers.clone());
-    let is_connected = verdict.is_none();
-    let is_dns_denied = observed.is_dns_denied && !imported.is_empty();
-    let mut calls = None;
-    let verdict = verdict.unwrap_or_else(|| {
-        found.conclusive.extend(observed.peer_cannot_write.then_some(Finding::PeerCannotWrite));
-        found.conclusive.extend(input.gateway_problem.clone());
-        for finding in input.row.live.iter().flat_map(|it| quota::peering_findings(input.store, it))
-        {
-            let is_exceeded = matches!(finding, Finding::QuotaExceeded { .. });
-            found.add(finding, is_exceeded);
-        }
-        found.conclusive.extend(services::service_findings(&reader, input));
-        intentions::add_findings(&reader, input, &mut found);
-        mesh::add_findings(&reader, input, &mut found);
-        shared_credentials::add_findings(&reader, input, &mut found);
-        proxies::add_findings(&reader, input, &mut found);
-        upstreams::add_findings(&reader, input, &mut found);
-        addresses::add_findings(&reader, input, &mut found);
-        let breaks_dns = is_dns_denied && observed.is_dns_required;
-        found.conclusive.extend(breaks_dns.then_some(Finding::DnsTokenDenied));
-        delivery::add_findings(&reader, input, &mut found);
-        // A failed test connection is inconclusive, because a gateway may retry at another
-        // instance. Only failed calls change the verdict.
-        found.inconclusive.extend(observed.unreachable_exports.clone());
-        calls = calls::add_findings(&reader, input, &mut found);
-        if found.conclusive.iter().all(is_informational) { Verdict::Ok } else { Verdict::Impaired }
-    });
+    let imports = imports::read(&reader, peering);
+    let exports = exports::read(&reader, peering);
+    let imported = imports::list(&imports, &peering.name, input.domain);
+    let exported = exports.iter().map(|(name, all)| instances::health(name, all, Str::default()));
+    let exported: Vec<_> = exported.collect();
+    let connection = connection_findings(input);
+    let outage = connection_verdict(&connection);
     let live = input.row.live.as_ref();
     let broken_since = live.and_then(|live| live.outage_started_at);
     let millis = |since: Timestamp| input.now.0.saturating_sub(since.0).max(0) / 1_000_000;
-    let broken_for_ms = broken_since.filter(|_| verdict == Verdict::Broken).map(millis);
+    let broken_for_ms = broken_since.filter(|_| outage == Some(Verdict::Broken)).map(millis);
     let context = ReportContext {
         store: input.store,
         peer: &peering.name,
@@ -166,24 +151,47 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         remote_partition: &peering.remote.partition,
         local_name: input.local_name,
         is_dialer: input.row.is_dialer(),
-        is_peer_consul: is_connected && live.is_some_and(|it| it.last_verified_request.is_none()),
-        is_dns_denied,
+        is_peer_consul: outage.is_none()
+            && live.is_some_and(|it| it.last_verified_request.is_none()),
+        is_dns_denied: input.observed.is_dns_denied && !imported.is_empty(),
         broken_for_ms: broken_for_ms.map(i64::cast_unsigned),
         freshness: live.and_then(|live| live.freshness),
         now: input.now,
         imported: &imported,
         exported: &exported,
     };
-    let Report { mut summary, mut details, steps } = report::render(verdict, &found, &context);
+    let mut found =
+        Findings { context: &context, conclusive: Vec::new(), inconclusive: Vec::new() };
+    found.add_connection(connection);
+    if let Some(reason) = input.observed.write_failure.clone() {
+        let report = Report::new("this cluster's leader cannot write".into())
+            .with_detail(format!("Error: {reason}."))
+            .with_step("Here:", "consul doctor", "shows each server's disk");
+        found.add_with_remedy(Finding::CannotWrite { reason }, true, report);
+    }
+    if let Some(Finding::CompetingDialers { reason }) = &input.observed.competing_dialers {
+        shared_credentials::add_competing_dialers(reason, &mut found);
+    }
+    let mut calls = calls::Activity::default();
+    let verdict = outage.unwrap_or_else(|| {
+        add_stream_findings(input, &mut found);
+        let upstreams = imports::upstreams(&reader, peering, &input.local_name.into());
+        // The calls come first, because their findings have the cause from the peer.
+        calls = calls::add_findings(input, &exports, &upstreams, &mut found);
+        imports::add_findings(input, &imports, &mut found);
+        imports::add_upstreams(input, &upstreams, &mut found);
+        exports::add_findings(input, &exports, &calls.working, &mut found);
+        shared_credentials::add_findings(&reader, input, &mut found);
+        addresses::add_findings(&input.observed.dials, &mut found);
+        let is_ok = found.conclusive.iter().all(|(it, _)| is_informational(it));
+        if is_ok { Verdict::Ok } else { Verdict::Impaired }
+    });
     // Put the caveat in the summary, because the details of a peering without findings are printed
     // only on request.
-    if verdict == Verdict::Ok
-        && found.inconclusive.is_empty()
-        && let Some(caveat) = calls.as_ref().and_then(|it| it.caveat)
-    {
-        summary += &format!(", {caveat}");
-    }
-    details.extend(calls.map(|it| it.line));
+    let caveat = calls.caveat.filter(|_| verdict == Verdict::Ok && found.inconclusive.is_empty());
+    let (Report { mut summary, mut details, steps }, findings) = report::render(verdict, found);
+    summary.extend(caveat.map(|it| format!(", {it}")));
+    details.extend(calls.line);
     Diagnosis {
         name: peering.name.clone().into(),
         partition: peering.partition.clone(),
@@ -191,12 +199,46 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         summary,
         details,
         steps,
-        findings: [found.conclusive, found.inconclusive].concat(),
+        findings,
         state: Some(peering.state),
         addresses: input.row.dial_addresses().to_vec(),
         broken_for_ms: context.broken_for_ms,
         imported,
         exported,
+    }
+}
+
+/// Adds the findings about what a connected stream carries, and about the local DNS token.
+fn add_stream_findings(input: &DiagnosisInput<'_>, found: &mut Findings<'_>) {
+    let context = found.context;
+    let peer = context.peer;
+    let live = input.row.live.as_ref();
+    // A quota and a peer that cannot write have findings of their own, so ignore their trouble.
+    let trouble =
+        live.filter(|it| it.trouble != it.quota_trouble()).and_then(|it| it.trouble.clone());
+    if input.observed.peer_cannot_write {
+        let report = Report::new(format!("the leader of {peer} cannot write"))
+            .with_detail("Its catalog is frozen, so failed instances still appear healthy.")
+            .with_step(&format!("On {peer}:"), "consul doctor", "shows each server's disk");
+        found.add(Finding::PeerCannotWrite, true, report);
+    } else if let Some(reason) = trouble {
+        let report = Report::new("an update was rejected".to_owned())
+            .with_detail(format!("{}.", reason.trim_end_matches('.')))
+            .with_detail("The importing cluster keeps its previous data for the rejected update.");
+        found.add(Finding::ResourceRejected { reason }, true, report);
+    }
+    found.add_connection(input.gateway_problem.clone());
+    for finding in live.into_iter().flat_map(|it| quota::peering_findings(input.store, it)) {
+        let is_exceeded = matches!(finding, Finding::QuotaExceeded { .. });
+        let report = render_quota(&finding, context);
+        found.add(finding, is_exceeded, report);
+    }
+    if context.is_dns_denied && input.observed.is_dns_required {
+        let command = agent_token_command("dns", DNS_TOKEN_FLAGS);
+        let report = Report::new("this agent's DNS token cannot read the imported services".into())
+            .with_detail("DNS answers NXDOMAIN for them.")
+            .with_step("To let DNS look up every service:", command, "");
+        found.add(Finding::DnsTokenDenied, true, report);
     }
 }
 
@@ -228,11 +270,8 @@ pub fn diagnose_unknown_peer(
     name: &Str,
     peerings: &[Str],
 ) -> Diagnosis {
-    let exported = Reader::new(store).exports(partition).to_peer(name);
-    let exported = exported.iter().map(|service| service.to_string().into()).collect();
-    let suggestion = closest(name, peerings.iter().map(|peering| &**peering)).map(Str::from);
-    let conclusive = vec![Finding::ExportedToUnknownPeer { exported, suggestion }];
-    let found = Findings { conclusive, inconclusive: Vec::new() };
+    let services = Reader::new(store).exports(partition).to_peer(name);
+    let meant = closest(name, peerings.iter().map(|peering| &**peering));
     let context = ReportContext {
         store,
         peer: name,
@@ -248,7 +287,20 @@ pub fn diagnose_unknown_peer(
         imported: &[],
         exported: &[],
     };
-    let Report { summary, details, steps } = report::render(Verdict::Missing, &found, &context);
+    let names = join_names(services.iter());
+    let hint = meant.map(|it| format!("; did you mean {it}?")).unwrap_or_default();
+    let report = Report::new(match services.len() {
+        0 => format!("there is no such peering{hint}"),
+        1 => format!("{names} is exported to it, but there is no such peering{hint}"),
+        _ => format!("{names} are exported to it, but there is no such peering{hint}"),
+    });
+    let Report { summary, details, steps } = match meant {
+        Some(peer) => context.with_export_steps(report, &services, peer),
+        None => {
+            report.with_step("To create the peering:", context.local_command("generate-token"), "")
+        }
+    };
+    let exported = services.iter().map(instances::shown).collect();
     Diagnosis {
         name: name.clone(),
         partition: partition.clone(),
@@ -256,7 +308,10 @@ pub fn diagnose_unknown_peer(
         summary,
         details,
         steps,
-        findings: found.conclusive,
+        findings: vec![Finding::ExportedToUnknownPeer {
+            exported,
+            suggestion: meant.map(Str::from),
+        }],
         state: None,
         addresses: Vec::new(),
         broken_for_ms: None,

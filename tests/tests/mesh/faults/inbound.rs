@@ -95,7 +95,7 @@ fn both_peers_name_the_faults_that_the_destination_observes() {
     let wait = |attempt: &dyn Fn() -> Result<(), String>| {
         poll::until(STEP_TIMEOUT, attempt).unwrap_or_else(|error| panic!("{error}"))
     };
-    let idle = ["UNKNOWN", "requires a JWT", "No recent calls"];
+    let idle = ["No recent calls"];
     wait(&|| expect_output(west.agent(), "peering doctor -name=east", Some(0), &idle));
     wait(&|| expect_output(east.agent(), "peering doctor -name=west", Some(0), &idle));
 
@@ -105,7 +105,7 @@ fn both_peers_name_the_faults_that_the_destination_observes() {
     call::wait_for_http(holder.upstream("full"), "/", "healthy");
     east.request("PUT", "/v1/catalog/register", &unreachable_sidecar());
     let unreachable = ["twice: the mesh gateway", "cannot reach the proxy of an export"];
-    wait(&|| expect_output(east.agent(), "peering doctor", Some(0), &unreachable));
+    wait(&|| expect_output(east.agent(), "peering doctor", Some(1), &unreachable));
     let make_calls = || {
         // The gateway would retry a call to `twice` at its other instance.
         for (name, ..) in FAULTS.iter().filter(|(name, ..)| *name != "twice") {

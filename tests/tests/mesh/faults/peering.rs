@@ -78,8 +78,8 @@ pub(super) fn exports() -> Vec<Fault> {
         ),
         Fault::new("the service is registered with 127.0.0.1", register_on_loopback)
             .broken(Destination, "import.loopback", &["loopback address", "a routable address"])
-            .peering_doctor(Destination, &["Exported with a loopback address: api"])
-            .peering_doctor(Caller, &["Imported with a loopback address: api"]),
+            .peering_doctor(Destination, &["api: exported with a loopback address"])
+            .peering_doctor(Caller, &["api: east exports it with a loopback address"]),
     ]
 }
 

@@ -9,7 +9,7 @@ use super::{
     trail::Verdict,
 };
 use crate::{
-    peerings::{DNS_TOKEN_FLAGS, agent_token_command},
+    agent_token::{DNS_TOKEN_FLAGS, agent_token_command},
     report::{Code, Finding, Status},
 };
 

@@ -3,61 +3,13 @@
 
 use mesh::DefaultPolicy;
 use model::{
-    CheckServiceNode, PeerName, Str,
+    PeerName, Str,
     intention::{Caller, Service},
 };
 use state::{Reader, query::LeaderView};
 
-use super::{
-    facts::{Fault, Target},
-    gather::DestinationQuery,
-    paths::Rows,
-    wording::Subject,
-};
+use super::{facts::Target, gather::DestinationQuery, wording::Subject};
 use crate::report::{Code, Finding, Status};
-
-/// The state of one proxy, without regard to the application behind it.
-pub(crate) struct ProxyCondition {
-    pub(crate) is_in_service: bool,
-    /// `true` if a check shows a fault of the proxy itself, not of its application or node.
-    pub(crate) fails_own_check: bool,
-    /// A fault that the proxy's agent reports, although the checks keep the proxy in service.
-    pub(crate) reported_fault: Option<&'static str>,
-}
-
-impl ProxyCondition {
-    pub(crate) fn of(proxy: &CheckServiceNode, leader: &dyn LeaderView) -> Self {
-        let path = Rows::of_proxy(proxy, leader).diagnose();
-        let is_agentless = path.internal.as_ref().is_some_and(|it| it.is_agentless);
-        Self {
-            is_in_service: path.is_in_service,
-            fails_own_check: matches!(
-                path.fault,
-                Some(
-                    Fault::ProxyMaintenance
-                        | Fault::ProxyConfig
-                        | Fault::ProxyDown
-                        | Fault::ConfigWarning
-                )
-            ),
-            reported_fault: match path.fault {
-                Some(Fault::Disconnected) if is_agentless => {
-                    Some("it is disconnected from the servers")
-                }
-                Some(Fault::Unresponsive) if is_agentless => {
-                    Some("it does not respond to the servers")
-                }
-                Some(Fault::ProxyConfig) if path.is_in_service => {
-                    Some("it has no working configuration")
-                }
-                Some(Fault::LeafExpired) => Some("its leaf certificate has expired"),
-                Some(Fault::Disconnected) => Some("it is disconnected from its agent"),
-                Some(Fault::Unresponsive) => Some("it does not respond to its agent"),
-                _ => None,
-            },
-        }
-    }
-}
 
 /// Returns the hops that are not OK between the mesh and the application of a local service, for
 /// calls from `peer`. The peering doctor and the topology call this, so they report every such

@@ -1,26 +1,23 @@
-//! Findings about the addresses at which calls across a peering arrive.
+//! Test connections from the leader to the imported sidecars and mesh gateways.
 //!
-//! A suspect address may still work: loopback does if both clusters share a machine, and a firewall
-//! may admit the callers but not the leader's test connection. A finding is therefore a problem
-//! only if the catalog rules out these explanations.
+//! A firewall may admit the callers but not the leader. A failed connection is therefore a problem
+//! only if a caller shares the leader's machine.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
 use model::{
-    CheckServiceNode, QualifiedName, Scope, ServiceKind, ServiceName, Str,
+    CheckServiceNode, Scope, ServiceKind, ServiceName, Str,
     peering::{Finding, StoredPeering},
-    tenancy::ALL_NAMESPACES,
 };
-use peering::Export;
-use state::{Reader, Store, exports::is_mesh_service, query};
+use state::{Reader, Store, query};
+use syntax::shell::quoted;
 
 use super::{
-    DiagnosisInput, Findings,
-    services::{display_name, is_critical},
+    Findings, imports,
+    instances::{host_port, is_critical, shown},
+    report::{Report, pluralize, split_host_port},
 };
-use crate::address::{
-    ServerMachines, has_loopback, is_link_local, is_loopback, parse_ip, shares_node_address,
-};
+use crate::address::{ServerMachines, is_link_local, parse_ip, shares_node_address};
 
 /// Maximum number of addresses that one finding names.
 const MAX_ADDRESSES: usize = 5;
@@ -60,11 +57,6 @@ impl ImportedEndpoint {
     pub fn is_dialable(&self) -> bool {
         !is_link_local(&self.host)
     }
-
-    fn address(&self) -> String {
-        let Self { host, port, .. } = self;
-        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-    }
 }
 
 /// Returns the imported endpoints that the leader at `leader_address` should dial, starting with
@@ -96,18 +88,18 @@ pub fn imported_endpoints(
 
     let machines = ServerMachines::read(store);
     let mut by_address = BTreeMap::<_, BTreeMap<Str, ImportedEndpoint>>::new();
-    for proxy in imported_rows(&reader, row) {
-        let is_healthy_proxy = !proxy.service.kind.is_typical() && !is_critical(&proxy);
-        if !is_healthy_proxy || machines.is_misdirected(&proxy, row) {
+    let imports = imports::read(&reader, peering);
+    let proxies = imports.iter().flat_map(|(name, it)| it.proxies.iter().map(move |it| (name, it)));
+    for (name, proxy) in proxies {
+        if is_critical(proxy) || machines.is_misdirected(proxy, row) {
             continue;
         }
         let (host, port) = proxy.dial_address(true);
-        let name = imported_name(&proxy);
         let sni = proxy.service.connect.peer_meta.as_ref().and_then(|meta| meta.sni.first());
         let endpoint = ImportedEndpoint {
             host: host.clone(),
             port,
-            service: display_name(&name),
+            service: shown(name),
             server_name: sni.cloned().unwrap_or_default(),
             has_caller_on_leader: has_gateway_on_leader || called.contains(&&name.name),
         };
@@ -122,98 +114,43 @@ pub fn imported_endpoints(
     ranked.into_iter().map(|(_, endpoint)| endpoint).collect()
 }
 
-pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, found: &mut Findings) {
-    let machines = ServerMachines::read(input.store);
-    add_loopback_exports(reader, input, &machines, found);
-    found.conclusive.extend(find_loopback_imports(reader, input.row, &machines));
-    add_dials(&input.observed.dials, found);
-}
-
-fn add_loopback_exports(
-    reader: &Reader<'_>,
-    input: &DiagnosisInput<'_>,
-    machines: &ServerMachines,
-    found: &mut Findings,
-) {
-    let row = input.row;
-    let datacenter = &Str::from(input.local_name);
-    let partition = &*row.peering.partition;
-    let gateways = reader.mesh_gateways(partition);
-    let mut services = Vec::new();
-    let mut is_problem = false;
-    for service in &reader.exports(partition).to_peer(&row.peering.name) {
-        let export = Export { reader, datacenter, partition, service };
-        let dialed = match is_mesh_service(reader, partition, service) {
-            false => reader.exported_instances(partition, service),
-            true if gateways.is_empty() => export.route(false).direct_endpoints,
-            true => gateways.clone(),
-        };
-        let is_misdirected = dialed.iter().any(|instance| machines.is_misdirected(instance, row));
-        let is_suspect = |it: &CheckServiceNode| has_loopback(it) && !is_loopback(&it.node.address);
-        if is_misdirected || dialed.iter().any(is_suspect) {
-            services.push(display_name(service));
-        }
-        is_problem |= is_misdirected;
-    }
-    if !services.is_empty() {
-        found.add(Finding::LoopbackExported { services }, is_problem);
-    }
-}
-
-/// Finds the imports with an unusable loopback address. If a service has proxies, only they count,
-/// because the application behind a sidecar may listen on loopback.
-fn find_loopback_imports(
-    reader: &Reader<'_>,
-    row: &StoredPeering,
-    machines: &ServerMachines,
-) -> Option<Finding> {
-    let mut by_service: BTreeMap<QualifiedName, (bool, Option<bool>)> = BTreeMap::new();
-    for instance in imported_rows(reader, row) {
-        let (instances, proxies) = by_service.entry(imported_name(&instance)).or_default();
-        let flag = if instance.service.kind.is_typical() {
-            instances
-        } else {
-            proxies.get_or_insert(false)
-        };
-        *flag |= machines.is_misdirected(&instance, row);
-    }
-    by_service.retain(|_, (instances, proxies)| proxies.unwrap_or(*instances));
-    let services: Vec<Str> = by_service.keys().map(display_name).collect();
-    (!services.is_empty()).then_some(Finding::LoopbackImported { services })
-}
-
-fn add_dials(dials: &[(ImportedEndpoint, DialOutcome)], found: &mut Findings) {
+pub(super) fn add_findings(dials: &[(ImportedEndpoint, DialOutcome)], found: &mut Findings<'_>) {
     let mut results = BTreeMap::<_, (Vec<Str>, bool)>::new();
     for (endpoint, outcome) in dials {
-        let (services, has_caller) = results.entry((endpoint.address(), outcome)).or_default();
+        let address = host_port(&endpoint.host, endpoint.port);
+        let (services, has_caller) = results.entry((address, outcome)).or_default();
         services.push(endpoint.service.clone());
         *has_caller |= endpoint.has_caller_on_leader;
     }
     let mut inconclusive = Vec::new();
     let mut skipped = 0;
     for ((address, outcome), (services, has_caller_on_leader)) in results {
-        let address = Str::from(address);
-        let closed = "it closes the connection".to_owned();
-        match (outcome.clone(), has_caller_on_leader) {
-            (DialOutcome::Responded, _) => {}
-            (DialOutcome::Skipped, _) => skipped += services.len(),
-            (DialOutcome::Failed { reason }, true) => {
-                found.conclusive.push(Finding::EndpointUnreachable { address, services, reason });
+        let reason = match outcome {
+            DialOutcome::Responded => continue,
+            DialOutcome::Skipped => {
+                skipped += services.len();
+                continue;
             }
-            (DialOutcome::NoHandshake { reason }, _) => {
-                found.conclusive.push(Finding::EndpointUnresponsive { address, services, reason });
-            }
-            (DialOutcome::Closed, true) => {
-                found.conclusive.push(Finding::EndpointUnresponsive {
-                    address,
-                    services,
-                    reason: closed,
-                });
-            }
-            (DialOutcome::Failed { reason }, false) => {
-                inconclusive.push(format!("{address} ({reason})"))
-            }
-            (DialOutcome::Closed, false) => inconclusive.push(format!("{address} ({closed})")),
+            DialOutcome::Closed => "it closes the connection".to_owned(),
+            DialOutcome::Failed { reason } | DialOutcome::NoHandshake { reason } => reason.clone(),
+        };
+        if !has_caller_on_leader && !matches!(outcome, DialOutcome::NoHandshake { .. }) {
+            inconclusive.push(format!("{address} ({reason})"));
+        } else if matches!(outcome, DialOutcome::Failed { .. }) {
+            let (host, port) = split_host_port(&address);
+            let command = format!("nc -vz -w 5 -- {} {}", quoted(host), quoted(port));
+            let report = Report::new("an imported sidecar or mesh gateway is unreachable".into())
+                .with_cause(&services, &format!("cannot connect to {address} ({reason})"))
+                .with_step("From a caller's machine:", command, "tests TCP connectivity");
+            let finding =
+                Finding::EndpointUnreachable { address: address.into(), services, reason };
+            found.add_with_remedy(finding, true, report);
+        } else {
+            let report = Report::new("an imported sidecar or mesh gateway does not respond".into())
+                .with_cause(&services, &format!("no TLS handshake with {address} ({reason})"));
+            let finding =
+                Finding::EndpointUnresponsive { address: address.into(), services, reason };
+            found.add_with_remedy(finding, true, report);
         }
     }
     let count = inconclusive.len() + skipped;
@@ -228,19 +165,10 @@ fn add_dials(dials: &[(ImportedEndpoint, DialOutcome)], found: &mut Findings) {
     }
     reasons.extend((skipped > 0).then(|| format!("{skipped} not dialed")));
     if count > 0 {
-        found.inconclusive.push(Finding::EndpointsUnchecked { count, reason: reasons.join("; ") });
+        let reason = reasons.join("; ");
+        let endpoints = pluralize(count, "imported endpoint");
+        let report = Report::new(format!("reachability of {endpoints} unknown"))
+            .with_detail(format!("Reachability is unknown: {reason}."));
+        found.add_with_remedy(Finding::EndpointsUnchecked { count, reason }, false, report);
     }
-}
-
-fn imported_rows(reader: &Reader<'_>, row: &StoredPeering) -> Vec<CheckServiceNode> {
-    let partition = row.peering.partition.clone();
-    let peer = row.peering.name.clone();
-    let query = query::ImportedInstances { partition, namespace: ALL_NAMESPACES.into(), peer };
-    reader.query(&query).unwrap_or_default()
-}
-
-fn imported_name(CheckServiceNode { service, .. }: &CheckServiceNode) -> QualifiedName {
-    let is_proxy = !service.kind.is_typical();
-    let name = if is_proxy { &service.proxy.destination_service_name } else { &service.service };
-    QualifiedName { namespace: service.namespace.clone(), name: name.clone() }
 }

@@ -1,25 +1,29 @@
-//! Findings from the recent calls across a peering, in both directions.
+//! Findings about the pairs of services whose calls cross a peering, in both directions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use mesh::DefaultPolicy;
 use model::{
-    PeerName, Scope, ServiceKind, Str,
+    PeerName, QualifiedName, Str,
     mesh::traffic::{CURRENT_AGE, FlowEnd, FlowState},
     peering::{Finding, Peering},
+    tenancy::DEFAULT,
 };
-use state::{
-    Reader, Store,
-    exports::is_mesh_service,
-    query::{InstancesOfKind, LeaderView, Query},
-};
+use state::{Reader, Store, exports::is_mesh_service, query::LeaderView};
+use syntax::shell::quote_arguments;
 
-use super::{DiagnosisInput, Findings};
+use super::{
+    DiagnosisInput, Findings,
+    exports::Exports,
+    imports::upstreams,
+    report::{Report, partition_flag},
+};
 use crate::{
-    destination::{DestinationQuery, Facts, Inquiry, Subject, cached_peer_facts},
+    destination::{Inquiry, Subject, cached_peer_facts},
     pairs::{Pair, PairFlows, folded},
-    report::{Code, Status},
-    traffic::{Assessment, Hop, assess},
+    proxies::ProxyReport,
+    report::{Code, Finding as Hop, Group, Status},
+    topology::Link,
+    traffic::assess,
 };
 
 /// Maximum number of pairs of services about which one diagnosis asks the peer. It limits the rate
@@ -29,18 +33,14 @@ const MAX_INQUIRIES: usize = 12;
 const MAX_FINDINGS: usize = 10;
 
 /// A summary of the recent mesh calls across a peering.
+#[derive(Default)]
 pub(super) struct Activity {
-    pub(super) line: String,
+    /// `None` for a peering that is used only for service discovery.
+    pub(super) line: Option<String>,
     /// The reason why the absence of failures is weak evidence, such as `no recent calls`.
     pub(super) caveat: Option<&'static str>,
-}
-
-/// A pair of services whose calls cross the peering.
-struct Crossing {
-    pair: Pair,
-    subject: Subject,
-    /// The verdict on the calls from this cluster's proxies alone, without the peer's observations.
-    assessment: Assessment,
+    /// The exports, case-folded, to which the peer's latest calls succeeded.
+    pub(super) working: BTreeSet<QualifiedName>,
 }
 
 /// Returns the inquiries whose replies the diagnosis reads through [`LeaderView::peer_reply`].
@@ -52,100 +52,137 @@ pub fn inquiries(
 ) -> Vec<Inquiry> {
     let reader = Reader::new(store);
     let flows = PairFlows::read(&reader, leader, &peering.partition, datacenter);
-    let outgoing =
-        crossings(&reader, &flows, peering).into_iter().filter(|it| !it.subject.peer.is_local());
-    outgoing.take(MAX_INQUIRIES).map(|it| Inquiry::about(&it.subject, true)).collect()
+    let all = crossings(&reader, &flows, peering, &upstreams(&reader, peering, datacenter));
+    let outgoing = all.iter().filter(|(_, subject)| !subject.peer.is_local());
+    outgoing.take(MAX_INQUIRIES).map(|(_, subject)| Inquiry::about(subject, true)).collect()
 }
 
 /// Returns the pairs with recent calls or with an upstream, those with the worst state first.
-fn crossings(reader: &Reader<'_>, flows: &PairFlows, peering: &Peering) -> Vec<Crossing> {
+fn crossings(
+    reader: &Reader<'_>,
+    flows: &PairFlows,
+    peering: &Peering,
+    upstreams: &[Link],
+) -> Vec<(Pair, Subject)> {
     let Peering { partition, name: peer, .. } = peering;
-    let mut pairs: BTreeSet<Pair> = flows.pairs().cloned().collect();
-    for sidecar in reader
-        .query(&InstancesOfKind { scope: Scope::local(partition), kind: ServiceKind::ConnectProxy })
-    {
-        let row = &sidecar.service;
-        for upstream in row.proxy.upstreams.iter().filter(|it| it.destination_peer.matches(peer)) {
-            let namespace = &upstream.destination_namespace;
-            let namespace = if namespace.is_empty() { &row.namespace } else { namespace };
-            let source = FlowEnd::new(
-                &PeerName::local(),
-                partition,
-                &row.namespace,
-                &row.proxy.destination_service_name,
-            );
-            let destination = FlowEnd::new(peer, partition, namespace, &upstream.destination_name);
-            pairs.insert((Some(folded(&source)), Some(folded(&destination))));
+    let mut all = BTreeMap::new();
+    for link in upstreams {
+        let source = link.source.flow_end();
+        let destination = FlowEnd { partition: partition.clone(), ..link.destination.flow_end() };
+        for name in &link.upstreams {
+            let pair = (Some(source.clone()), Some(name.flow_end()));
+            all.insert(pair, Subject::between(&source, &destination));
         }
     }
-    let crossing = |pair: Pair| {
-        let (source, destination) = pair.0.as_ref().zip(pair.1.as_ref())?;
-        let subject = if source.peer.matches(peer) {
-            Subject::between(&FlowEnd { peer: peer.clone(), ..source.clone() }, destination)
+    for pair in flows.pairs() {
+        let (Some(source), Some(destination)) = pair else { continue };
+        let target = if source.peer.matches(peer) {
+            Some(destination)
         } else {
-            Subject::between(source, flows.targets(destination).find(|it| it.peer.matches(peer))?)
+            flows.peer_target(destination).filter(|it| it.peer.matches(peer))
         };
-        Some(Crossing { assessment: assess(flows.of(&pair)), subject, pair })
-    };
-    let mut all: Vec<Crossing> = pairs.into_iter().filter_map(crossing).collect();
-    all.sort_by_key(|it| std::cmp::Reverse(it.assessment.state));
+        all.extend(target.map(|it| (pair.clone(), Subject::between(source, it))));
+    }
+    let mut all = Vec::from_iter(all);
+    all.sort_by_cached_key(|(pair, _)| std::cmp::Reverse(assess(flows.of(pair)).state));
     all
 }
 
-/// Adds the findings about recent calls across the peering to `found`, and summarizes the calls.
-/// Returns `None` for a peering that is used only for service discovery.
+/// Adds the findings about the calls across the peering to `found`, and summarizes the calls.
 pub(super) fn add_findings(
-    reader: &Reader<'_>,
     input: &DiagnosisInput<'_>,
-    found: &mut Findings,
-) -> Option<Activity> {
+    exports: &Exports,
+    upstreams: &[Link],
+    found: &mut Findings<'_>,
+) -> Activity {
+    let reader = &Reader::new(input.store);
     let peering = &input.row.peering;
-    let flows = PairFlows::read(reader, input.leader, &peering.partition, &input.local_name.into());
-    let all = crossings(reader, &flows, peering);
+    let partition = &peering.partition;
+    let flows = PairFlows::read(reader, input.leader, partition, &input.local_name.into());
+    let in_mesh = exports.keys().filter(|it| is_mesh_service(reader, partition, it));
+    let end = |service: &QualifiedName| FlowEnd {
+        partition: partition.clone(),
+        service: service.case_folded(),
+        peer: PeerName::local(),
+    };
+    let in_mesh: BTreeSet<FlowEnd> = in_mesh.map(end).collect();
+    let declared: BTreeSet<_> =
+        upstreams.iter().flat_map(|it| &it.upstreams).map(|it| it.flow_end()).collect();
+    let mut involved = in_mesh.clone();
+    let mut activity = Activity::default();
+    let mut failures = Failures::default();
+    let mut ages = Vec::new();
     let mut outgoing = 0;
-    let mut failing = 0;
-    for crossing in &all {
-        let subject = &crossing.subject;
-        let facts = if subject.peer.is_local() {
-            (crossing.assessment.cause.is_some() && failing < MAX_FINDINGS)
-                .then(|| local_facts(reader, input, subject))
+    for (pair, subject) in crossings(reader, &flows, peering, upstreams) {
+        let (Some(source), Some(destination)) = &pair else { continue };
+        let is_outgoing = !subject.peer.is_local();
+        outgoing += usize::from(is_outgoing);
+        involved.insert(source.clone());
+        let verdict = flows.verdict(reader, input.leader, &pair);
+        let seen = &verdict.assessment;
+        ages.extend(seen.last_call_age);
+        // The last calls to a service that has since been removed need no action.
+        let exists = if is_outgoing {
+            declared.contains(destination)
+                || input.store.has_imported(partition, &peering.name, &destination.service)
         } else {
-            outgoing += 1;
-            (outgoing <= MAX_INQUIRIES)
-                .then(|| cached_peer_facts(reader, input.leader, subject))
-                .flatten()
+            in_mesh.contains(destination)
         };
-        if let Some((finding, is_broken)) = crossing.failure(&flows, facts.as_ref()) {
-            failing += 1;
-            if failing <= MAX_FINDINGS {
-                found.add(finding, is_broken);
+        let is_removed = !exists && !seen.is_now();
+        let is_current = seen.last_call_age.is_some_and(|age| age <= CURRENT_AGE);
+        if seen.status() != Status::Ok && !is_removed {
+            let cause = || verdict.finding(reader, input.leader);
+            failures.add((source, destination), seen.summary(), seen.status(), cause, found);
+        } else if seen.state == FlowState::Succeeding && is_current {
+            activity.working.extend((!is_outgoing).then(|| destination.service.clone()));
+        } else if is_outgoing && !is_removed && !seen.is_denied_on_purpose() {
+            match predict(reader, input.leader, &subject, outgoing <= MAX_INQUIRIES) {
+                // An intention may deny an upstream on purpose.
+                Some(hop) if hop.code.group() == Group::Intention => {
+                    let services = vec![subject.destination.name.clone().into()];
+                    let finding =
+                        Finding::CallsRestricted { services, reason: hop.summary.clone() };
+                    found.add(finding, false, Report::of(&hop));
+                }
+                Some(hop) => {
+                    failures.add(
+                        (source, destination),
+                        hop.summary.clone(),
+                        hop.status,
+                        || hop,
+                        found,
+                    );
+                }
+                None => {}
             }
-        } else if crossing.assessment.state == FlowState::Idle {
-            found.inconclusive.extend(facts.and_then(|facts| restriction(&facts, subject)));
         }
     }
-    let exports = reader.exports(&peering.partition).to_peer(&peering.name);
-    let exports = exports.into_iter().filter(|it| is_mesh_service(reader, &peering.partition, it));
-    let exports = exports.map(|service| {
-        folded(&FlowEnd { partition: peering.partition.clone(), service, peer: PeerName::local() })
-    });
-    let mut involved: BTreeSet<FlowEnd> = exports.collect();
-    found.inconclusive.extend(
-        involved
-            .iter()
-            .filter_map(|it| unattributed_failure(&flows, it))
-            .take(MAX_FINDINGS.saturating_sub(failing)),
-    );
-    involved.extend(all.iter().filter_map(|it| it.pair.0.clone()));
-    let active = all.iter().filter(|it| it.assessment.state != FlowState::Idle).count();
+    // Calls that fail before a proxy identifies the caller may or may not come from the peer.
+    for export in in_mesh {
+        let verdict = flows.verdict(reader, input.leader, &(None, Some(export.clone())));
+        let seen = &verdict.assessment;
+        if seen.state == FlowState::Failing
+            && verdict.status() != Status::Ok
+            && failures.count < MAX_FINDINGS
+        {
+            failures.count += 1;
+            let services = vec![export.service.to_string().into()];
+            let reason = format!("among unidentified callers, {}", seen.summary());
+            let cause = verdict.finding(reader, input.leader);
+            let report = Report::new(cause.summary.clone()).with_cause(&services, &reason);
+            let finding = Finding::CallsUnchecked { services, reason };
+            found.add(finding, cause.is_broken(), report.merge(Report::of(&cause)));
+        }
+    }
     let silent = flows.unreported.iter().filter(|it| involved.contains(&folded(it))).count();
-    let mut line = match (active, silent) {
+    let mut line = match (ages.len(), silent) {
         (0, 0) => "No recent calls through the mesh.".to_owned(),
         (0, _) => "No recent calls are reported.".to_owned(),
-        _ => format!("Pairs of services with recent calls: {active}."),
+        (active, _) => format!("Pairs of services with recent calls: {active}."),
     };
-    if failing > MAX_FINDINGS {
-        line += &format!(" Only {MAX_FINDINGS} of the {failing} with failures are listed.");
+    if failures.count > MAX_FINDINGS {
+        line +=
+            &format!(" Only {MAX_FINDINGS} of the {} with failures are listed.", failures.count);
     }
     if silent > 0 {
         line += &format!(" Proxies that do not report their calls: {silent}.");
@@ -153,75 +190,99 @@ pub(super) fn add_findings(
     if outgoing > MAX_INQUIRIES {
         line += &format!(" The peer was asked about {MAX_INQUIRIES} of {outgoing} upstreams.");
     }
-    let last_call = all.iter().filter_map(|it| it.assessment.last_call_age).min();
-    let caveat = match (active, silent) {
-        (0, 0) => Some("no recent calls"),
-        (_, 0) if last_call.is_some_and(|age| age > CURRENT_AGE) => Some("calls have paused"),
-        (_, 0) => None,
-        _ => Some("some proxies do not report their calls"),
-    };
-    (!involved.is_empty()).then_some(Activity { line, caveat })
+    if !involved.is_empty() {
+        activity.line = Some(line);
+        activity.caveat = match (ages.into_iter().min(), silent) {
+            (None, 0) => Some("no recent calls"),
+            (Some(age), 0) => (age > CURRENT_AGE).then_some("calls have paused"),
+            _ => Some("some proxies do not report their calls"),
+        };
+    }
+    activity
 }
 
-fn local_facts(reader: &Reader<'_>, input: &DiagnosisInput<'_>, subject: &Subject) -> Facts {
-    let Subject { source, destination, .. } = subject.clone();
-    let default = DefaultPolicy::Explicit(input.default_allow);
-    DestinationQuery { source, destination, datacenter: input.local_name.into(), default }
-        .run(reader, input.leader)
+/// Returns the broken hop of a trace for an upstream without current calls: at the caller's
+/// sidecar, which counts no call while it is down, or in the peer.
+fn predict(
+    reader: &Reader<'_>,
+    leader: &dyn LeaderView,
+    subject: &Subject,
+    may_ask: bool,
+) -> Option<Hop> {
+    let source = &subject.source.service;
+    let name =
+        QualifiedName { namespace: source.tenancy.namespace.clone(), name: source.name.clone() };
+    let sidecars = reader.sidecars(&source.tenancy.partition, &name);
+    let statuses =
+        sidecars.iter().flat_map(|it| ProxyReport::of(it, leader).findings(leader.now()));
+    // A rejected or closed listener may belong to another upstream.
+    let own = statuses.filter(|it| {
+        !matches!(it.code, Code::ProxyRejected | Code::ProxyClosed | Code::ProxyNeverConnected)
+    });
+    let facts = may_ask.then(|| cached_peer_facts(reader, leader, subject)).flatten();
+    let hop = own.chain(facts.iter().flat_map(|it| it.findings(subject))).find(Hop::is_broken)?;
+    // A service that is not imported has its own finding, and an explicit denial is deliberate.
+    let is_covered = matches!(
+        hop.code,
+        Code::ExportMissing | Code::DestinationUnregistered | Code::IntentionDenied
+    );
+    (!is_covered).then_some(hop)
 }
 
-impl Crossing {
-    fn failure(&self, flows: &PairFlows, facts: Option<&Facts>) -> Option<(Finding, bool)> {
-        // Put the flows of `facts` first, so that `cause.flow` is also a valid index into them.
-        let remote: Vec<_> = facts.into_iter().flat_map(Facts::flows).collect();
-        let repeats_facts = self.subject.peer.is_local() && !remote.is_empty();
-        let found =
-            assess(remote.into_iter().chain(flows.of(&self.pair).filter(|_| !repeats_facts)));
-        let cause = found.cause.filter(|_| found.status() != Status::Ok)?;
+#[derive(Default)]
+struct Failures {
+    count: usize,
+    /// The causes whose advice has been printed.
+    causes: BTreeSet<(Code, String)>,
+}
+
+impl Failures {
+    fn add(
+        &mut self,
+        (source, destination): (&FlowEnd, &FlowEnd),
+        reason: String,
+        status: Status,
+        cause: impl FnOnce() -> Hop,
+        found: &mut Findings<'_>,
+    ) {
+        self.count += 1;
+        if self.count > MAX_FINDINGS {
+            return;
+        }
         // Explain the failure only if both ends are in the default namespace, because the doctor
         // checks the token's read access only there.
-        let ends = [&self.subject.source.service, &self.subject.destination];
-        let is_readable = ends.iter().all(|it| &*it.tenancy.namespace == model::tenancy::DEFAULT);
-        let explanation = facts.filter(|_| is_readable).and_then(|facts| {
-            let predicted = facts.findings(&self.subject).into_iter().find(|it| it.is_broken());
-            let observed = facts.explain(&self.subject, cause.flow, cause.reason);
-            predicted.or_else(|| observed.filter(|_| cause.hop != Hop::Source))
+        let cause =
+            [source, destination].iter().all(|it| &*it.service.namespace == DEFAULT).then(cause);
+        let advice = cause.iter().flat_map(|cause| {
+            let cluster = if cause.actor.is_empty() { "this cluster" } else { &cause.actor };
+            [format!("In {cluster}, {}.", cause.summary)].into_iter().chain(cause.explanation())
         });
-        let advice = explanation.into_iter().flat_map(|it| {
-            let cluster = if it.actor.is_empty() { "this cluster" } else { &it.actor };
-            [format!("In {cluster}, {}.", it.summary)].into_iter().chain(it.details)
-        });
-        let is_broken = found.status() == Status::Broken;
-        let finding = Finding::CallsFailed {
-            source: self.pair.0.as_ref()?.to_string().into(),
-            destination: self.pair.1.as_ref()?.to_string().into(),
-            reason: found.summary(),
-            advice: advice.collect(),
+        let advice = advice.collect();
+        let is_broken = status == Status::Broken;
+        let outcome = if is_broken { "fail" } else { "have had failures" };
+        let [source, destination] = [source, destination].map(|it| Str::from(it.to_string()));
+        let mut report = Report::new(if self.count == 1 {
+            format!("recent calls {outcome}")
+        } else {
+            String::new()
+        })
+        .with_detail(format!("{source} to {destination}: {reason}."));
+        if let Some(cause) =
+            cause.filter(|it| self.causes.insert((it.code.clone(), it.summary.clone())))
+        {
+            report.summary = format!("calls {outcome}: {}", cause.summary);
+            report = report.merge(Report::of(&cause));
+        }
+        let flag = partition_flag(found.context.store, found.context.partition);
+        let command =
+            format!("consul troubleshoot call{flag} {}", quote_arguments(&[&source, &destination]));
+        if self.count == 1 {
+            report = report.with_step("To trace them:", command, "");
+        }
+        found.add(
+            Finding::CallsFailed { source, destination, reason, advice, is_broken },
             is_broken,
-        };
-        Some((finding, is_broken))
+            report,
+        );
     }
-}
-
-/// Reports failing calls to `export` whose source is unknown, because they failed before a proxy
-/// identified the caller. They may or may not come from the peer, so the finding is inconclusive.
-fn unattributed_failure(flows: &PairFlows, export: &FlowEnd) -> Option<Finding> {
-    let found = flows.assess_unknown_source(&(None, Some(export.clone())));
-    (found.state == FlowState::Failing).then(|| Finding::CallsUnchecked {
-        services: vec![export.service.to_string().into()],
-        reason: format!("among unidentified callers, {}", found.summary()),
-    })
-}
-
-/// Reports a JWT rule, an Envoy extension or a closed listener at the peer. Each may reject calls,
-/// but only a real call would show whether it does.
-fn restriction(facts: &Facts, subject: &Subject) -> Option<Finding> {
-    let mut hops = facts.findings(subject).into_iter();
-    let hop = hops.find(|it| {
-        matches!(it.code, Code::IntentionJwt | Code::ExtensionInbound | Code::ListenerClosed)
-    })?;
-    Some(Finding::CallsRestricted {
-        services: vec![subject.destination.name.clone().into()],
-        reason: hop.summary,
-    })
 }

@@ -7,7 +7,7 @@ use model::peering::Finding;
 
 use crate::report::Code;
 
-/// Returns the code of the condition. The status still comes from the verdict.
+/// Returns the code of the condition.
 pub const fn code(finding: &Finding) -> Code {
     match finding {
         Finding::ConnectionRefused { .. }
@@ -50,7 +50,7 @@ pub const fn code(finding: &Finding) -> Code {
         Finding::CannotWrite { .. } => Code::ServerCannotWrite,
         Finding::PeerCannotWrite => Code::DestinationCannotWrite,
         Finding::ProxiesCritical { .. } => Code::PeeringProxiesCritical,
-        Finding::ExportsOutsideMesh { .. } => Code::SidecarMissing,
+        Finding::ExportsOutsideMesh { .. } => Code::ExportNoSidecar,
         Finding::EndpointUnreachable { .. } => Code::ReachFailed,
         Finding::EndpointUnresponsive { .. } => Code::ReachNoHandshake,
         Finding::EndpointsUnchecked { .. } => Code::ReachSkipped,

@@ -2,23 +2,29 @@
 
 mod commands;
 mod connection;
-mod environment;
 mod quota;
-mod services;
-mod shared_credentials;
+
+use std::fmt;
 
 use model::{
-    Elapsed,
-    peering::{Finding, Freshness, Step, Verdict},
+    Elapsed, Str,
+    peering::{Finding, Freshness, ServiceHealth, Step, Verdict},
 };
 
-use super::{Findings, ReportContext, status::is_informational};
+use super::{
+    Findings, ReportContext,
+    status::{effect_on_calls, is_informational, needs_action},
+};
+use crate::report;
 
-pub use commands::{DNS_TOKEN_FLAGS, agent_token_command, peering_command};
+pub(super) use commands::partition_flag;
+pub use commands::peering_command;
 pub use connection::NO_GATEWAY_WARNING;
+pub(super) use connection::{render_finding as render_connection, split_host_port};
+pub(super) use quota::render_finding as render_quota;
 
 /// Maximum number of services that a report lists by name. Further services are only counted.
-const MAX_NAMES: usize = 20;
+pub(super) const MAX_NAMES: usize = 20;
 
 /// Rendered text of one or more findings. `summary` is printed after the peer's name and the
 /// verdict.
@@ -30,16 +36,47 @@ pub(super) struct Report {
 }
 
 impl Report {
-    fn new(summary: String) -> Self {
+    pub(super) fn new(summary: String) -> Self {
         Self { summary, ..Self::default() }
     }
 
-    fn with_detail(mut self, line: impl Into<String>) -> Self {
+    /// Renders a finding of the trace or of a proxy in its own words.
+    pub(super) fn of(finding: &report::Finding) -> Self {
+        let purpose = match finding.actor.as_str() {
+            "" => "Here:".to_owned(),
+            peer => format!("On {peer}:"),
+        };
+        let report = Self::new(finding.summary.clone()).with_lines(finding.explanation());
+        finding
+            .commands
+            .iter()
+            .fold(report, |report, command| report.with_step(&purpose, command, ""))
+    }
+
+    /// Adds up to [`MAX_NAMES`] details, followed by the number of omitted ones.
+    pub(super) fn with_lines(mut self, lines: impl IntoIterator<Item = String>) -> Self {
+        let mut lines = lines.into_iter();
+        self.details.extend(lines.by_ref().take(MAX_NAMES));
+        let omitted = lines.count();
+        self.details.extend((omitted > 0).then(|| format!("and {omitted} more")));
+        self
+    }
+
+    pub(super) fn with_cause(self, services: &[Str], cause: &str) -> Self {
+        self.with_detail(format!("{}: {cause}.", join_names(services.iter())))
+    }
+
+    pub(super) fn with_detail(mut self, line: impl Into<String>) -> Self {
         self.details.push(line.into());
         self
     }
 
-    fn with_step(mut self, purpose: &str, command: impl Into<String>, remark: &str) -> Self {
+    pub(super) fn with_step(
+        mut self,
+        purpose: &str,
+        command: impl Into<String>,
+        remark: &str,
+    ) -> Self {
         self.steps.push(Step {
             purpose: purpose.to_owned(),
             location: String::new(),
@@ -49,7 +86,12 @@ impl Report {
         self
     }
 
-    fn with_step_at(mut self, purpose: &str, location: &str, command: impl Into<String>) -> Self {
+    pub(super) fn with_step_at(
+        mut self,
+        purpose: &str,
+        location: &str,
+        command: impl Into<String>,
+    ) -> Self {
         self.steps.push(Step {
             purpose: purpose.to_owned(),
             location: location.to_owned(),
@@ -60,10 +102,9 @@ impl Report {
     }
 
     /// Appends the details and steps of `other`, skipping duplicates.
-    fn merge(mut self, other: Self) -> Self {
+    pub(super) fn merge(mut self, other: Self) -> Self {
         for detail in other.details {
-            // Keep a repeated line if it is indented, because it continues the line before it.
-            if detail.starts_with("  ") || !self.details.contains(&detail) {
+            if !self.details.contains(&detail) {
                 self.details.push(detail);
             }
         }
@@ -76,32 +117,41 @@ impl Report {
     }
 }
 
-/// Renders all findings into one report.
-pub(super) fn render(verdict: Verdict, found: &Findings, context: &ReportContext<'_>) -> Report {
-    let Findings { conclusive: findings, inconclusive } = found;
-    let reports =
-        findings.iter().chain(inconclusive).map(|finding| render_finding(finding, context));
-    let mut report = match verdict {
-        Verdict::Ok => {
-            let mut healthy = services::render_healthy(context);
-            let mut summaries: Vec<_> =
-                inconclusive.iter().map(|it| render_finding(it, context).summary).collect();
-            summaries.dedup();
-            for summary in summaries {
-                healthy.summary += &format!("; {summary}");
-            }
-            reports.fold(healthy, Report::merge)
+/// Merges reports. The first summary leads the result, and the others become details.
+pub(super) fn merge_reports(reports: impl Iterator<Item = Report>) -> Report {
+    let mut merged = Report::default();
+    for mut report in reports {
+        if merged.summary.is_empty() {
+            merged.summary.clone_from(&report.summary);
+        } else if !report.summary.is_empty() && !merged.summary.ends_with(&report.summary) {
+            report.details.insert(0, format!("Also, {}.", report.summary));
         }
-        Verdict::Impaired => {
-            let problems = findings.iter().filter(|finding| !is_informational(finding));
-            let mut problems: Vec<String> =
-                problems.map(|finding| render_finding(finding, context).summary).collect();
-            problems.dedup();
-            reports.fold(Report::new(problems.join(", and ")), Report::merge)
+        merged = merged.merge(report);
+    }
+    merged
+}
+
+/// Renders all findings into one report, with the worst first, and returns them in that order.
+pub(super) fn render(verdict: Verdict, found: Findings<'_>) -> (Report, Vec<Finding>) {
+    let Findings { context, mut conclusive, inconclusive } = found;
+    let caveats = inconclusive.iter().map(|(_, it)| &it.summary).filter(|it| !it.is_empty());
+    let mut caveats: Vec<String> = caveats.cloned().collect();
+    if verdict == Verdict::Impaired {
+        conclusive.sort_by_key(|(it, _)| {
+            (is_informational(it), std::cmp::Reverse(effect_on_calls(it).severity()))
+        });
+    }
+    let (findings, reports): (Vec<_>, Vec<_>) = conclusive.into_iter().chain(inconclusive).unzip();
+    let mut report = if verdict == Verdict::Ok {
+        let mut healthy = render_healthy(context);
+        if findings.iter().any(needs_action) {
+            healthy.details.clear();
         }
-        Verdict::Broken | Verdict::Waiting | Verdict::Ended | Verdict::Missing => {
-            connection::merge_reports(reports)
-        }
+        caveats.insert(0, healthy.summary);
+        caveats.dedup();
+        reports.into_iter().fold(Report { summary: caveats.join("; "), ..healthy }, Report::merge)
+    } else {
+        merge_reports(reports.into_iter())
     };
     if verdict == Verdict::Broken {
         if let Some(millis) = context.broken_for_ms.filter(|millis| *millis >= 1_000) {
@@ -109,52 +159,37 @@ pub(super) fn render(verdict: Verdict, found: &Findings, context: &ReportContext
         }
         report.details.extend(connection::stale_data_notice(context));
         if context.is_dialer {
-            report.details.extend(connection::new_token_notice(findings, context));
+            report.details.extend(connection::new_token_notice(&findings, context));
             let command = context.local_command("retry");
             report = report.with_step("After fixing the cause:", command, "skips the backoff");
         }
     }
-    report
+    (report, findings)
 }
 
-/// Renders a single finding.
-fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
-    match finding {
-        Finding::ResourceRejected { .. }
-        | Finding::ExportedToUnknownPeer { .. }
-        | Finding::ExportsUnregistered { .. }
-        | Finding::ExportsCritical { .. }
-        | Finding::ImportsCritical { .. }
-        | Finding::ExportsUncallable { .. }
-        | Finding::ImportsUncallable { .. }
-        | Finding::CallsDegraded { .. }
-        | Finding::CallsUnchecked { .. }
-        | Finding::CallsFailed { .. }
-        | Finding::CallsRestricted { .. }
-        | Finding::ImportsOutsideMesh { .. }
-        | Finding::UpstreamsNotImported { .. }
-        | Finding::ChainsBypassed { .. }
-        | Finding::ProxiesCritical { .. }
-        | Finding::NoAllowingIntention { .. } => services::render_finding(finding, context),
-        Finding::CannotWrite { .. }
-        | Finding::PeerCannotWrite
-        | Finding::EndpointUnreachable { .. }
-        | Finding::EndpointUnresponsive { .. }
-        | Finding::EndpointsUnchecked { .. }
-        | Finding::LoopbackExported { .. }
-        | Finding::LoopbackImported { .. }
-        | Finding::ExportsOutsideMesh { .. }
-        | Finding::DnsTokenDenied => environment::render_finding(finding, context),
-        Finding::CompetingDialers { .. }
-        | Finding::PreviousSecretInUse
-        | Finding::SharedCa { .. }
-        | Finding::IndistinguishablePeers { .. }
-        | Finding::UnidentifiablePeer => shared_credentials::render_finding(finding, context),
-        Finding::QuotaExceeded { .. }
-        | Finding::QuotaNearlyFull { .. }
-        | Finding::QuotaThrottled { .. } => quota::render_finding(finding, context),
-        _ => connection::render_finding(finding, context),
-    }
+/// Renders the report for a healthy peering, including the DNS names of the imported services.
+fn render_healthy(context: &ReportContext<'_>) -> Report {
+    let counts = match (context.imported.len(), context.exported.len()) {
+        (0, 0) => "nothing is exported yet".to_owned(),
+        (0, exported) => format!("{} exported to it", pluralize(exported, "service")),
+        (imported, 0) => pluralize(imported, "service"),
+        (imported, exported) => {
+            format!("{}, {exported} exported to it", pluralize(imported, "service"))
+        }
+    };
+    let freshness = describe_freshness(context).map(|it| format!(", {it}"));
+    let all = context.imported.iter().chain(context.exported);
+    let width = all.map(|it| it.name.chars().count()).max().unwrap_or_default();
+    let row = |ServiceHealth { name, healthy, instances, dns }: &ServiceHealth| {
+        let location = if dns.is_empty() { "exported" } else { &**dns };
+        format!("{:<width$}   {healthy} of {instances} healthy   {location}", &**name)
+    };
+    let report = Report::new(counts + &freshness.unwrap_or_default());
+    let mut report = report.with_lines(context.imported.iter().map(row));
+    report = report.with_lines(context.exported.iter().map(row));
+    let denied = "This agent's DNS token cannot read these DNS names.";
+    report.details.extend(context.is_dns_denied.then(|| denied.to_owned()));
+    report
 }
 
 /// Describes the age of imported data, for example `verified complete 4 s ago`. For a peer that
@@ -169,9 +204,9 @@ fn describe_freshness(context: &ReportContext<'_>) -> Option<String> {
 }
 
 /// Joins up to [`MAX_NAMES`] names with commas and appends the number of omitted names.
-fn join_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
+pub(super) fn join_names(names: impl ExactSizeIterator<Item = impl fmt::Display>) -> String {
     let omitted = names.len().saturating_sub(MAX_NAMES);
-    let mut text = names.take(MAX_NAMES).collect::<Vec<_>>().join(", ");
+    let mut text = names.take(MAX_NAMES).map(|it| it.to_string()).collect::<Vec<_>>().join(", ");
     if omitted > 0 {
         text += &format!(" and {omitted} more");
     }
@@ -179,7 +214,13 @@ fn join_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
 }
 
 /// Formats a count followed by the singular or plural word: `1 service`, `2 services`.
-fn pluralize(count: usize, unit: &str) -> String {
+pub(super) fn pluralize(count: usize, unit: &str) -> String {
     let plural = if count == 1 { "" } else { "s" };
     format!("{count} {unit}{plural}")
+}
+
+/// Formats a summary such as `1 of 3 exports has no service`.
+pub(super) fn ratio(affected: usize, total: usize, unit: &str, missing: &str) -> String {
+    let verb = if affected == 1 { "has" } else { "have" };
+    format!("{affected} of {total} {unit}s {verb} no {missing}")
 }

@@ -5,29 +5,48 @@
 
 use model::peering::{Diagnosis, Finding, Verdict};
 
-use crate::report::Status;
+use super::codes::code;
+use crate::report::{self, Status};
 
 /// Returns the status of a peering, which is `Ok` only if it has no finding that needs attention.
 pub fn status(diagnosis: &Diagnosis) -> Status {
-    match diagnosis.verdict {
-        Verdict::Ok => {
-            let needs_attention = |finding: &&Finding| match finding {
-                Finding::NoAllowingIntention { services } => {
-                    services.len() >= diagnosis.exported.len()
-                }
-                _ => !is_informational(finding),
-            };
-            let findings = diagnosis.findings.iter().filter(needs_attention);
-            match findings.map(effect_on_calls).fold(Status::Ok, Status::worse) {
-                // Lower the status to a warning, because the peering itself works although some
-                // calls across it fail.
-                Status::Broken => Status::Warning,
-                status => status,
-            }
+    let needs_attention = |finding: &&Finding| match finding {
+        Finding::NoAllowingIntention { services } => services.len() >= diagnosis.exported.len(),
+        _ => !is_informational(finding),
+    };
+    let findings = diagnosis.findings.iter().filter(needs_attention);
+    match (diagnosis.verdict, findings.map(severity).fold(Status::Ok, Status::worse)) {
+        (Verdict::Broken | Verdict::Ended | Verdict::Missing, _)
+        | (Verdict::Impaired, Status::Broken) => Status::Broken,
+        (Verdict::Impaired | Verdict::Waiting, _) | (Verdict::Ok, Status::Broken) => {
+            Status::Warning
         }
-        Verdict::Impaired | Verdict::Waiting => Status::Warning,
-        Verdict::Broken | Verdict::Ended | Verdict::Missing => Status::Broken,
+        (Verdict::Ok, status) => status,
     }
+}
+
+/// Returns the diagnosis as one finding of `consul doctor`, or `None` if nothing needs action.
+/// Pairs of services and missing peers do not count, because that command reports them itself.
+pub fn finding(diagnosis: &Diagnosis) -> Option<report::Finding> {
+    let open = diagnosis.findings.iter().filter(|it| {
+        needs_action(it)
+            && !matches!(
+                it,
+                Finding::CallsFailed { .. }
+                    | Finding::CallsRestricted { .. }
+                    | Finding::ExportedToUnknownPeer { .. }
+            )
+    });
+    let worst = open.rev().max_by_key(|it| severity(it).severity())?;
+    let is_broken = severity(worst) == Status::Broken && !diagnosis.verdict.is_healthy();
+    let summary = format!("peering with {}: {}", diagnosis.name, diagnosis.summary);
+    let steps = diagnosis.steps.iter().map(|step| {
+        let parts = [&step.purpose, &step.location, &step.command].map(String::as_str);
+        parts.into_iter().filter(|it| !it.is_empty()).collect::<Vec<_>>().join(" ")
+    });
+    let details = diagnosis.details.iter().cloned().chain(steps).collect();
+    let finding = report::Finding { details, ..report::Finding::new(code(worst), summary) };
+    Some(finding.with_status(if is_broken { Status::Broken } else { Status::Warning }))
 }
 
 /// Returns the word that follows the peer's name in `consul peering doctor`: the verdict if that
@@ -42,31 +61,28 @@ pub fn label(diagnosis: &Diagnosis) -> String {
 
 /// Returns the status that a trace gives to the calls which a connected peering's finding is about.
 /// A risk that affects no call yet is a warning.
-pub const fn effect_on_calls(finding: &Finding) -> Status {
+pub fn effect_on_calls(finding: &Finding) -> Status {
+    match finding {
+        Finding::CallsFailed { is_broken: false, .. } => Status::Warning,
+        Finding::NoMeshGateway => Status::Ok,
+        _ => code(finding).statuses().first().copied().unwrap_or_default(),
+    }
+}
+
+/// Like [`effect_on_calls`], but only a warning if there may be no such calls. Any that fail have
+/// a finding of their own.
+fn severity(finding: &Finding) -> Status {
     match finding {
         Finding::ExportsUnregistered { .. }
-        | Finding::ExportsCritical { .. }
-        | Finding::ExportsUncallable { .. }
-        | Finding::ExportsOutsideMesh { .. }
         | Finding::NoAllowingIntention { .. }
-        | Finding::ImportsCritical { .. }
-        | Finding::ImportsUncallable { .. }
-        | Finding::ImportsOutsideMesh { .. }
         | Finding::UpstreamsNotImported { .. }
-        | Finding::EndpointUnreachable { .. }
-        | Finding::EndpointUnresponsive { .. }
-        | Finding::LoopbackImported { .. }
-        | Finding::CannotWrite { .. }
-        | Finding::PeerCannotWrite
-        | Finding::CallsFailed { is_broken: true, .. }
-        | Finding::DnsTokenDenied => Status::Broken,
-        Finding::CallsUnchecked { .. }
-        | Finding::CallsRestricted { .. }
-        | Finding::EndpointsUnchecked { .. }
-        | Finding::Other => Status::Unknown,
-        _ if is_informational(finding) => Status::Ok,
-        _ => Status::Warning,
+        | Finding::QuotaExceeded { .. } => Status::Warning,
+        _ => effect_on_calls(finding),
     }
+}
+
+pub(super) fn needs_action(finding: &Finding) -> bool {
+    !is_informational(finding) && matches!(severity(finding), Status::Warning | Status::Broken)
 }
 
 /// Returns `true` if the finding describes a setup that may be intentional. Such a finding does not

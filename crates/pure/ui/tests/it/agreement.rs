@@ -336,11 +336,11 @@ fn all_three_agree_on_a_call_to_an_export() {
         (|it| sidecar(it, "first", "critical"), Broken, "sidecar.down", IMPAIRED),
         (warn_without_weight, Broken, "sidecar.down", IMPAIRED),
         (freeze_sidecar, Broken, "sidecar.unresponsive", IMPAIRED),
-        (freeze_second_sidecar, Broken, "sidecar.unresponsive", "WARNING"),
+        (freeze_second_sidecar, Broken, "sidecar.unresponsive", IMPAIRED),
         (|it| gateway(it, "critical"), Broken, "gateway.down", IMPAIRED),
         (freeze_gateway, Broken, "gateway.unresponsive", IMPAIRED),
         (select_empty_subset, Broken, "destination.empty-subset", IMPAIRED),
-        (require_jwt, Broken, "listener.closed", "WARNING"),
+        (require_jwt, Broken, "listener.closed", IMPAIRED),
         (deny_dataplane, Broken, "sidecar.config", IMPAIRED),
         // Partial health.
         (|it| application(it, "warning"), Status::Ok, "", "OK"),
@@ -355,7 +355,6 @@ fn all_three_agree_on_a_call_to_an_export() {
         (forward_to_other_port, Unknown, "application.unchecked", "UNKNOWN"),
         (bind_to_loopback, Unknown, "sidecar.bind-address", "UNKNOWN"),
         (disconnect, Unknown, "sidecar.disconnected", IMPAIRED),
-        (require_jwt_over_http, Unknown, "intention.jwt", "UNKNOWN"),
         (|it| add_lua(it, "db", "inbound"), Unknown, "extension.inbound", "UNKNOWN"),
         (|it| add_lua(it, "db", "outbound"), Status::Ok, "", "OK"),
         // Intentions.
@@ -534,8 +533,11 @@ fn stale_import_without_a_healthy_endpoint_is_broken() {
 /// The doctor asks whether the peer can call at all, and the others whether every request succeeds.
 #[test]
 fn only_the_doctor_accepts_an_l7_intention_that_allows_some_requests() {
-    let sample = cluster(|it| permission(it, "allow", "/v1"));
-    assert_eq!(verdicts(&sample, false), [Unknown, Status::Ok, Unknown]);
+    let changes: [Change; 2] = [|it| permission(it, "allow", "/v1"), require_jwt_over_http];
+    for sample in changes.map(cluster) {
+        assert_eq!(verdicts(&sample, false), [Unknown, Status::Ok, Unknown]);
+        assert_eq!(topology(&caller_of(&sample), OUTBOUND, false), Unknown);
+    }
 }
 
 /// The caller's trace and doctor dial the sidecar. The topology has only its status.

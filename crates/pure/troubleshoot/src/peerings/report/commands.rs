@@ -7,21 +7,7 @@ use model::{QualifiedName, tenancy::DEFAULT};
 use state::{Store, query};
 use syntax::shell::quoted;
 
-use super::ReportContext;
-
-/// Flags of `consul acl token create` for a DNS token.
-pub const DNS_TOKEN_FLAGS: &str = "-description=DNS -templated-policy=builtin/dns";
-
-/// Returns a command that creates a token with `flags`, and sets it as the agent token `kind`.
-///
-/// The secret appears in no program's command line. The command stops if the creation fails,
-/// because empty input would clear the agent's token.
-pub fn agent_token_command(kind: &str, flags: &str) -> String {
-    format!(
-        "(token=$(consul acl token create {flags}) && printf '%s\\n' \"$token\" \
-         | awk '$1 == \"SecretID:\" {{ print $2 }}' | consul acl set-agent-token {kind} -)"
-    )
-}
+use super::{MAX_NAMES, Report, ReportContext};
 
 /// Returns a `consul peering` command for one of this cluster's peerings.
 pub fn peering_command(store: &Store, verb: &str, partition: &str, name: &str) -> String {
@@ -33,7 +19,7 @@ pub fn peering_command(store: &Store, verb: &str, partition: &str, name: &str) -
 ///
 /// If there are several partitions, even the default partition is named explicitly. Without the
 /// flag, the environment or the ACL token would select the partition.
-pub(super) fn partition_flag(store: &Store, partition: &str) -> String {
+pub(in crate::peerings) fn partition_flag(store: &Store, partition: &str) -> String {
     if store.query(&query::PartitionList).len() == 1 && partition == DEFAULT {
         String::new()
     } else {
@@ -44,14 +30,14 @@ pub(super) fn partition_flag(store: &Store, partition: &str) -> String {
 impl ReportContext<'_> {
     /// Returns a `consul peering <verb>` command for the diagnosed peering; see
     /// [`peering_command`].
-    pub(super) fn local_command(&self, verb: &str) -> String {
+    pub(in crate::peerings) fn local_command(&self, verb: &str) -> String {
         peering_command(self.store, verb, self.partition, self.peer)
     }
 
     /// Returns a `consul peering` command to run on the peer. It has no `-name`, because the peer's
     /// name for this cluster is unknown. The default partition is omitted, because the peer may not
     /// support partitions.
-    pub(super) fn remote_command(&self, verb: &str) -> String {
+    pub(in crate::peerings) fn remote_command(&self, verb: &str) -> String {
         match self.remote_partition {
             "" | DEFAULT => format!("consul peering {verb}"),
             partition => format!("consul peering {verb} -partition {}", quoted(partition)),
@@ -59,7 +45,7 @@ impl ReportContext<'_> {
     }
 
     /// Returns the command with which the peer's operator sees the checks that fail.
-    pub(super) fn remote_health_command(&self) -> String {
+    pub(in crate::peerings) fn remote_health_command(&self) -> String {
         match (self.is_peer_consul, self.remote_partition) {
             (false, _) => self.remote_command("doctor"),
             (true, "" | DEFAULT) => "consul watch -type checks -state critical".to_owned(),
@@ -70,8 +56,26 @@ impl ReportContext<'_> {
         }
     }
 
-    /// Returns the command that exports `service` to `peer`.
-    pub(super) fn export_command(&self, service: &QualifiedName, peer: &str) -> String {
+    /// Appends steps that export `services` and remove a misspelled export. The removal edits the
+    /// config entry, which also covers a name that is exported to a sameness group.
+    pub(in crate::peerings) fn with_export_steps(
+        &self,
+        mut report: Report,
+        services: &[QualifiedName],
+        peer: &str,
+    ) -> Report {
+        for service in services.iter().take(MAX_NAMES) {
+            report = report.with_step("", self.export_command(service, peer), "");
+        }
+        let flag = partition_flag(self.store, self.partition);
+        let entry = format!("-kind exported-services -name {}", self.partition);
+        let read = format!("consul config read{flag} {entry} > exports.json");
+        report
+            .with_step("To remove a wrong name:", read, "then delete the name from that file")
+            .with_step("", format!("consul config write{flag} exports.json"), "")
+    }
+
+    fn export_command(&self, service: &QualifiedName, peer: &str) -> String {
         let partition = partition_flag(self.store, self.partition);
         let namespaces = query::NamespaceList { partition: self.partition.into() };
         let namespace = match (self.store.query(&namespaces), &*service.namespace) {

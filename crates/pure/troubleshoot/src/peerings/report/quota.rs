@@ -10,7 +10,10 @@ use super::{Report, ReportContext};
 
 const MIB: u64 = 1024 * 1024;
 
-pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
+pub(in crate::peerings) fn render_finding(
+    finding: &Finding,
+    context: &ReportContext<'_>,
+) -> Report {
     let peer = context.peer;
     let subject = |at_peer: bool| {
         if at_peer { format!("the import quota of {peer}") } else { "the import quota".to_owned() }

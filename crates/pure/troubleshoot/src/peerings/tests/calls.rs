@@ -1,20 +1,23 @@
 //! Tests the findings about calls across a peering, and that only certain ones change the verdict.
 
-use std::net::Ipv4Addr;
+use std::{net::Ipv4Addr, time::Duration};
 
 use model::{
     CheckServiceNode,
     agent::ScopedId,
     mesh::proxy_status::{ConfigState, ProxyStatus, ReportedStatus, WithdrawnProxy},
+    mesh::traffic::{Counts, Direction, Flow, FlowEnd, FlowKey, Reason, Traffic},
 };
 
 use super::*;
+use crate::report::{Code, Status};
 
 /// The leader's memory, in which every proxy has the same status.
 #[derive(Default)]
 pub(super) struct Leader {
     pub(super) is_peer_consul: bool,
     status: Option<ProxyStatus>,
+    flows: Vec<Flow>,
 }
 
 impl Leader {
@@ -39,6 +42,11 @@ impl LeaderView for Leader {
 
     fn proxy_status(&self, _: &CheckServiceNode) -> Option<ReportedStatus> {
         self.report()
+    }
+
+    fn proxy_traffic(&self, _: &CheckServiceNode) -> Option<Traffic> {
+        (!self.flows.is_empty())
+            .then(|| Traffic { flows: self.flows.clone(), ..Traffic::default() })
     }
 
     fn withdrawn_proxies(&self, _: &str) -> Vec<(Str, ScopedId, ReportedStatus)> {
@@ -235,7 +243,10 @@ fn names_stopped_sidecar_even_if_another_works() {
     assert!(fixture.expect("cluster-b", Verdict::Impaired).1.contains("envoy on vm: check"));
     fixture.register_sidecar("other", "", "passing");
     let (summary, details) = fixture.expect("cluster-b", Verdict::Ok);
-    assert!(summary.ends_with("is unhealthy") && details.contains("refused"), "{summary}");
+    assert!(
+        summary.ends_with("sidecar of web on node vm is down") && details.contains("refused"),
+        "{summary}"
+    );
     fixture.register_sidecar("envoy", "", "passing");
     assert!(!fixture.expect("cluster-b", Verdict::Ok).0.contains(';'));
 }
@@ -248,7 +259,7 @@ fn names_sidecar_whose_checks_miss_its_fault() {
     let service = "web".into();
     let withdrawn = Some(Box::new(WithdrawnProxy { name, kind, service }));
     fixture.leader.status = Some(ProxyStatus { withdrawn, ..ProxyStatus::default() });
-    assert!(fixture.expect("cluster-b", Verdict::Impaired).1.contains("its token is rejected"));
+    assert!(fixture.expect("cluster-b", Verdict::Impaired).0.ends_with("its token was rejected"));
 
     fixture.register_sidecar("envoy", "", "passing");
     for (state, verdict) in [
@@ -265,7 +276,7 @@ fn names_sidecar_whose_checks_miss_its_fault() {
 fn intention_without_sidecar_is_mentioned_but_does_not_impair() {
     let mut fixture = Fixture::exporting_web();
     fixture.allow_shop();
-    assert!(fixture.expect("cluster-b", Verdict::Ok).0.ends_with("intention has no sidecar"));
+    assert!(fixture.expect("cluster-b", Verdict::Ok).0.ends_with("the intentions of 1 export"));
 }
 
 #[test]
@@ -306,8 +317,7 @@ fn names_upstreams_without_a_mesh_endpoint_at_the_peer() {
         assert_eq!(summary, "cluster-a exports no sidecar for 1 upstream");
         assert!(details.contains("web: imported without a sidecar"), "{details}");
     }
-    fixture.leader.is_peer_consul = true;
-    assert!(fixture.expect("cluster-a", Verdict::Impaired).1.contains("and a mesh gateway"));
+    assert!(fixture.expect("cluster-a", Verdict::Impaired).1.contains("needs a mesh gateway"));
     call(&mut fixture, "DestinationNamespace", "team");
     assert!(fixture.expect("cluster-a", Verdict::Ok).1.contains("team/web: not imported"));
     for (field, value) in [
@@ -332,6 +342,52 @@ fn names_upstreams_without_a_mesh_endpoint_at_the_peer() {
 }
 
 #[test]
+fn upstream_of_a_sidecar_with_a_rejected_token_impairs_without_any_call() {
+    let mut fixture = Fixture::new();
+    fixture.import_sidecar("10.8.0.1", "");
+    for name in ["shop", "till"] {
+        let upstream =
+            json!({"DestinationName": "web", "DestinationPeer": "cluster-a", "LocalBindPort": 81});
+        let mut caller = sidecar(name, "");
+        caller["Proxy"] = json!({"DestinationServiceName": name, "Upstreams": [upstream]});
+        fixture.register_on(&node(), &caller, &[]);
+    }
+    fixture.expect("cluster-a", Verdict::Ok);
+    fixture.leader.status =
+        Some(ProxyStatus { state: ConfigState::Denied, ..ProxyStatus::default() });
+    let found = fixture.diagnose("cluster-a", PeeringState::Active, ConnectionProbe::Responsive);
+    assert_eq!((found.verdict, status(&found)), (Verdict::Impaired, Status::Broken));
+    assert_eq!(found.summary, "calls fail: sidecar shop on node vm has a rejected token");
+    let advice = Code::ProxyTokenRejected.advice();
+    assert_eq!(found.details.iter().filter(|it| **it == advice).count(), 1, "{found:?}");
+    assert_eq!(found.findings.len(), 2, "{found:?}");
+}
+
+#[test]
+fn failures_of_a_removed_export_end_with_its_calls() {
+    let mut fixture = Fixture::exporting_web();
+    fixture.allow_shop();
+    fixture.register_sidecar("envoy", "", "passing");
+    let end = |peer: &str, name| Some(FlowEnd::new(&peer.into(), "default", "default", name));
+    let key = FlowKey {
+        direction: Direction::Inbound,
+        source: end("cluster-b", "shop"),
+        destination: end("", "web"),
+    };
+    let failures = [(Reason::ConnectFailed, 50)].into();
+    let counts = Counts { calls: 50, failures, ..Counts::default() };
+    let mut flow = crate::traffic::tests::healthy();
+    (flow.key, flow.recent, flow.latest) = (key, counts.clone(), counts);
+    flow.last_call_age = Duration::from_secs(10);
+    fixture.leader.flows = vec![flow];
+    assert!(fixture.expect("cluster-b", Verdict::Impaired).0.starts_with("calls fail"));
+    fixture.export(&["api"]);
+    fixture.register("api", "passing", "");
+    let found = fixture.diagnose("cluster-b", PeeringState::Active, ConnectionProbe::Responsive);
+    assert_eq!(label(&found), "OK", "{found:?}");
+}
+
+#[test]
 fn names_dead_end_of_a_chain_unless_it_gets_no_calls() {
     let mut fixture = Fixture::exporting_web();
     fixture.register_sidecar("envoy", "", "passing");
@@ -342,9 +398,9 @@ fn names_dead_end_of_a_chain_unless_it_gets_no_calls() {
     let mut split = |weight: u8, verdict| {
         let splits = json!([{"Weight": 100 - weight}, {"Weight": weight, "Service": "canary"}]);
         fixture.write(&json!({"Kind": "service-splitter", "Name": "web", "Splits": splits}));
-        fixture.expect("cluster-b", verdict).1
+        fixture.expect("cluster-b", verdict).0
     };
-    assert!(split(10, Verdict::Impaired).contains("sends calls to canary"));
+    assert!(split(10, Verdict::Impaired).contains("no instance of canary (a target of web)"));
     split(0, Verdict::Ok);
 }
 

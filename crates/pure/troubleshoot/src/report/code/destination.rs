@@ -118,7 +118,7 @@ macro_rules! destination {
             TraceStale "trace.stale" Warning, "The cluster has no leader, so the trace may use outdated data.", remedies::RUN_DOCTOR;
         }
         "One upstream" {
-            ListenerMissing "listener.missing" Broken, "The proxy has no listener for the upstream.", remedies::FIX_UPSTREAM;
+            ListenerMissing "listener.missing" Broken, "The proxy has no listener for the upstream.", "Add the upstream to the sidecar, or for a transparent proxy an intention. `consul troubleshoot upstreams` lists the identifiers that exist.";
             RouteMissing "route.missing" Broken, "The proxy has no route for the upstream.", remedies::TRACE_TARGET;
             ClusterMissing "cluster.missing" Broken, "The proxy has no cluster for the upstream.", remedies::TRACE_TARGET;
             EndpointsNone "endpoints.none" Broken, "The proxy has no healthy endpoint for the upstream.", remedies::TRACE_TARGET;

@@ -15,18 +15,18 @@ macro_rules! operations {
             PeeringAdvertisedAddresses "peering.advertised-addresses" Warning, "This cluster's tokens advertise unusable addresses.", remedies::FIX_CAUSE;
             PeeringGatewayBypassed "peering.gateway-bypassed" Warning, "`PeerThroughMeshGateways` is set, but the stream uses no mesh gateway.", remedies::FOLLOW_DETAILS;
             PeeringProxiesCritical "peering.proxies-critical" Warning, "Some sidecars or gateways that carry the peer's calls are critical.", remedies::FIX_CHECKS;
-            PeeringSharedSecret "peering.shared-secret" Warning, "Several clusters use the stream's secret, or the dialer still uses the previous one.", remedies::FOLLOW_DETAILS;
-            PeeringSharedCa "peering.shared-ca" Warning, "The peer shares its CA with another cluster.", "Rotate the CA of one of them.";
+            PeeringSharedSecret "peering.shared-secret" Warning, "Several clusters use the stream's secret, or the dialer still uses the previous one.", "Stop a restored copy, or restore it with `-omit-dialing-peerings`. Establishing the peering again in one cluster locks out the other.";
+            PeeringSharedCa "peering.shared-ca" Warning, "The peer shares its CA with another cluster.", "Rotate the CA of one of them. Callers are told apart by datacenter, but clusters with one CA key can impersonate each other.";
             PeeringQuotaNearlyFull "peering.quota-nearly-full" Warning, "At least 80% of an import quota is used.", remedies::RAISE_QUOTA;
             PeeringUnrecognized "peering.unrecognized" Unknown, "A server reports a condition that this release does not know.", "Run the command with the servers' release.";
-            ExportUncallable "export.uncallable" Broken, "An exported service is registered, but the peer cannot call it through the mesh.", remedies::FIX_CAUSE;
+            ExportUncallable "export.uncallable" Broken | Warning, "An exported service is registered, but the peer cannot call it through the mesh.", "Repair the sidecar or gateway that the finding names. A router, splitter or redirect needs a mesh gateway.";
             ExportChainBypassed "export.chain-bypassed" Ok, "The peer's calls bypass a router, splitter or redirect, because there is no mesh gateway.";
             EndpointsDegraded "endpoints.degraded" Warning, "Calls work, but some endpoints receive none.", remedies::FIX_CAUSE;
-            IntentionRestricted "intention.restricted" Unknown, "The peer may reject some requests, such as those without a JWT.", "Test a request with `consul troubleshoot call -path`.";
+            IntentionRestricted "intention.restricted" Warning, "No intention of the peer allows the calls of an upstream that is idle.", "Allow the calls in the peer, or remove the upstream.";
         }
         "Granting access" {
             PeeringOwnName "peering.own-name" Warning, "The name that was given to the peer is also this cluster's.", "If this was the wrong host, delete the peering. `-name` names the other cluster.";
-            ExportNoSidecar "export.no-sidecar" Warning, "An exported service has no sidecar, so intentions do not apply to it.", remedies::ADD_SIDECAR;
+            ExportNoSidecar "export.no-sidecar" Warning, "An exported service has no sidecar, so intentions do not apply to it.", "Register a sidecar, link the service to a terminating gateway, or delete the intention.";
             ExportRouted "export.routed" Warning, "Calls to an exported service can be routed to other services.", "Add an intention for each service at which a call ends.";
             IntentionDefaultAllow "intention.default-allow" Warning, "The default policy allows the peer's other services too.", "Deny them with an intention, or deny by default.";
         }

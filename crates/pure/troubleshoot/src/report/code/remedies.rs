@@ -49,7 +49,7 @@ pub(super) const RESTART_OR_OPEN: &str =
     "Restart the proxy, or open the sidecar's port to the gateway.";
 pub(super) const RESTART_PROXY: &str = "Read the proxy's log, and restart it.";
 pub(super) const REVIEW: &str = "Review the listed items before you migrate.";
-pub(super) const ROUTABLE_ADDRESS: &str = "Register a routable address.";
+pub(super) const ROUTABLE_ADDRESS: &str = "Register a routable address, or none to use the node's. A caller on another machine dials itself.";
 pub(super) const RUN_DOCTOR: &str = "Run `consul doctor`.";
 pub(super) const SEND_JWT: &str =
     "Send a valid token. If that fails too, check that the proxy can load the provider's keys.";

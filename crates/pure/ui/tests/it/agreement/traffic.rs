@@ -71,3 +71,33 @@ fn both_let_the_calls_overrule_the_peers_prediction() {
     let earlier = Flow { last_call_age: Duration::from_secs(15), ..flow(Outbound, ends, &[]) };
     assert_eq!(at_importer(&denying, earlier), [Broken; 2]);
 }
+
+#[test]
+fn successful_calls_settle_a_rule_that_decides_each_request() {
+    let changes: [Change; 3] = [
+        |it| permission(it, "allow", "/v1"),
+        require_jwt_over_http,
+        |it| add_lua(it, "db", "inbound"),
+    ];
+    for mut sample in changes.map(cluster) {
+        sample.flows.insert("first".to_owned(), vec![flow(Inbound, ["ams1/app", "db"], &[])]);
+        assert_eq!(topology(&sample, INBOUND, false), Status::Ok);
+        assert_eq!(peerings::label(&doctor(&sample, false)), "OK");
+    }
+}
+
+#[test]
+fn exporter_gives_one_remedy_for_all_callers_that_fail() {
+    let mut sample = cluster(|it| {
+        it.write_config_entry(&json!({"Kind": "service-intentions",
+        "Name": "db", "Sources": [{"Name": "*", "Peer": PEER, "Action": "allow"}]}))
+    });
+    let failing = |source| flow(Inbound, [source, "db"], &[(RequestTimeout, 100)]);
+    sample.flows.insert("first".to_owned(), vec![failing("ams1/app"), failing("ams1/cron")]);
+    let found = doctor(&sample, false);
+    assert_eq!(peerings::label(&found), IMPAIRED);
+    assert_eq!(peerings::status(&found), Broken);
+    let count = |text: &str| found.details.iter().filter(|line| line.contains(text)).count();
+    assert_eq!([count(" to db: "), count("Raise")], [2, 1], "{found:?}");
+    assert!(call(&sample.html("fra1/topology"), INBOUND).contains("Raise"));
+}

@@ -1,0 +1,79 @@
+//! Summarizes the instances of imported and exported services.
+
+use model::{
+    CheckServiceNode, CheckStatus, HealthCheck, QualifiedName, Str,
+    peering::{FailingCheck, ServiceHealth, UnhealthyInstance, UnhealthyService},
+};
+
+use crate::maintenance::is_maintenance;
+
+/// Maximum number of critical instances reported per service.
+pub(super) const MAX_INSTANCES: usize = 5;
+/// Maximum length of reported check output, in characters.
+const MAX_OUTPUT_CHARS: usize = 200;
+
+pub(super) fn shown(name: &QualifiedName) -> Str {
+    name.to_string().into()
+}
+
+pub(super) fn health(name: &QualifiedName, all: &[CheckServiceNode], dns: Str) -> ServiceHealth {
+    let healthy = all.iter().filter(|it| !is_critical(it)).count();
+    ServiceHealth { name: shown(name), healthy, instances: all.len(), dns }
+}
+
+/// Returns `true` if the instance is critical or in maintenance. DNS responses exclude such
+/// instances.
+pub(super) fn is_critical(instance: &CheckServiceNode) -> bool {
+    instance.status() >= CheckStatus::Critical
+}
+
+/// Describes a service that has instances, all of which are critical.
+pub(super) fn if_down(name: &QualifiedName, all: &[CheckServiceNode]) -> Option<UnhealthyService> {
+    (!all.is_empty() && all.iter().all(is_critical)).then(|| UnhealthyService {
+        name: shown(name),
+        instances: all.iter().take(MAX_INSTANCES).map(|it| unhealthy(it, |_| true)).collect(),
+    })
+}
+
+/// Describes an instance by those of its critical checks that `is_wanted` selects.
+pub(super) fn unhealthy(
+    CheckServiceNode { node, service, checks, .. }: &CheckServiceNode,
+    is_wanted: fn(&HealthCheck) -> bool,
+) -> UnhealthyInstance {
+    let host = if service.address.is_empty() { &node.address } else { &service.address };
+    let fails = |it: &HealthCheck| it.status.known().is_none_or(|it| it >= CheckStatus::Critical);
+    let failing = checks.iter().filter(|it| fails(it) && is_wanted(it));
+    UnhealthyInstance {
+        node: node.node.clone().into(),
+        address: host_port(host, service.port).into(),
+        checks: failing.map(|it| summarize_check(it)).collect(),
+    }
+}
+
+pub(super) fn host_port(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
+fn summarize_check(check: &HealthCheck) -> FailingCheck {
+    // A maintenance check has the operator's reason in its notes.
+    let text = if is_maintenance(check) { &check.notes } else { &check.output };
+    let first = text.lines().map(str::trim).find(|line| !line.is_empty());
+    let visible = |c: &char| !c.is_control();
+    let output = first.unwrap_or_default().chars().filter(visible).take(MAX_OUTPUT_CHARS).collect();
+    let name = if check.name.is_empty() { &check.check_id } else { &check.name };
+    FailingCheck { name: name.clone(), output }
+}
+
+/// Returns one line for each instance of `services`, with its failing checks.
+pub(super) fn describe(services: &[UnhealthyService]) -> impl Iterator<Item = String> {
+    let check = |FailingCheck { name, output }: &FailingCheck| match output.as_str() {
+        "" => format!("check \"{name}\" fails"),
+        output => format!("check \"{name}\" fails: {output}"),
+    };
+    services.iter().flat_map(move |service| {
+        service.instances.iter().map(move |instance| {
+            let checks: Vec<String> = instance.checks.iter().map(check).collect();
+            format!("{} on {}: {}", service.name, instance.node, checks.join("; "))
+        })
+    })
+}
