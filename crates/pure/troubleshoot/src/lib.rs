@@ -5,6 +5,7 @@
 //! check that could not be made is [`report::Status::Unknown`], never OK.
 
 mod address;
+mod agent_token;
 pub mod authorization;
 pub mod call;
 pub mod certificates;

@@ -8,7 +8,7 @@ use syntax::shell::quoted;
 
 use super::{error_cause::write_remedy, format_span, list_names, partition_flag, seconds_between};
 use crate::{
-    peerings::{DNS_TOKEN_FLAGS, agent_token_command},
+    agent_token::{DNS_TOKEN_FLAGS, agent_token_command},
     report::{Code, Finding, Status},
 };
 

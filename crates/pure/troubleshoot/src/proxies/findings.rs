@@ -14,6 +14,8 @@ use crate::report::{Code, Finding, Status};
 /// Divisor of a leaf certificate's lifetime that gives the remaining time below which its renewal
 /// is overdue. Renewal normally happens while at least a tenth of the lifetime is left.
 const OVERDUE_DIVISOR: i64 = 20;
+const DATAPLANE_ADVICE: &str = "If this lasts for a minute, see the log of its consul-dataplane, \
+    which must reach the servers' gRPC port.";
 
 /// Reason that a proxy's present status is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,54 +61,34 @@ pub(super) fn evaluate(facts: &Facts<'_>, now: Timestamp) -> Vec<Finding> {
     if !warnings.is_empty() {
         let summary = format!("{} has settings that do not take effect", facts.subject);
         let finding = Finding::new(Code::ProxyUnsupported, summary);
-        findings.push(Finding { details: warnings, ..finding });
+        findings.push(Finding { details: warnings, ..finding }.with_remedy());
     }
     if !status.hidden_upstreams.is_empty() {
         let hidden = status.hidden_upstreams.join(", ");
         let summary = format!("the token of {} may not read {hidden}", facts.subject);
-        findings.push(Finding::new(Code::ProxyUpstreamHidden, summary).detail(
-            "It needs service:read on each upstream and its sidecar, and node:read on their nodes.",
-        ));
+        findings.push(Finding::new(Code::ProxyUpstreamHidden, summary).with_remedy());
     }
     findings.sort_by_key(|finding| Reverse(finding.status.severity()));
     findings
 }
 
 fn silence(facts: &Facts<'_>) -> Finding {
-    let (code, cause, advice) = match facts.silence {
-        Some(Silence::Expired) if facts.is_agentless => (
-            Code::ProxySilent,
-            "its server has stopped reporting",
-            "It should move to another server within a minute. If not, see the log of its \
-             consul-dataplane.",
-        ),
-        Some(Silence::NotReported) | None if facts.is_agentless => (
-            Code::ProxyUnreported,
-            "no server has reported a stream from it",
-            "See the log of its consul-dataplane, which must reach the servers' gRPC port. After \
-             all servers have restarted, reports arrive within a minute.",
-        ),
-        Some(Silence::AgentFailed) => (
-            Code::ProxyAgentFailed,
-            "its agent has failed",
-            "Start the agent on that node. Until then, the proxy gets no updates.",
-        ),
-        Some(Silence::Expired) => (
-            Code::ProxySilent,
-            "its agent has stopped reporting",
-            "Check that the agent reaches the leader, and that its agent token has node:write.",
-        ),
-        Some(Silence::NotReported) | None => (
-            Code::ProxyUnreported,
-            "no agent has reported it",
-            "Only an agent on that node reports it, and its agent token needs node:write. After \
-             all servers have restarted, reports arrive within a minute.",
-        ),
+    let (code, cause) = match (facts.silence, facts.is_agentless) {
+        (Some(Silence::AgentFailed), _) => (Code::ProxyAgentFailed, "its agent has failed"),
+        (Some(Silence::Expired), true) => (Code::ProxySilent, "its server has stopped reporting"),
+        (Some(Silence::Expired), false) => (Code::ProxySilent, "its agent has stopped reporting"),
+        (_, true) => (Code::ProxyUnreported, "no server has reported a stream from it"),
+        (_, false) => (Code::ProxyUnreported, "no agent has reported it"),
     };
     let summary = format!("the status of {} is unknown: {cause}", facts.subject);
     let last = facts.last_report.zip(facts.age);
     let last = last.map(|(last, age)| format!("Last reported {age} ago: {}.", last.state));
-    Finding { details: last.into_iter().collect(), ..Finding::new(code, summary) }.detail(advice)
+    advise(facts, Finding { details: last.into_iter().collect(), ..Finding::new(code, summary) })
+}
+
+/// Adds the remedy of the table, unless that is about an agent and the proxy has none.
+fn advise(facts: &Facts<'_>, finding: Finding) -> Finding {
+    if facts.is_agentless { finding.detail(DATAPLANE_ADVICE) } else { finding.with_remedy() }
 }
 
 /// Evaluates the configuration, and adds the remedy for the cause of its failure.
@@ -115,7 +97,7 @@ fn explained_configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
     // Name no cause for a proxy that another agent configures, because it may work even if this
     // agent has denied its stream.
     let Some(cause) = Cause::of(status).filter(|_| finding.code != Code::ProxyUnmanaged) else {
-        return finding;
+        return if finding.code == Code::ProxyClosed { finding.with_remedy() } else { finding };
     };
     if let Some(defect) = cause.token_defect(facts.service) {
         let subject = facts.subject;
@@ -151,10 +133,7 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
             new(Code::ProxyNoCertificate, "runs, but waits for its certificate")
         }
         ConfigState::NeverConnected if facts.passes_checks => {
-            new(Code::ProxyUnmanaged, "passes its checks, but is not connected").detail(
-                "Another agent configures it, it is a built-in proxy of an earlier release, or \
-                 another program has its port.",
-            )
+            new(Code::ProxyUnmanaged, "passes its checks, but is not connected").with_remedy()
         }
         ConfigState::NeverConnected => {
             new(Code::ProxyNeverConnected, "has never connected to its agent")
@@ -163,17 +142,11 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
                 .detail("If it runs already, see its log.")
         }
         ConfigState::Disconnected if facts.is_agentless => {
-            new(Code::ProxyDisconnected, "is disconnected from the servers")
-                .detail("It has stopped, or runs without updates.")
-                .detail("See the log of its consul-dataplane, or restart it.")
+            advise(facts, new(Code::ProxyDisconnected, "is disconnected from the servers"))
         }
         ConfigState::Denied if facts.is_agentless => {
             new(Code::ProxyTokenRejected, "has a rejected token")
                 .detail("consul-dataplane logs in only when it starts, so restart it.")
-        }
-        ConfigState::Pending if facts.is_agentless && status.problem.is_none() => {
-            new(Code::ProxyPending, "may not run its latest configuration")
-                .detail("If this lasts, see the logs of its consul-dataplane and of its server.")
         }
         ConfigState::Disconnected => new(Code::ProxyDisconnected, "is disconnected from its agent")
             .detail("It has stopped, or runs without updates.")
@@ -185,30 +158,24 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
             let details = status.last_rejection.iter().map(|one| one.message.clone()).collect();
             return Finding { details, ..new(Code::ProxyRejected, "cannot listen") };
         }
-        // A rejected listener fails the calls to its upstream, so report it as broken although the
-        // proxy's health check only warns.
-        ConfigState::Rejected
-            if status.last_rejection.as_ref().is_some_and(|it| it.resource_type == "Listener") =>
-        {
-            new(Code::ProxyRejected, "rejected its configuration")
-        }
         ConfigState::Rejected => {
+            // A rejected listener fails the calls to its upstream, so report it as broken although
+            // the proxy's health check only warns.
+            let is_listener = status.last_rejection.iter().any(|it| it.resource_type == "Listener");
+            let severity = if is_listener { Status::Broken } else { severity };
             new(Code::ProxyRejected, "rejected its configuration").with_status(severity)
         }
         ConfigState::Unresponsive => {
-            new(Code::ProxyUnresponsive, "does not acknowledge its configuration")
-                .detail("It may be frozen or overloaded. See its log, or restart it.")
+            new(Code::ProxyUnresponsive, "does not acknowledge its configuration").with_remedy()
         }
         _ if status.problem.is_some() => {
             new(Code::ProxyClosed, "cannot serve a part of its configuration").with_status(severity)
         }
-        ConfigState::Pending => new(Code::ProxyPending, "may not run its latest configuration")
-            .detail("It has yet to apply a change, or its agent cannot read from the servers.")
-            .detail("If this lasts, see the logs of the proxy and of its agent."),
+        ConfigState::Pending => {
+            advise(facts, new(Code::ProxyPending, "may not run its latest configuration"))
+        }
         ConfigState::Unconfirmed => {
-            new(Code::ProxyUnconfirmed, "does not confirm its configuration")
-                .detail("Restart it with the same release as its agent.")
-                .detail("The agent's http_config must admit its writes to proxy-ack.")
+            new(Code::ProxyUnconfirmed, "does not confirm its configuration").with_remedy()
         }
         ConfigState::Current => {
             new(Code::Proxy, &format!("runs its current configuration ({})", status.software))
@@ -254,10 +221,7 @@ fn leaf_expiry(subject: &str, leaf: LeafValidity, now: Timestamp) -> Option<Find
     } else {
         return None;
     };
-    Some(finding.detail(
-        "A connected proxy gets a new one. If not, run `consul doctor`, and see the log \
-         of its agent or server.",
-    ))
+    Some(finding.with_remedy())
 }
 
 #[cfg(test)]
@@ -326,7 +290,9 @@ mod tests {
         let warnings = vec!["closed".into(), "other".into()];
         let status = ProxyStatus { problem, warnings, ..in_state(ConfigState::Current) };
         let findings = evaluate(&facts(&status), NOW).into_iter();
-        assert_eq!(findings.flat_map(|one| one.details).collect::<Vec<_>>(), ["closed", "other"]);
+        let [closed, other] = [Code::ProxyClosed, Code::ProxyUnsupported].map(|it| it.advice());
+        let details: Vec<_> = findings.flat_map(|one| one.details).collect();
+        assert_eq!(details, ["closed", closed.as_str(), "other", other.as_str()]);
     }
 
     #[test]

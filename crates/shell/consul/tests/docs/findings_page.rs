@@ -213,9 +213,9 @@ Each peering gets one of these verdicts:
 | Verdict | Meaning |
 | --- | --- |
 | `OK` | No problem was found. Certificates, and the sidecars behind a gateway that terminates TLS, are tested only by a [trace](../diagnosis/calls.md). |
-| `WARNING` (`OK` in JSON, exit code 0) | The peering works, but some calls fail or are at risk. |
+| `WARNING` (`OK` in JSON, exit code 0) | The peering works, but a few calls fail, or calls are at risk. |
 | `UNKNOWN` (`OK` in JSON, exit code 0) | No call is known to fail, but an imported endpoint or an export could not be checked. |
-| `CONNECTED, BUT` (`IMPAIRED` in JSON) | The stream is up, but a service is missing or unhealthy; for example, an export has a misspelled name, or all of its sidecars or mesh gateways are critical. A stream that bypasses the [mesh gateways](../peering/gateways.md#connect-the-servers-through-gateways) also gets this verdict. |
+| `CONNECTED, BUT` (`IMPAIRED` in JSON) | The stream is up, but calls fail, or a service is missing or unhealthy; for example, an export has a misspelled name, or all of its sidecars or mesh gateways are critical. A stream that bypasses the [mesh gateways](../peering/gateways.md#connect-the-servers-through-gateways) also gets this verdict. |
 | `BROKEN` | The peering stream is not connected. |
 | `WAITING` | The peering token has not been used. |
 | `ENDED` | One side deleted the peering. |

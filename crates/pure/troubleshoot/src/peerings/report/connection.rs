@@ -14,25 +14,6 @@ use super::{Report, ReportContext, join_names, pluralize};
 /// Warning for servers that should peer through mesh gateways, but have none.
 pub const NO_GATEWAY_WARNING: &str = "PeerThroughMeshGateways has no effect, because no mesh gateway is registered, so the servers peer directly; start one with `consul connect proxy -gateway=mesh -register`, or remove the setting from the mesh config entry";
 
-/// Merges the reports of several connection findings. The first non-empty summary becomes the
-/// summary of the result. Later summaries, which may concern other addresses, become detail lines.
-pub(super) fn merge_reports(reports: impl Iterator<Item = Report>) -> Report {
-    let mut merged = Report::default();
-    for report in reports {
-        if merged.summary.is_empty() {
-            merged = report;
-        } else {
-            // Skip a duplicate summary, which occurs when two addresses of one server fail in the
-            // same way.
-            if !report.summary.is_empty() && report.summary != merged.summary {
-                merged.details.push(format!("Also, {}.", report.summary));
-            }
-            merged = merged.merge(Report { summary: String::new(), ..report });
-        }
-    }
-    merged
-}
-
 /// Returns a notice that stale imported services are being served while the peer is disconnected,
 /// or `None` if nothing is imported.
 pub(super) fn stale_data_notice(context: &ReportContext<'_>) -> Option<String> {
@@ -53,7 +34,10 @@ pub(super) fn stale_data_notice(context: &ReportContext<'_>) -> Option<String> {
     ))
 }
 
-pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
+pub(in crate::peerings) fn render_finding(
+    finding: &Finding,
+    context: &ReportContext<'_>,
+) -> Report {
     let peer = context.peer;
     let on_peer = format!("On {peer}:");
     match finding {
@@ -296,7 +280,7 @@ fn describe_remaining_imports(context: &ReportContext<'_>) -> String {
 }
 
 /// Splits an address into host and port, stripping IPv6 brackets.
-pub(super) fn split_host_port(address: &str) -> (&str, &str) {
+pub(in crate::peerings) fn split_host_port(address: &str) -> (&str, &str) {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "8503"));
     (host.trim_start_matches('[').trim_end_matches(']'), port)
 }

@@ -32,7 +32,7 @@ macro_rules! calls {
             ProxyDisconnected "proxy.disconnected" Broken | Unknown, "It has stopped, or has lost its agent and runs without updates.", "Read its log, and start it as for `proxy.never-connected`.";
             ProxyTokenRejected "proxy.token-rejected" Broken | Unknown, "[Its token](proxies.md#when-the-token-is-rejected) was deleted, has expired, or lacks `service:write`, as the token of another service does.", "Restart it with the token that the printed command creates. If the rejected token also registered it, its agent removes it from the catalog: register it again.";
             ProxyTokenInsufficient "proxy.token-insufficient" Broken, "A mesh gateway opens no listener, because its token has no `mesh` rule.", remedies::NEW_TOKEN;
-            ProxyUnresponsive "proxy.unresponsive" Broken, "It is frozen or overloaded, and sends no acknowledgements.", remedies::RESTART_PROXY;
+            ProxyUnresponsive "proxy.unresponsive" Broken, "It is frozen or overloaded, and sends no acknowledgements.", "It may be frozen or overloaded. See its log, or restart it.";
             ProxyFrozen "proxy.frozen" Broken, "In a trace, the source's sidecar accepts connections, but does not respond.", remedies::RESTART_PROXY;
             ProxyRejected "proxy.rejected" Broken | Warning | Unknown, "Envoy rejected a resource, or the built-in proxy cannot open a port. The details quote the reason.", "Correct the setting that the finding names, such as `AccessLogs.Path`, `CAFile` or `local_bind_address`.";
             ProxyClosed "proxy.closed" Broken | Warning | Unknown, "A listener closes its connections, for example because it cannot enforce a setting.", remedies::FIX_SETTING;
@@ -41,11 +41,11 @@ macro_rules! calls {
             ProxyUnsupported "proxy.unsupported" Warning | Unknown, "The listed settings have no effect in this proxy.", "Remove them, or use Envoy if the finding says so.";
             ProxyUpstreamHidden "proxy.upstream-hidden" Warning, "Its token may not read an upstream, which therefore has no endpoints.", "Grant `service:read` on each upstream and its sidecar, and `node:read` on their nodes.";
             ProxyPending "proxy.pending" Unknown, "It has not applied a change yet, or its agent cannot reach the leader or read the configuration.", "If this lasts, see the logs of the proxy and of its agent.";
-            ProxyUnconfirmed "proxy.unconfirmed" Unknown, "It is a built-in proxy that sends no acknowledgements, or `allow_write_http_from` or `block_endpoints` rejects them.", "Restart it with its agent's release, and let `http_config` admit its writes.";
-            ProxyUnmanaged "proxy.unmanaged" Unknown, "Its checks pass, but it is not connected to its node's agent: another agent configures it, or it is a built-in proxy of an earlier release.", "Check which program has its port.";
+            ProxyUnconfirmed "proxy.unconfirmed" Unknown, "It is a built-in proxy that sends no acknowledgements, or `allow_write_http_from` or `block_endpoints` rejects them.", "Restart it with its agent's release, and let `http_config` admit its writes to `proxy-ack`.";
+            ProxyUnmanaged "proxy.unmanaged" Unknown, "Its checks pass, but it is not connected to its node's agent: another agent configures it, or it is a built-in proxy of an earlier release.", "Another agent configures it, it is a built-in proxy of an earlier release, or another program has its port. Check which program listens there.";
             ProxyAgentFailed "proxy.agent-failed" Unknown, "Its agent has failed.", "Start the agent on that node.";
             ProxySilent "proxy.silent" Unknown, "Its agent has missed three reports.", "Check that the agent reaches the leader, and that its token has `node:write`.";
-            ProxyUnreported "proxy.unreported" Unknown, "Its agent's token lacks `node:write`, or it has no agent and has not connected to a server.", "Grant the permission, or see the log of its `consul-dataplane`.";
+            ProxyUnreported "proxy.unreported" Unknown, "Its agent's token lacks `node:write`, or it has no agent and has not connected to a server.", "Only an agent on that node reports it, and its agent token needs `node:write`. After all servers have restarted, reports arrive within a minute.";
             ProxyUnverified "proxy.unverified" Unknown, "The trace did not see the source's proxy respond.", remedies::FOLLOW_DETAILS;
             ProxyMissing "proxy.missing" Broken, "No sidecar or gateway is registered for the service.", "Register one, or correct the name.";
             ProxyUnreadable "proxy.unreadable" Unknown, "ACLs may hide proxies or calls, or the agent could not confirm a configuration.", "Use a token with `service:read` on the services and proxies, and `node:read`.";
@@ -96,14 +96,14 @@ macro_rules! calls {
         }
         "Peering and network" {
             ExportMissing "export.missing" Broken, "The service is not exported to this cluster.", "Run the printed `consul services export` in the peer.";
-            ImportMissing "import.missing" Broken, "The service, or its sidecar, is not imported.", "In the peer, register and export it, and run its sidecar. A peer that runs Consul also needs a mesh gateway.";
+            ImportMissing "import.missing" Broken | Warning, "The service, or its sidecar, is not imported.", "In the peer, register and export it, and run its sidecar. A peer that runs Consul also needs a mesh gateway.";
             ImportLoopback "import.loopback" Broken | Warning, "The service is exported with a loopback address, so the caller dials its own machine. The proxy logs `UnknownIssuer`.", remedies::ROUTABLE_ADDRESS;
             PeeringMissing "peering.missing" Broken, "There is no peer with that name.", "Create the peering, or correct the name.";
             PeeringDegraded "peering.degraded" Warning, "The peering does not deliver every update, so imported addresses and health may be outdated.", remedies::REPAIR_PEERING;
             PeeringStale "peering.stale" Warning, "The peering is down, so imported addresses and health may be outdated.", remedies::REPAIR_PEERING;
             PeeringDown "peering.down" Broken, "The peering has imported nothing.", remedies::REPAIR_PEERING;
             PeeringEnded "peering.ended" Broken, "The peering was deleted.", remedies::REPAIR_PEERING;
-            PeeringQuotaExceeded "peering.quota-exceeded" Broken, "An [import quota](../operations/sizing.md#import-quotas) rejects the instances.", remedies::RAISE_QUOTA;
+            PeeringQuotaExceeded "peering.quota-exceeded" Broken | Warning, "An [import quota](../operations/sizing.md#import-quotas) rejects the instances.", remedies::RAISE_QUOTA;
             PeeringQuotaPartial "peering.quota-partial" Warning, "An import quota rejects some of the instances.", remedies::RAISE_QUOTA;
             PeeringQuotaUnknown "peering.quota-unknown" Unknown, "An import quota may reject the instances.", remedies::RAISE_QUOTA;
             PeeringThrottled "peering.throttled" Warning, "An import quota delays updates.", remedies::RAISE_QUOTA;
@@ -113,10 +113,10 @@ macro_rules! calls {
             LocalGatewayNotForwarded "local-gateway.not-forwarded" Broken | Warning | Unknown, "The local mesh gateway does not forward the calls.", "Give its token `service:read` on all services and `node:read` on all nodes.";
             ReachTimeout "reach.timeout" Broken | Unknown, "The port of the destination's sidecar or gateway does not respond.", remedies::OPEN_PORT;
             ReachFailed "reach.failed" Broken | Unknown, "The port of the destination's sidecar or gateway is unreachable.", remedies::OPEN_PORT;
-            ReachNoHandshake "reach.no-handshake" Broken, "A proxy on the way is frozen, or a gateway cannot reach the next hop.", remedies::RESTART_OR_OPEN;
+            ReachNoHandshake "reach.no-handshake" Broken, "A proxy on the way is frozen, or a gateway cannot reach the next hop.", "See the logs of the destination's proxies: one is frozen, another program has its port, a gateway cannot reach the sidecar, or the application is down.";
             GatewayNotRelayed "gateway.not-relayed" Unknown, "A gateway did not relay the trace's request.", remedies::RESTART_OR_OPEN;
             ReachOtherNode "reach.other-node" Unknown, "The source also runs on another machine, whose network the agent cannot test.", "Make a call and repeat the trace, or [run it on that node](../diagnosis/calls.md#trace-a-caller-that-runs-on-other-nodes).";
-            ReachSkipped "reach.skipped" Unknown, "Some endpoints were not dialed.", remedies::MAKE_CALL;
+            ReachSkipped "reach.skipped" Unknown, "Some endpoints were not dialed.", "Make a call, or run `consul troubleshoot call` on a caller's machine.";
             CertificateUntrusted "certificate.untrusted" Broken, "The endpoint's certificate is rejected, as when another sidecar has the registered port.", remedies::FIX_PORT;
             CertificateNotTls "certificate.not-tls" Broken, "Another program has the registered port.", remedies::FIX_PORT;
             CertificateRejected "certificate.rejected" Broken, "The destination rejects the caller's TLS handshake.", "Check that it has this cluster's CA roots, and compare the TLS settings of both `mesh` entries.";
