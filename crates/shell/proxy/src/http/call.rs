@@ -10,10 +10,7 @@ use http::{
     header::{ACCEPT, CONTENT_TYPE},
 };
 use hyper::body::{Body, Incoming};
-use mesh::{
-    request::is_grpc,
-    traffic::{BodyKind, PROMPT_TIME, response_failure},
-};
+use mesh::traffic::{BodyKind, PROMPT_TIME, response_failure};
 use model::mesh::traffic::{LastError, Reason};
 
 use super::reply::LocalReply;
@@ -45,11 +42,10 @@ impl Call {
         headers: &HeaderMap,
         body: &Incoming,
     ) -> Self {
+        // The body of a gRPC call has no length, so it counts as an upload.
         let is_open_ended = || {
             let is_upload = body.size_hint().exact().is_none_or(|bytes| bytes > UPLOAD_BYTES);
-            is_upload && !body.is_end_stream()
-                || is_grpc(headers)
-                || headers.get(ACCEPT).is_some_and(|value| value == "text/event-stream")
+            is_upload || headers.get(ACCEPT).is_some_and(|value| value == "text/event-stream")
         };
         let number = flow.as_ref().map_or(0, |flow| flow.begin_request(is_open_ended()));
         Self {

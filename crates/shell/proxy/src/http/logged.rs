@@ -61,7 +61,8 @@ pub(super) fn finish(call: &mut Call, result: Result<(), &LocalReply>) -> Record
     if let Some(target) = &call.target {
         record.set_target(target);
     }
-    if let Some(cause) = call.cause.as_ref().filter(|_| result.is_err()) {
+    let has_failed = result.is_err_and(|reply| !matches!(reply, LocalReply::Denied(_)));
+    if let Some(cause) = call.cause.as_ref().filter(|_| has_failed) {
         record.edit(|entry| entry.connect_failure = cause.detail.to_string());
     }
     record
