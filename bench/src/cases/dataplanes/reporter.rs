@@ -63,7 +63,7 @@ fn resource_logs(chains: &[String], number: usize) -> Vec<u8> {
         // The fields are those of `xds/src/traffic/entry.rs`.
         let unused = "\n".repeat(11);
         let entry =
-            format!("c\n{chain}{unused}10.1.0.1:20000\n{micros}\n30\nTcpConnectionEnd\n90\n900");
+            format!("c\n{chain}{unused}10.1.0.1:20000\n{micros}\n30\nTcpConnectionEnd\n90\n900\n{index}\n\n\n\n");
         [1, 5, 2].into_iter().fold(entry.into_bytes(), nest)
     });
     nest(records.collect(), 2)

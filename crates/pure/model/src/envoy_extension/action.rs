@@ -128,6 +128,17 @@ impl Action {
 }
 
 impl Change {
+    /// Returns the cluster through which Envoy reaches the server of a filter.
+    pub fn filter_cluster(&self) -> Option<&str> {
+        let Self::Filter(filter) = self else { return None };
+        let fields = &filter.http.as_ref().or(filter.network.as_ref())?.fields;
+        CLUSTER_POINTERS.into_iter().find_map(|pointer| {
+            let mut path = pointer.split('/').skip(1);
+            let outermost = fields.get(path.next()?)?;
+            path.try_fold(outermost, |value, name| value.get(name))?.as_str()
+        })
+    }
+
     /// Names the cluster through which Envoy reaches the action's server.
     pub fn set_cluster(&mut self, cluster: &str) {
         let configs = match self {

@@ -142,7 +142,8 @@ fn extend_chain(
         return Some(());
     }
     let mut manager = HttpConnectionManager::decode(config.clone()).ok()?;
-    manager.access_log.extend(logs);
+    let filter = manager.access_log_options.map(|_| traffic::not_periodic());
+    manager.access_log.extend(logs.map(|log| AccessLog { filter: filter.clone(), ..log }));
     // Authorization servers, scripts and log formats expect the caller in Consul's metadata.
     if let Some(index) = manager.http_filters.iter().rposition(|it| it.name == HTTP_RBAC) {
         manager.http_filters.insert(index + 1, http::caller_metadata_filter(envoy));

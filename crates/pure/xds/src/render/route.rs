@@ -150,6 +150,7 @@ impl RouteRenderer<'_> {
         Ok(proto::Route {
             r#match: Some(route_match(&route.matching)),
             route: Some(action),
+            metadata: None,
             direct_response: None,
             name: String::new(),
             typed_per_filter_config: route_jwt::rules(&route.jwt, self.jwt_providers)?,

@@ -1,7 +1,5 @@
 //! The access logs through which Envoy reports its calls, and their sampling.
 
-use std::time::Duration;
-
 use mesh::{
     plan::{
         Direction, DownstreamTls, FilterChain, Forwarding, Listener, Plan, Protocol, ProxyKind,
@@ -9,19 +7,21 @@ use mesh::{
     traffic::PROBE_USER_AGENT,
 };
 use model::{Str, mesh::traffic::FlowKey};
+use serde_json::{Map, Value};
 
-use super::{matcher, output::Output};
+use super::{jwt, matcher, output::Output};
 use crate::{
     proto::{
         self, AccessLog, AccessLogFilter, Any, Filter, Message, comparison_filter::Op,
-        fractional_percent::Denominator, string_matcher::MatchPattern,
+        fractional_percent::Denominator, log_type_filter::LogType, string_matcher::MatchPattern,
     },
     release::{Feature, Release},
     resource::ResourceType,
     traffic::{
-        Log, Reporting, Sampling,
+        Log, Reporting, Sampling, dependency,
         entry::{
-            CLOSED_CHAIN, Format, Kind, LIMITED_CHAIN, OPEN_CONNECTION_MILLIS, SAMPLING_METADATA,
+            CLOSED_CHAIN, Format, Kind, LIMITED_CHAIN, OPEN_CALL_MILLIS, OPEN_CALL_PERIOD,
+            SAMPLING_METADATA,
         },
     },
 };
@@ -78,39 +78,66 @@ pub(super) fn extend_chain(
         envoy_minor: reporting.envoy_minor,
         has_caller: matches!(chain.tls, Some(DownstreamTls::Mutual { .. })),
         has_grpc: false,
+        has_jwt: dependency::providers(chain).is_some(),
         is_routed: flow.destination.is_none(),
     };
+    let access_log_flush_interval = Some(proto::duration(OPEN_CALL_PERIOD));
+    let options = Some(proto::AccessLogOptions { access_log_flush_interval });
     if let Forwarding::Http(http) = &chain.forwarding {
         let Ok(mut manager) = proto::HttpConnectionManager::decode(config.value.clone()) else {
             return;
         };
         format.has_grpc = http.protocol != Protocol::Http;
-        extend_routes(&http.route_name, format.is_routed, reporting, output);
+        extend_routes(&http.route_name, format.is_routed, key_sets(chain), reporting, output);
         manager
             .http_filters
             .insert(0, Filter::inline(SAMPLING_FILTER, sampling(Sampling::default())));
+        manager.access_log_options = options;
+        manager.access_log.iter_mut().for_each(|log| log.filter = Some(not_periodic()));
         manager.access_log.extend(request_logs(format));
+        manager.access_log.push(open_request_log(format));
         config.value = manager.encode_to_vec().into();
     } else {
         let Ok(mut proxy) = proto::TcpProxy::decode(config.value.clone()) else { return };
-        let interval = proto::duration(Duration::from_millis(OPEN_CONNECTION_MILLIS.into()));
-        proxy.access_log_options =
-            Some(proto::TcpAccessLogOptions { access_log_flush_interval: Some(interval) });
+        proxy.access_log_options = options;
         proxy.access_log.iter_mut().for_each(|log| log.filter = Some(not_periodic()));
         proxy.access_log.extend(connection_logs(format));
         config.value = proxy.encode_to_vec().into();
     }
 }
 
-/// Returns the filter that keeps the entries about open connections out of an operator's log.
+/// Returns the filter that keeps the entries about open calls out of a log.
 pub(super) fn not_periodic() -> AccessLogFilter {
-    let types = vec![proto::log_type_filter::LogType::TcpPeriodic.into()];
-    let log_type_filter = Some(proto::LogTypeFilter { types, exclude: true });
+    periodic(false)
+}
+
+fn periodic(is_wanted: bool) -> AccessLogFilter {
+    let types = vec![LogType::TcpPeriodic.into(), LogType::DownstreamPeriodic.into()];
+    let log_type_filter = Some(proto::LogTypeFilter { types, exclude: !is_wanted });
     AccessLogFilter { log_type_filter, ..Default::default() }
 }
 
-fn extend_routes(name: &Str, is_routed: bool, reporting: &Reporting, output: &mut Output) {
-    if !is_routed && !reporting.sampling.contains_key(&(name.clone(), None)) {
+/// Returns the route metadata that tells the log format where Envoy notes the failure of each
+/// remote key set. If the format named the providers itself, a new one would drain the listener.
+fn key_sets(chain: &FilterChain) -> Option<proto::Metadata> {
+    let slots: Map<String, Value> = dependency::key_sets(chain)
+        .enumerate()
+        .map(|(slot, (provider, _))| (slot.to_string(), jwt::failure::key(provider).into()))
+        .collect();
+    let (namespace, _) = SAMPLING_METADATA;
+    (!slots.is_empty()).then(|| proto::Metadata {
+        filter_metadata: [(namespace.to_owned(), proto::json_struct(&slots))].into(),
+    })
+}
+
+fn extend_routes(
+    name: &Str,
+    is_routed: bool,
+    metadata: Option<proto::Metadata>,
+    reporting: &Reporting,
+    output: &mut Output,
+) {
+    if !is_routed && metadata.is_none() && !reporting.sampling.contains_key(&(name.clone(), None)) {
         return;
     }
     let Some(resource) = output.resources.get(ResourceType::Route, name) else { return };
@@ -123,6 +150,7 @@ fn extend_routes(name: &Str, is_routed: bool, reporting: &Reporting, output: &mu
             // route's name.
             host.routes.iter_mut().for_each(|route| route.name.clone_from(&host.name));
         }
+        host.routes.iter_mut().for_each(|route| route.metadata.clone_from(&metadata));
         let id = (name.clone(), is_routed.then(|| host.name.as_str().into()));
         if let Some(chosen) = reporting.sampling.get(&id) {
             host.typed_per_filter_config.insert(SAMPLING_FILTER.into(), sampling(*chosen));
@@ -167,10 +195,31 @@ fn request_logs(format: Format) -> [AccessLog; 2] {
     let logs = [(Log::Calls, Vec::new()), (Log::Failures, vec![any(failures)])];
     logs.map(|(name, mut filters)| {
         filters.extend(name.stages().map(stage));
-        let probe = MatchPattern::Exact(PROBE_USER_AGENT.into());
-        filters.push(any([None, Some(probe)].map(|it| header("user-agent", it, true)).into()));
+        filters.extend([not_periodic(), not_probe()]);
         log(Kind::Request(name), format, all(filters))
     })
+}
+
+/// Returns the log of the requests that are still open. It omits those that announce a stream,
+/// which may be silent for any time.
+fn open_request_log(format: Format) -> AccessLog {
+    let filters = vec![
+        periodic(true),
+        not_probe(),
+        header("upgrade", None, true),
+        unless_header("content-type", MatchPattern::Prefix("application/grpc".into())),
+        unless_header("accept", MatchPattern::Prefix("text/event-stream".into())),
+    ];
+    log(Kind::OpenRequest, format, all(filters))
+}
+
+fn not_probe() -> AccessLogFilter {
+    unless_header("user-agent", MatchPattern::Exact(PROBE_USER_AGENT.into()))
+}
+
+/// Matches a request that lacks the header, or has another value in it.
+fn unless_header(name: &str, pattern: MatchPattern) -> AccessLogFilter {
+    any([None, Some(pattern)].map(|it| header(name, it, true)).into())
 }
 
 /// Matches a request header's value or, without a pattern, its presence.
@@ -184,10 +233,10 @@ fn header(name: &str, pattern: Option<MatchPattern>, invert_match: bool) -> Acce
     AccessLogFilter { header_filter: Some(proto::HeaderFilter { header }), ..Default::default() }
 }
 
-fn connection_logs(format: Format) -> [AccessLog; 2] {
-    // Envoy logs an open connection periodically. Keep only the first of these entries, by
-    // requiring a duration of at most one and a half periods.
-    let duration_filter = compare(Op::Le, OPEN_CONNECTION_MILLIS * 3 / 2);
+fn connection_logs(format: Format) -> [AccessLog; 3] {
+    // Envoy logs an open connection periodically. Only the first of these entries counts as a call,
+    // and has a duration of at most one and a half periods.
+    let duration_filter = compare(Op::Le, OPEN_CALL_MILLIS * 3 / 2);
     let is_due =
         any(vec![not_periodic(), AccessLogFilter { duration_filter, ..Default::default() }]);
     let (has_bytes, has_failed) = if format.has_caller {
@@ -199,13 +248,14 @@ fn connection_logs(format: Format) -> [AccessLog; 2] {
     [
         log(Kind::Connection(Log::Calls), format, all(vec![is_due, cel(has_bytes)])),
         log(Kind::Connection(Log::Failures), format, all(vec![not_periodic(), has_failed])),
+        log(Kind::OpenConnection, format, all(vec![periodic(true), cel(has_bytes)])),
     ]
 }
 
 /// Returns an access log that sends its entries to the agent. Envoy shares one buffer among the
 /// logs of the same kind and format.
 fn log(kind: Kind, format: Format, filter: AccessLogFilter) -> AccessLog {
-    let envoy_grpc = Some(proto::EnvoyGrpc { cluster_name: kind.log().cluster().into() });
+    let envoy_grpc = Some(proto::EnvoyGrpc { cluster_name: kind.cluster().into() });
     // Set a timeout on each report. Otherwise unanswered reports would use up the request limit of
     // the agent's cluster, which the xDS stream also needs.
     let timeout =

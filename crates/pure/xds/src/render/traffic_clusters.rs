@@ -9,20 +9,23 @@ use super::{cluster, output::Output};
 use crate::{
     proto::{self, Address, Any, http_health_check::Codec, json_struct},
     resource::ResourceType,
-    traffic::{AGENT_CLUSTER, CHECK_INTERVAL, CHECK_PATH, KEY_HEADER, Log, Reporting, Target},
+    traffic::{AGENT_CLUSTER, CHECK_PATH, KEY_HEADER, Log, OPEN_CALLS_CLUSTER, Reporting, Target},
 };
 
 /// Timeout of the health check. It is short because Envoy uses no new cluster until the first check
 /// has finished.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
-const CHECK_RETRY_INTERVAL: Duration = Duration::from_secs(15);
+const CHECK_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) fn render(reporting: &Reporting, output: &mut Output) {
-    let pauses = [reporting.pauses_calls, reporting.pauses_failures];
-    for (log, is_paused) in Log::ALL.into_iter().zip(pauses) {
+    for (name, is_paused) in [
+        (Log::Calls.cluster(), reporting.pauses_calls),
+        (Log::Failures.cluster(), reporting.pauses_failures),
+        (OPEN_CALLS_CLUSTER, reporting.pauses_open_calls),
+    ] {
         // Render an empty cluster for a paused log, because the next xDS stream learns from the
         // cluster's presence that Envoy reports.
-        let mut message = proto::Cluster { name: log.cluster().into(), ..Default::default() };
+        let mut message = proto::Cluster { name: name.into(), ..Default::default() };
         if !is_paused {
             let options = http_options(reporting.key.expose());
             message.typed_extension_protocol_options.insert(cluster::HTTP_OPTIONS.into(), options);
@@ -30,13 +33,13 @@ pub(super) fn render(reporting: &Reporting, output: &mut Output) {
                 Target::Bootstrap => cluster::set_failover(&mut message, &[AGENT_CLUSTER.into()]),
                 Target::Address { address, certificate } => {
                     set_address(&mut message, address, certificate);
-                    if log == Log::Failures {
-                        message.health_checks.push(health_check(reporting.key.expose()));
+                    if name == Log::Failures.cluster() {
+                        message.health_checks.push(health_check(reporting));
                     }
                 }
             }
         }
-        output.add(ResourceType::Cluster, &log.cluster().into(), &message);
+        output.add(ResourceType::Cluster, &name.into(), &message);
     }
 }
 
@@ -79,12 +82,13 @@ fn set_address(message: &mut proto::Cluster, address: SocketAddr, certificate: O
     });
 }
 
-fn health_check(key: &str) -> proto::HealthCheck {
-    let header = Some(proto::HeaderValue { key: KEY_HEADER.into(), value: key.into() });
+fn health_check(reporting: &Reporting) -> proto::HealthCheck {
+    let key = reporting.key.expose();
+    let header = Some(proto::HeaderValue { key: KEY_HEADER.into(), value: key.clone() });
     proto::HealthCheck {
         timeout: Some(proto::duration(CHECK_TIMEOUT)),
-        interval: Some(proto::duration(CHECK_INTERVAL)),
-        no_traffic_healthy_interval: Some(proto::duration(CHECK_INTERVAL)),
+        interval: Some(proto::duration(reporting.check_interval)),
+        no_traffic_healthy_interval: Some(proto::duration(reporting.check_interval)),
         no_traffic_interval: Some(proto::duration(CHECK_RETRY_INTERVAL)),
         unhealthy_interval: Some(proto::duration(CHECK_RETRY_INTERVAL)),
         unhealthy_threshold: Some(1),

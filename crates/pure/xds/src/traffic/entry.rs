@@ -5,15 +5,18 @@
 
 use std::time::Duration;
 
-use mesh::traffic::response_failure;
+use mesh::traffic::{BodyKind, response_failure};
 use model::mesh::traffic::{LastError, Reason};
 
-use super::sampling::Log;
+use super::{reporting::OPEN_CALLS_CLUSTER, sampling::Log};
 
 /// Namespace and key of the dynamic metadata that holds a request's sampling.
 pub(crate) const SAMPLING_METADATA: (&str, &str) = ("consul_report", "s");
-/// Age at which a TCP connection that is still open is logged, in milliseconds.
-pub(crate) const OPEN_CONNECTION_MILLIS: u32 = 1_000;
+/// Interval at which a call that is still open is logged, in milliseconds.
+pub(crate) const OPEN_CALL_MILLIS: u32 = 2_000;
+pub(crate) const OPEN_CALL_PERIOD: Duration = Duration::from_millis(OPEN_CALL_MILLIS as u64);
+/// Maximum duration of a connection that counts as reset if it ends without a response.
+const MAX_RESET_TIME: Duration = Duration::from_secs(1);
 /// Prefixes of the names of closed filter chains, and of those with a connection limit. Such a
 /// chain can close a connection before the filter that would log it.
 pub(crate) const CLOSED_CHAIN: &str = "closed:";
@@ -21,7 +24,9 @@ pub(crate) const LIMITED_CHAIN: &str = "limited:";
 /// Maximum duration of a connection that counts as canceled if it ends without a response after
 /// more than a second. Protocols without responses usually close at once, or stay open for longer.
 const MAX_CALLER_TIMEOUT: Duration = Duration::from_secs(35);
-const FIELDS: usize = 18;
+/// Maximum number of one filter chain's remote key sets whose failures Envoy reports.
+pub(super) const MAX_KEY_SETS: usize = 4;
+const FIELDS: usize = 23;
 /// Log format for the SPIFFE ID of the caller that a mesh gateway names in
 /// `x-forwarded-client-cert`.
 ///
@@ -38,14 +43,18 @@ pub(crate) enum Kind {
     Connection(Log),
     /// A connection that may have been closed before it reached the last filter of a chain.
     Listener,
+    OpenRequest,
+    OpenConnection,
 }
 
-const KINDS: [(Kind, &str); 5] = [
+const KINDS: [(Kind, &str); 7] = [
     (Kind::Request(Log::Calls), "r"),
     (Kind::Request(Log::Failures), "R"),
     (Kind::Connection(Log::Calls), "c"),
     (Kind::Connection(Log::Failures), "C"),
     (Kind::Listener, "L"),
+    (Kind::OpenRequest, "q"),
+    (Kind::OpenConnection, "o"),
 ];
 
 /// The properties of a filter chain and of its Envoy that select the fields.
@@ -54,16 +63,23 @@ pub(crate) struct Format {
     pub(crate) envoy_minor: u32,
     pub(crate) has_caller: bool,
     pub(crate) has_grpc: bool,
+    pub(crate) has_jwt: bool,
     /// Set if the destination depends on the request.
     pub(crate) is_routed: bool,
 }
 
 impl Kind {
-    pub(crate) const fn log(self) -> Log {
+    /// Returns `None` for the log of open calls.
+    pub(super) const fn log(self) -> Option<Log> {
         match self {
-            Self::Request(log) | Self::Connection(log) => log,
-            Self::Listener => Log::Failures,
+            Self::Request(log) | Self::Connection(log) => Some(log),
+            Self::Listener => Some(Log::Failures),
+            Self::OpenRequest | Self::OpenConnection => None,
         }
+    }
+
+    pub(crate) fn cluster(self) -> &'static str {
+        self.log().map_or(OPEN_CALLS_CLUSTER, Log::cluster)
     }
 }
 
@@ -71,22 +87,26 @@ impl Format {
     /// Returns Envoy's format string. Its fields are in the order of [`Entry`].
     pub(crate) fn render(self, kind: Kind) -> String {
         let when = |condition: bool, field: &'static str| if condition { field } else { "" };
-        let is_request = matches!(kind, Kind::Request(_));
+        let is_request = matches!(kind, Kind::Request(_) | Kind::OpenRequest);
         let is_open = kind == Kind::Connection(Log::Calls);
-        let explains = kind != Kind::Request(Log::Calls);
+        let is_call = kind != Kind::Listener;
+        let explains = kind.log().is_some() && kind != Kind::Request(Log::Calls);
         // Use a field only from the oldest minor version of Envoy with which it was tested.
         let since = |minor| self.envoy_minor >= minor;
         let (details, latency) = match kind {
-            Kind::Request(_) if since(36) => {
+            Kind::Request(_) | Kind::OpenRequest if since(36) => {
                 ("%RESPONSE_CODE_DETAILS%", "%COMMON_DURATION(DS_RX_BEG:US_RX_BEG:us)%")
             }
-            Kind::Request(_) => ("%RESPONSE_CODE_DETAILS%", "%RESPONSE_DURATION%500"),
+            Kind::Request(_) | Kind::OpenRequest => {
+                ("%RESPONSE_CODE_DETAILS%", "%RESPONSE_DURATION%500")
+            }
             // These durations are in whole milliseconds. Appending `500` converts them to
             // microseconds, in the middle of the millisecond.
             Kind::Connection(_) => (
                 "%CONNECTION_TERMINATION_DETAILS%",
                 when(is_open && since(36), "%UPSTREAM_CONNECTION_POOL_READY_DURATION%500"),
             ),
+            Kind::OpenConnection => ("", ""),
             Kind::Listener => (when(since(38), "%DOWNSTREAM_LOCAL_CLOSE_REASON%"), ""),
         };
         let transport_error = if kind == Kind::Listener {
@@ -96,6 +116,13 @@ impl Format {
         };
         let (namespace, key) = SAMPLING_METADATA;
         let sampling = format!("%DYNAMIC_METADATA({namespace}:{key})%");
+        let dependency = match kind {
+            Kind::Request(Log::Failures) if self.has_jwt && since(36) => key_set_failures(),
+            Kind::Connection(Log::Failures) => "%RESPONSE_CODE_DETAILS%".to_owned(),
+            _ => String::new(),
+        };
+        // A request's own ID is not used, because the caller chooses it.
+        let id = if is_request { "%CONNECTION_ID% %START_TIME(%s%6f)%" } else { "%CONNECTION_ID%" };
         let fields: [&str; FIELDS] = [
             KINDS.iter().find(|(own, _)| *own == kind).map_or("", |(_, tag)| *tag),
             "%FILTER_CHAIN_NAME%",
@@ -109,15 +136,34 @@ impl Format {
             "%RESPONSE_FLAGS%",
             details,
             transport_error,
-            when(explains && kind != Kind::Listener, "%UPSTREAM_HOST%"),
+            when(is_call, "%UPSTREAM_HOST%"),
             latency,
-            when(matches!(kind, Kind::Connection(_)), "%DURATION%"),
+            when(is_call, "%DURATION%"),
             when(is_open, "%ACCESS_LOG_TYPE%"),
-            when(is_open, "%BYTES_RECEIVED%"),
-            when(is_open, "%BYTES_SENT%"),
+            when(is_call && !is_request, "%BYTES_RECEIVED%"),
+            when(is_call, "%BYTES_SENT%"),
+            when(is_call, id),
+            when(is_request, "%RESP(content-length):20%"),
+            when(is_request, "%RESP(content-type):48%"),
+            when(kind == Kind::OpenRequest, "%REQUEST_DURATION%"),
+            &dependency,
         ];
         fields.join("\n")
     }
+}
+
+/// Returns the log format that prints `true` for each key set that Envoy has failed to fetch for a
+/// request. The rest of the filter's metadata stays in Envoy, because it holds a token's claims.
+fn key_set_failures() -> String {
+    let (namespace, _) = SAMPLING_METADATA;
+    let slots = (0..MAX_KEY_SETS).map(|slot| {
+        format!(
+            "%CEL(metadata.filter_metadata['envoy.filters.http.jwt_authn']\
+             [xds.route_metadata.filter_metadata['{namespace}']['{slot}']]\
+             .message.startsWith('Jwks remote'))%"
+        )
+    });
+    slots.collect::<Vec<_>>().join(" ")
 }
 
 #[derive(Debug)]
@@ -134,12 +180,19 @@ pub(super) struct Entry<'a> {
     flags: &'a str,
     details: &'a str,
     transport_error: &'a str,
-    endpoint: &'a str,
+    pub(super) endpoint: &'a str,
     pub(super) latency: Option<Duration>,
-    duration: Duration,
-    is_open: bool,
-    has_request: bool,
-    pub(super) has_response: bool,
+    pub(super) duration: Duration,
+    pub(super) is_open: bool,
+    pub(super) request_bytes: u64,
+    pub(super) response_bytes: u64,
+    /// The ID of the connection and, for a request, its time of arrival.
+    pub(super) id: (u64, u64),
+    pub(super) content_length: Option<u64>,
+    content_type: &'a str,
+    /// Time until the request's last byte; `None` during an upload.
+    pub(super) request_duration: Option<Duration>,
+    dependency: &'a str,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -149,6 +202,11 @@ pub(super) enum Outcome {
     /// A connection that ended without a response. Envoy does not log which side closed it, so
     /// the reason follows from its duration.
     Unanswered(Reason),
+}
+
+fn parse_id(text: &str) -> (u64, u64) {
+    let (connection, start) = text.split_once(' ').unwrap_or((text, ""));
+    (connection.parse().unwrap_or(0), start.parse().unwrap_or(0))
 }
 
 impl<'a> Entry<'a> {
@@ -173,8 +231,13 @@ impl<'a> Entry<'a> {
             latency: next()?.parse().ok().map(Duration::from_micros),
             duration: Duration::from_millis(next()?.parse().unwrap_or(0)),
             is_open: next()? == "TcpPeriodic",
-            has_request: next()? != "0",
-            has_response: next()? != "0",
+            request_bytes: next()?.parse().unwrap_or(0),
+            response_bytes: next()?.parse().unwrap_or(0),
+            id: parse_id(next()?),
+            content_length: next()?.parse().ok(),
+            content_type: next()?,
+            request_duration: next()?.parse().ok().map(Duration::from_millis),
+            dependency: next()?,
         };
         // Reject an entry with extra lines. A line break in a certificate's URI would otherwise
         // shift the fields, and let the caller choose their values.
@@ -192,22 +255,55 @@ impl<'a> Entry<'a> {
             Kind::Request(_) => self.request_failure(reaches_application),
             Kind::Connection(_) => self.connection_failure(connect_timeout),
             Kind::Listener => self.listener_failure(),
+            Kind::OpenRequest | Kind::OpenConnection => return None,
         };
-        let is_first =
-            self.is_open || self.duration.as_millis() < u128::from(OPEN_CONNECTION_MILLIS);
+        let is_failure_log = self.kind.log() == Some(Log::Failures);
         match (self.kind, failure) {
-            (kind, _) if kind.log() == Log::Failures => failure.map(Outcome::Failed),
+            // Both logs have an unfinished response. Only one may decide whether it had stalled.
+            _ if self.is_unfinished() => {
+                is_failure_log.then(|| failure.map_or(Outcome::Succeeded, Outcome::Failed))
+            }
+            _ if is_failure_log => failure.map(Outcome::Failed),
             (_, Some(_)) => None,
             (Kind::Request(_), None) => Some(Outcome::Succeeded),
-            _ if self.has_response => is_first.then_some(Outcome::Succeeded),
+            _ if self.response_bytes > 0 => self.is_first().then_some(Outcome::Succeeded),
             // A TLS error can follow a successful connect, because with TLS 1.3 the next hop
             // rejects a certificate only after the handshake.
             _ if self.has_tls_error() => Some(Outcome::Failed(Reason::Tls)),
-            _ if !self.has_request || self.is_open => None,
-            _ if is_first => Some(Outcome::Unanswered(Reason::Reset)),
+            _ if self.request_bytes == 0 || self.is_open => None,
+            _ if self.duration < MAX_RESET_TIME => Some(Outcome::Unanswered(Reason::Reset)),
             _ if self.duration < MAX_CALLER_TIMEOUT => Some(Outcome::Failed(Reason::Canceled)),
             _ => Some(Outcome::Unanswered(Reason::Canceled)),
         }
+    }
+
+    /// Returns `true` if no earlier entry has counted the connection as a call.
+    pub(super) fn is_first(&self) -> bool {
+        self.is_open || self.duration < OPEN_CALL_PERIOD
+    }
+
+    /// Returns `true` if the caller has left between a response's headers and its end.
+    pub(super) fn is_unfinished(&self) -> bool {
+        matches!(self.kind, Kind::Request(_))
+            && self.status.is_some()
+            && matches!(self.flags, "DC" | "DR")
+    }
+
+    /// Returns `true` if Envoy has noted nothing unusual about the call.
+    pub(super) const fn is_complete(&self) -> bool {
+        self.flags.is_empty()
+    }
+
+    pub(super) fn body_kind(&self) -> BodyKind {
+        match self.status {
+            Some(101) => BodyKind::Stream,
+            _ => BodyKind::of(self.content_length.is_some(), self.content_type),
+        }
+    }
+
+    /// Returns the position of a key set that Envoy could not fetch for this request.
+    pub(super) fn failed_key_set(&self) -> Option<usize> {
+        self.dependency.split(' ').position(|has_failed| has_failed == "true")
     }
 
     pub(super) fn error(&self, reason: Reason) -> LastError {
@@ -234,7 +330,7 @@ impl<'a> Entry<'a> {
         if self.details == "via_upstream" || status == 101 {
             return relayed;
         }
-        if let Some(reason) = self.flagged_failure() {
+        if let Some(reason) = self.dependency_failure().or_else(|| self.flagged_failure()) {
             return Some(reason);
         }
         if (1..400).contains(&status) && self.grpc_status.is_none_or(|code| code == 0) {
@@ -260,6 +356,9 @@ impl<'a> Entry<'a> {
         if self.details.starts_with("rbac_") {
             return Some(Reason::Denied);
         }
+        if let Some(reason) = self.dependency_failure() {
+            return Some(reason);
+        }
         // Count 90 % of the timeout as a timeout, because Envoy's timers may fire a little early.
         let is_late = connect_timeout.is_some_and(|it| self.duration >= it - it / 10);
         match self.flagged_failure()? {
@@ -271,6 +370,18 @@ impl<'a> Entry<'a> {
             Reason::IdleTimeout => None,
             _ if self.flags == "UR" || self.flags == "UC" => None,
             reason => Some(reason),
+        }
+    }
+
+    /// Recognizes a filter that has rejected the call because it could not decide.
+    fn dependency_failure(&self) -> Option<Reason> {
+        if [self.details, self.dependency].contains(&"ext_authz_error") {
+            Some(Reason::AuthorizationServer)
+        } else if self.details == "wasm_fail_stream" {
+            Some(Reason::Wasm)
+        } else {
+            let is_denied = self.details.starts_with("rbac_");
+            self.failed_key_set().filter(|_| is_denied).map(|_| Reason::KeySet)
         }
     }
 

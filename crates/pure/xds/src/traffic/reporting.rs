@@ -11,7 +11,8 @@ pub const AGENT_CLUSTER: &str = "local_agent";
 pub const EXPORT_PATH: &str = "/opentelemetry.proto.collector.logs.v1.LogsService/Export";
 /// Path of the health check with which Envoy proves that it reaches a [`Target::Address`].
 pub const CHECK_PATH: &str = "/opentelemetry.proto.collector.logs.v1.LogsService/Check";
-pub const CHECK_INTERVAL: Duration = Duration::from_secs(300);
+/// Name of the cluster for the periodic entries about open calls.
+pub const OPEN_CALLS_CLUSTER: &str = "consul_report_open";
 /// Header that carries [`Reporting::key`].
 pub const KEY_HEADER: &str = "x-consul-report-key";
 
@@ -26,6 +27,9 @@ pub struct Reporting {
     /// While this is set, Envoy discards the log of all calls.
     pub pauses_calls: bool,
     pub pauses_failures: bool,
+    pub pauses_open_calls: bool,
+    /// Interval of the health check of a [`Target::Address`].
+    pub check_interval: Duration,
     /// The sampling of each host. A host whose requests are all logged has no entry.
     pub sampling: BTreeMap<HostId, Sampling>,
 }
@@ -40,9 +44,19 @@ pub enum Target {
 }
 
 impl Reporting {
+    pub const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
     pub const fn new(envoy_minor: u32, target: Target, key: Secret<String>) -> Self {
-        let sampling = BTreeMap::new();
-        Self { envoy_minor, target, key, pauses_calls: false, pauses_failures: false, sampling }
+        Self {
+            envoy_minor,
+            target,
+            key,
+            pauses_calls: false,
+            pauses_failures: false,
+            pauses_open_calls: false,
+            check_interval: Self::MIN_CHECK_INTERVAL,
+            sampling: BTreeMap::new(),
+        }
     }
 
     /// Returns `true` if Envoy's reason for rejecting a resource names a part of reporting.

@@ -5,6 +5,7 @@ mod fixture;
 mod invalid_input;
 mod names;
 mod older;
+mod open_calls;
 mod rbac;
 mod removals;
 mod revocations;

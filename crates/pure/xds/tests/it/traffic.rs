@@ -1,6 +1,6 @@
 //! The resources with which Envoy reports its calls, and the decoding of its reports.
 
-use std::sync::LazyLock;
+use std::{sync::LazyLock, time::Duration};
 
 use mesh::{plan::Plan, traffic::Batch};
 use model::{Secret, mesh::traffic::Reason};
@@ -19,14 +19,14 @@ static PLAN: LazyLock<Plan> = LazyLock::new(|| {
 });
 
 /// Returns a call of `web`. `fields` has the kind and then, from the sampling on, the other fields.
-fn entry(fields: &str) -> String {
+pub(crate) fn entry(fields: &str) -> String {
     let (kind, rest) = fields.split_once(';').unwrap();
     let caller = "spiffe://home.consul/ns/default/dc/dc1/svc/web";
     let text = format!("{kind};public_listener;;;{caller};;{rest}");
-    text.split(';').chain(std::iter::repeat("-")).take(18).collect::<Vec<_>>().join("\n")
+    text.split(';').chain(std::iter::repeat("-")).take(23).collect::<Vec<_>>().join("\n")
 }
 
-fn report(entries: &[String]) -> Vec<u8> {
+pub(crate) fn report(entries: &[String]) -> Vec<u8> {
     let wrap = |inner: Vec<u8>, field| {
         let mut outer = Vec::new();
         prost::encoding::bytes::encode(field, &inner, &mut outer);
@@ -37,7 +37,11 @@ fn report(entries: &[String]) -> Vec<u8> {
 }
 
 fn decode(report: &[u8]) -> Option<Vec<Batch>> {
-    Some(Decoder::default().decode(report, &PLAN, 1, &mut Sampler::default())?.batches)
+    Some(
+        Decoder::default()
+            .decode(report, &PLAN, 1, &mut Sampler::default(), Duration::ZERO)?
+            .batches,
+    )
 }
 
 #[test]
@@ -45,7 +49,14 @@ fn entries_become_weighted_calls_with_a_reason() {
     use Reason::*;
     for (entries, calls, reason) in [
         ("r;+abcd;200;;-;via_upstream", 1, None),
-        ("r;+bcd;200;;DC;downstream_remote_disconnect", 16, None),
+        ("r;+bcd;200;;-;via_upstream", 16, None),
+        ("r;+abcd;200;;DC;downstream_remote R;+abcd;200;;DC;downstream_remote", 1, None),
+        ("R;-;403;;UAEX;ext_authz_denied", 1, Some(Extension)),
+        ("R;-;403;;UAEX;ext_authz_error", 1, Some(AuthorizationServer)),
+        ("C;;;;UAEX;-;-;h;;3;;5;0;1;;;;ext_authz_error", 1, Some(AuthorizationServer)),
+        ("R;-;503;;-;wasm_fail_stream", 1, Some(Wasm)),
+        ("R;-;403;;-;rbac_access_denied;;;;;;;;;;;;true", 1, Some(KeySet)),
+        ("R;-;403;;-;rbac_access_denied;;;;;;;;;;;;false", 1, Some(Denied)),
         ("r;-;403;;-;via_upstream R;-;403;;-;via_upstream", 256, None),
         ("r;-;500;;-;via_upstream R;-;500;;-;via_upstream", 1, Some(Application)),
         ("R;+d;200;14;-;via_upstream", 16, Some(Application)),
@@ -58,7 +69,7 @@ fn entries_become_weighted_calls_with_a_reason() {
         ("R;-;503;;NEW;unknown", 1, Some(Other)),
         ("C;;;;UF,URX;-;TLS_error:|1:system_library", 1, Some(Reset)),
         ("L;;;;-;over_connection_limit L;;;;-;-", 1, Some(ConnectionLimit)),
-        ("c;;;;-;-;-;h;500;998;TcpPeriodic;5;5 c;;;;-;-;-;h;500;1200;End;5;5", 1, None),
+        ("c;;;;-;-;-;h;500;1998;TcpPeriodic;5;5 c;;;;-;-;-;h;500;2200;End;5;5", 1, None),
         ("c;;;;-;-;-;h;500;3;End;5;0 c;;;;-;-;-;h;500;3;End;5;5", 1, None),
         ("c;;;;-;-;-;h;500;3;End;5;5 c;;;;-;-;-;h;500;3;End;5;0", 2, Some(Reset)),
         ("c;;;;;;;;;4000;End;5;0 c;;;;;;;;;90000;End;5;0", 1, Some(Canceled)),
@@ -93,7 +104,12 @@ fn the_key_the_address_and_the_sampling_change_no_listener() {
     changes.sort();
     assert_eq!(
         changes,
-        ["Cluster consul_report_calls", "Cluster consul_report_failures", "Route routes"]
+        [
+            "Cluster consul_report_calls",
+            "Cluster consul_report_failures",
+            "Cluster consul_report_open",
+            "Route routes"
+        ]
     );
     reporting.pauses_calls = true;
     assert_eq!(
@@ -108,7 +124,7 @@ fn the_key_the_address_and_the_sampling_change_no_listener() {
 proptest! {
     #[test]
     fn damaged_reports_count_only_for_their_proxy_and_within_bounds(
-        entries in prop::collection::vec("[rRcCL](;(-|0|200|503|UF|DC|TLS|[0-9]{19}|\\PC{0,3})){12}", 1..6),
+        entries in prop::collection::vec("[rRcCLqo](;(-|0|200|503|UF|DC|TLS|[0-9]{19}|\\PC{0,3})){17}", 1..6),
         damage in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 0..4),
     ) {
         let mut bytes = report(&entries.iter().map(|it| entry(it)).collect::<Vec<_>>());

@@ -2,7 +2,7 @@
 //!
 //! Envoy receives the key only after its token was accepted, and the key ends with the stream.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use model::Secret;
 use parking_lot::Mutex;
@@ -12,6 +12,7 @@ use tokio::{
     time::Instant,
 };
 use tonic::Status;
+use xds::traffic::Reporting;
 
 use super::turns::Schedule;
 
@@ -24,6 +25,9 @@ const MAX_TOTAL_RATE: f64 = 2_048.0;
 const RESERVED_RATE: f64 = 8.0;
 /// Maximum number of idle connections that one key authorizes. Each worker has one or two.
 const MAX_CONNECTIONS: usize = 256;
+/// Health checks per second at which their interval starts to grow. Each may need a TLS handshake.
+const CHECK_RATE: u64 = 16;
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The keys of an agent's xDS streams.
 #[derive(Debug)]
@@ -72,6 +76,13 @@ impl ReportKeys {
         }
     }
 
+    /// Returns the interval at which the Envoy of a new stream proves its route for reports.
+    pub(super) fn check_interval(&self) -> Duration {
+        let streams = u64::try_from(self.streams.expose().lock().len()).unwrap_or(u64::MAX);
+        let interval = Duration::from_secs(streams / CHECK_RATE);
+        interval.clamp(Reporting::MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL)
+    }
+
     pub(super) fn issue(self: &Arc<Self>) -> IssuedKey {
         let key = format!("{:032x}", rand::random::<u128>());
         let (sender, reports) = mpsc::channel(1);
@@ -105,6 +116,17 @@ mod tests {
     use tonic::Code;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn routes_are_checked_less_often_as_streams_are_added() {
+        let keys = Arc::new(ReportKeys::default());
+        let mut issued = Vec::new();
+        let seconds = [1, 160, 800, 5_000].map(|streams| {
+            issued.resize_with(streams, || keys.issue());
+            keys.check_interval().as_secs()
+        });
+        assert_eq!(seconds, [10, 10, 50, 300]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_key_reaches_only_its_stream_at_a_limited_rate_until_the_stream_ends() {

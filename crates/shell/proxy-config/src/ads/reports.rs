@@ -4,16 +4,15 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use config::AgentConfig;
 use mesh::{plan::Plan, traffic::Batch};
-use model::mesh::traffic::Traffic;
+use model::mesh::{proxy_status::ReportGap, traffic::Traffic};
 use pki::ListenerTls;
 use tokio::{
-    sync::watch::Receiver,
+    sync::{OwnedSemaphorePermit, watch::Receiver},
     time::{Instant, sleep_until},
 };
 use xds::{
-    Version,
     proto::DeltaDiscoveryRequest,
-    traffic::{CHECK_INTERVAL, Decoder, Log, Reporting, Sampler, Target},
+    traffic::{Decoder, OPEN_CALLS_CLUSTER, Reporting, Sampler, Target},
 };
 
 use super::{
@@ -26,6 +25,10 @@ use crate::configs::{ConfigWatch, ProxySource};
 const PERIOD: Duration = Duration::from_millis(1_500);
 /// Time after which an Envoy that has not reached an address is given the next.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval at which the open calls are evaluated.
+const COUNT_INTERVAL: Duration = Duration::from_secs(1);
+/// Time for which Envoy's open calls are not followed, once a limit on them is reached.
+const OPEN_CALLS_PAUSE: Duration = Duration::from_secs(300);
 
 /// The facts about an Envoy that has the extensions for reporting.
 #[derive(Debug)]
@@ -38,6 +41,8 @@ pub struct ReportingEnvoy {
     pub addresses: Vec<SocketAddr>,
     /// Set if the xDS stream arrived with TLS, which reports then need too.
     pub tls: Option<Arc<ListenerTls>>,
+    /// Set if the gRPC port has required a client certificate for the xDS stream.
+    pub needs_certificate: bool,
 }
 
 pub(super) struct Reports {
@@ -46,8 +51,7 @@ pub(super) struct Reports {
     settings: Reporting,
     /// `None` while the plan turns reporting off.
     plan: Option<Arc<Plan>>,
-    /// `true` if Envoy is not configured to report: it has rejected the reporting settings, or
-    /// adding them would drain the listeners that it has from an earlier stream.
+    /// `true` if Envoy has rejected the reporting settings.
     is_withheld: bool,
     has_accepted: bool,
     /// The time of the last report or health check; `None` once that is too long ago.
@@ -56,6 +60,12 @@ pub(super) struct Reports {
     /// Changes at each reload, which may replace the certificate.
     config: Receiver<Arc<AgentConfig>>,
     decoder: Decoder,
+    started_at: Instant,
+    /// The time of the next evaluation of open calls, while there are any.
+    count_at: Option<Instant>,
+    /// Held by a proxy without an agent while it has open calls.
+    open_calls_permit: Option<OwnedSemaphorePermit>,
+    open_calls_paused_until: Option<Instant>,
     sampler: Sampler,
     measured_since: Option<Instant>,
     phase: Phase,
@@ -78,8 +88,10 @@ impl ReportingEnvoy {
 impl Reports {
     pub(super) fn new(envoy: ReportingEnvoy, watch: &ConfigWatch) -> Box<Self> {
         let issued = envoy.keys.issue();
+        let mut settings = Reporting::new(envoy.minor, envoy.target(), issued.key.clone());
+        settings.check_interval = envoy.keys.check_interval();
         Box::new(Self {
-            settings: Reporting::new(envoy.minor, envoy.target(), issued.key.clone()),
+            settings,
             envoy,
             issued,
             plan: None,
@@ -89,6 +101,10 @@ impl Reports {
             next_address_at: Instant::now() + ADDRESS_TIMEOUT,
             config: watch.agent_config(),
             decoder: Decoder::default(),
+            started_at: Instant::now(),
+            count_at: None,
+            open_calls_permit: None,
+            open_calls_paused_until: None,
             sampler: Sampler::default(),
             measured_since: None,
             phase: Phase::Idle,
@@ -104,6 +120,18 @@ impl Reports {
         self.plan.is_some() && !self.is_withheld && self.has_accepted && self.is_reachable()
     }
 
+    pub(super) const fn gap(&self) -> Option<ReportGap> {
+        if self.is_withheld {
+            Some(ReportGap::Unsupported)
+        } else if self.is_reachable() {
+            None
+        } else if self.envoy.needs_certificate {
+            Some(ReportGap::ClientCertificate)
+        } else {
+            Some(ReportGap::NoRoute)
+        }
+    }
+
     pub(super) fn set_plan(&mut self, plan: &Arc<Plan>) {
         if self.plan.is_none() && plan.destinations.is_some() {
             self.next_address_at = Instant::now() + ADDRESS_TIMEOUT;
@@ -114,12 +142,7 @@ impl Reports {
 
     /// Learns from the first request for clusters whether Envoy's listeners already report.
     pub(super) fn resume(&mut self, request: &DeltaDiscoveryRequest) {
-        let clusters = &request.initial_resource_versions;
-        self.has_accepted = clusters.contains_key(Log::Failures.cluster());
-        // Withhold reporting only if Proconsul configured Envoy's listeners, which adding it would
-        // drain. Listeners that Consul configured are replaced in any case.
-        let is_ours = clusters.values().any(|version| Version::parse(version).is_some());
-        self.is_withheld = is_ours && !self.has_accepted;
+        self.has_accepted = request.initial_resource_versions.contains_key(OPEN_CALLS_CLUSTER);
     }
 
     /// Notes that Envoy has accepted listeners.
@@ -141,6 +164,8 @@ impl Reports {
             self.phase.deadline(),
             self.measured_since.map(|since| since + PERIOD),
             self.held.as_ref().map(|(until, _)| *until),
+            self.count_at,
+            self.open_calls_paused_until,
             self.heard_until(),
             self.has_next_address().then_some(self.next_address_at),
         ];
@@ -168,8 +193,11 @@ impl Reports {
             self.measured_since.get_or_insert(now);
         }
 
+        batches.extend(self.follow_open_calls(now));
+
         if self.heard_until().is_some_and(|until| until <= now) {
-            self.heard_at = None;
+            // The health check pauses together with the log of failures.
+            self.heard_at = self.settings.pauses_failures.then_some(now);
         }
         if self.has_next_address() && self.next_address_at <= now {
             self.envoy.addresses.pop();
@@ -177,20 +205,62 @@ impl Reports {
         }
         self.settings.target = self.envoy.target();
         self.settings.pauses_calls = is_paused;
+        if self.settings.pauses_failures && !self.phase.pauses_failures() {
+            self.heard_at = Some(now);
+        }
         self.settings.pauses_failures = self.phase.pauses_failures();
         batches
     }
 
+    /// Applies the limits on open calls, and returns their counts if those are due.
+    fn follow_open_calls(&mut self, now: Instant) -> Vec<Batch> {
+        self.open_calls_paused_until.take_if(|until| *until <= now);
+        if self.decoder.is_overloaded() {
+            self.open_calls_paused_until = Some(now + OPEN_CALLS_PAUSE);
+        }
+        // Between its turns, a proxy's responses are not reported, so a long poll would seem to be
+        // the first sign of a hang.
+        let is_paused = self.open_calls_paused_until.is_some() || self.phase.takes_turns();
+        self.settings.pauses_open_calls = is_paused;
+        self.decoder.ignore_open_calls(is_paused);
+        let is_due = self.count_at.take_if(|at| *at <= now).is_some();
+        let batches =
+            if is_due { self.decoder.count_open_calls(now - self.started_at) } else { Vec::new() };
+        if self.decoder.has_open_calls() {
+            self.count_at.get_or_insert(now + COUNT_INTERVAL);
+        } else {
+            self.open_calls_permit = None;
+        }
+        batches
+    }
+
     fn decode(&mut self, report: &[u8], source: &ProxySource, now: Instant) -> Option<Vec<Batch>> {
-        self.heard_at = Some(now);
+        // Keep an address that works, even if it is unreachable later. The first contact does not
+        // prove that, because it may have used the previous address.
+        if self.heard_at.replace(now).is_some() {
+            let unused = self.envoy.addresses.len().saturating_sub(1);
+            self.envoy.addresses.drain(..unused);
+        }
         let plan = self.plan.as_ref().filter(|_| !report.is_empty())?;
-        let decoded = self.decoder.decode(report, plan, self.phase.scale(), &mut self.sampler)?;
+        let scale = self.phase.scale();
+        let elapsed = now - self.started_at;
+        let decoded = self.decoder.decode(report, plan, scale, &mut self.sampler, elapsed)?;
         let was_paused = self.phase.pauses_calls();
-        if matches!(source, ProxySource::Catalog(_)) {
+        let is_agentless = matches!(source, ProxySource::Catalog(_));
+        if is_agentless && decoded.is_open_log {
+            // Open calls have their own limit, so that idle pools take no turns.
+            if self.open_calls_permit.is_none() {
+                self.open_calls_permit = self.issued.keys.schedule.open_calls_permit();
+            }
+            if self.open_calls_permit.is_none() {
+                self.open_calls_paused_until = Some(now + OPEN_CALLS_PAUSE);
+            }
+        } else if is_agentless {
             // A failure log that lists no failure does not extend the proxy's permit to report.
             // While the proxy waits for its turn, such a log does count as a failure, so that the
             // limit on failing proxies applies to it too.
-            let is_failure = decoded.is_failure_log && (was_paused || !decoded.batches.is_empty());
+            let has_failed = decoded.batches.iter().any(Batch::has_failures);
+            let is_failure = decoded.is_failure_log && (was_paused || has_failed);
             self.phase.on_report(&self.issued.keys.schedule, is_failure, now);
         }
         if !decoded.is_failure_log || (!was_paused && self.held.is_none()) {
@@ -209,7 +279,7 @@ impl Reports {
     }
 
     fn heard_until(&self) -> Option<Instant> {
-        self.heard_at.map(|at| at + CHECK_INTERVAL + CHECK_INTERVAL / 10)
+        self.heard_at.map(|at| at + self.settings.check_interval + ADDRESS_TIMEOUT)
     }
 
     const fn has_next_address(&self) -> bool {

@@ -16,6 +16,8 @@ use tokio::{
 const MAX_CONTINUOUS: usize = 128;
 /// Maximum number of further proxies that report continuously because calls fail.
 const MAX_FAILING: usize = 64;
+/// Maximum number of proxies that report their open calls.
+const MAX_WITH_OPEN_CALLS: usize = 256;
 /// Length of a turn. It equals Envoy's interval between reports, so each worker reports once.
 const TURN: Duration = Duration::from_secs(1);
 /// Time between the starts of two turns. At this rate, each of 5,000 proxies gets a turn within the
@@ -29,6 +31,7 @@ const PERMIT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct Schedule {
     continuous: Arc<Semaphore>,
     failing: Arc<Semaphore>,
+    open_calls: Arc<Semaphore>,
     last_turn: Mutex<Instant>,
 }
 
@@ -37,12 +40,17 @@ impl Default for Schedule {
         Self {
             continuous: Arc::new(Semaphore::new(MAX_CONTINUOUS)),
             failing: Arc::new(Semaphore::new(MAX_FAILING)),
+            open_calls: Arc::new(Semaphore::new(MAX_WITH_OPEN_CALLS)),
             last_turn: Mutex::new(Instant::now()),
         }
     }
 }
 
 impl Schedule {
+    pub(super) fn open_calls_permit(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.open_calls).try_acquire_owned().ok()
+    }
+
     fn permit(&self, is_failure: bool, now: Instant) -> Option<Phase> {
         let take = |pool: &Arc<Semaphore>, is_failing| {
             let _permit = Arc::clone(pool).try_acquire_owned().ok()?;
@@ -129,6 +137,10 @@ impl Phase {
     /// Returns the factor by which reported calls are multiplied, to cover the time between turns.
     pub(super) const fn scale(&self) -> u64 {
         if let Self::Turn { scale, .. } = self { *scale } else { 1 }
+    }
+
+    pub(super) const fn takes_turns(&self) -> bool {
+        matches!(self, Self::Turn { .. } | Self::Waiting { .. })
     }
 
     pub(super) const fn pauses_calls(&self) -> bool {

@@ -7,7 +7,7 @@ use mesh::plan::{
 };
 use model::{
     Timestamp,
-    mesh::proxy_status::{ConfigState, LeafValidity, ProxyStatus},
+    mesh::proxy_status::{ConfigState, LeafValidity, ProxyStatus, ReportGap},
 };
 use tokio::time::Instant;
 use troubleshoot::proxies::upstreams::{self, Upstream};
@@ -36,6 +36,7 @@ pub(super) struct Progress {
     pub(super) ack_key: Option<u64>,
     /// Set once the proxy is known to be able to report its calls.
     pub(super) can_report: bool,
+    pub(super) report_gap: Option<ReportGap>,
     /// End of the last drain after a denial, on both clocks.
     drain_end: Option<(Instant, Timestamp)>,
     /// See [`ProxyStatus::removals_index`].
@@ -59,6 +60,7 @@ impl Progress {
             is_stalled: false,
             ack_key,
             can_report: false,
+            report_gap: None,
             drain_end: None,
             // Every Envoy can enforce removals. A built-in proxy says so when it acknowledges.
             removals_index: (!is_built_in).then_some(0),
@@ -165,6 +167,8 @@ impl Progress {
         };
         status.draining_until = self.drain_end.filter(|(at, _)| now < *at).map(|(_, wall)| wall);
         status.removals_index = self.removals_index;
+        let should_report = self.plan.as_ref().is_some_and(|plan| plan.destinations.is_some());
+        status.report_gap = self.report_gap.filter(|_| should_report);
         status.leaf = self.leaves.values().min_by_key(|leaf| leaf.valid_before).copied();
         status.hidden_upstreams = self.hidden_upstreams();
     }

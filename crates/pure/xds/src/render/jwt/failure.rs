@@ -11,7 +11,7 @@ pub(super) const METADATA_NAMESPACE: &str = "envoy.filters.http.jwt_authn";
 const MAX_NAME_BYTES: usize = 128;
 
 /// Returns the metadata key for the reason that a provider verified no token.
-pub(super) fn key(provider: &str) -> String {
+pub(in crate::render) fn key(provider: &str) -> String {
     format!("jwt_failure_{provider}")
 }
 

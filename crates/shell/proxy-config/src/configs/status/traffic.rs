@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mesh::traffic::Report;
-use model::mesh::traffic::Traffic;
+use model::mesh::{proxy_status::ReportGap, traffic::Traffic};
 use tokio::time::Instant;
 
 use super::{Record, Reporter, StatusBoard};
@@ -31,8 +31,11 @@ impl Record {
 }
 
 impl Reporter {
-    pub(crate) fn set_reporting(&self, is_reporting: bool) {
-        self.edit_progress(|progress| progress.can_report = is_reporting);
+    pub(crate) fn set_reporting(&self, is_reporting: bool, gap: Option<ReportGap>) {
+        self.edit_progress(|progress| {
+            progress.can_report = is_reporting;
+            progress.report_gap = gap;
+        });
         self.board.traffic_changed.notify_one();
     }
 }
