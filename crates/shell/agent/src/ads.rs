@@ -248,7 +248,13 @@ impl AdsContext {
                 reports::addresses(client.local_address?, &self.local.node().address)
             };
             let tls = client.has_tls.then(|| Arc::clone(&self.tls));
-            Some(ReportingEnvoy { keys: Arc::clone(&self.report_keys), minor, addresses, tls })
+            Some(ReportingEnvoy {
+                keys: Arc::clone(&self.report_keys),
+                minor,
+                addresses,
+                tls,
+                needs_certificate: client.is_verified,
+            })
         });
         let envoy = EnvoyProxy {
             id: proxy.id,

@@ -16,7 +16,11 @@ use failures::Failure;
 use futures_util::future::{BoxFuture, OptionFuture};
 use mesh::plan::{StreamError, Update};
 use metrics::Metrics;
-use model::{CheckStatus, agent::ScopedId, mesh::proxy_status::ConfigState};
+use model::{
+    CheckStatus,
+    agent::ScopedId,
+    mesh::proxy_status::{ConfigState, ReportGap},
+};
 use tokio::{
     sync::mpsc::Sender,
     time::{Instant, sleep_until, timeout_at},
@@ -78,7 +82,8 @@ pub struct AdsStream {
     /// The last report, or `None` if an update has made it outdated.
     reported: Option<Report>,
     calls: Option<Box<Reports>>,
-    is_reporting: bool,
+    /// Whether Envoy reports its calls, and the reason if it cannot.
+    reporting: (bool, Option<ReportGap>),
     /// `true` if Envoy has been in sync, and only its reporting settings have changed since then.
     is_current: bool,
 }
@@ -111,7 +116,7 @@ impl AdsStream {
             proxy: proxy.id,
             release: proxy.release,
             calls: proxy.reporting.map(|envoy| Reports::new(envoy, &watch)),
-            is_reporting: false,
+            reporting: (false, None),
             is_current: false,
             watch,
             requests,
@@ -321,12 +326,14 @@ impl AdsStream {
     /// Sends Envoy its current settings for reporting calls, and records in the proxy's status
     /// whether it reports.
     fn update_reporting(&mut self) {
-        let Some(calls) = &self.calls else { return };
-        let changes = self.renderer.set_reporting(calls.settings());
-        self.session.invalidate(&changes, self.renderer.resources());
-        if self.is_reporting != calls.is_reporting() {
-            self.is_reporting = calls.is_reporting();
-            self.watch.set_reporting(self.is_reporting);
+        let mut reporting = (false, Some(ReportGap::Unsupported));
+        if let Some(calls) = &self.calls {
+            let changes = self.renderer.set_reporting(calls.settings());
+            self.session.invalidate(&changes, self.renderer.resources());
+            reporting = (calls.is_reporting(), calls.gap());
+        }
+        if std::mem::replace(&mut self.reporting, reporting) != reporting {
+            self.watch.set_reporting(reporting.0, reporting.1);
         }
     }
 

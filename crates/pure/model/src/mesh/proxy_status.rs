@@ -54,6 +54,22 @@ pub struct ProxyStatus {
     /// stream. Such a proxy has no configuration check, so it gets calls despite a `problem`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
+    /// The reason that a connected Envoy does not report its calls, although reporting is on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub report_gap: Option<ReportGap>,
+}
+
+/// The reason that an Envoy does not report its calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ReportGap {
+    /// Envoy's own connections do not reach the gRPC port.
+    NoRoute,
+    /// The gRPC port requires a client certificate, which only `consul-dataplane` has.
+    ClientCertificate,
+    /// Envoy lacks what reporting needs. A reason that only a later version knows is read as this.
+    #[serde(other)]
+    Unsupported,
 }
 
 /// The extent to which a proxy refuses the certificates of a removed host.
@@ -216,6 +232,25 @@ impl ProxyStatus {
             .chain(&self.hidden_upstreams)
             .map(String::len)
             .sum()
+    }
+}
+
+impl fmt::Display for ReportGap {
+    /// Formats the cause and the fix, as sentences.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NoRoute => {
+                "Envoy's reports do not reach the server, and consul-dataplane does not relay them. \
+                 Allow TCP from Envoy to the gRPC port of each server's own address."
+            }
+            Self::ClientCertificate => {
+                "Envoy has no client certificate for its reports, which tls.grpc.verify_incoming \
+                 requires. Rely on ACL tokens instead, or set report_traffic = false."
+            }
+            Self::Unsupported => {
+                "This Envoy cannot report its calls. Run a standard build of Envoy 1.28 or later."
+            }
+        })
     }
 }
 

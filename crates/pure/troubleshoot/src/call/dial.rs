@@ -76,7 +76,9 @@ impl Dials<'_> {
     /// Returns a gateway that accepted a connection and did not pass it on.
     pub fn stuck_gateway(&self) -> Option<&HostPort> {
         let stuck = self.outcomes.iter().find(|(_, outcome)| *outcome == Outcome::NoHandshake);
-        stuck.filter(|_| self.is_local_gateway).map(|(address, _)| address)
+        stuck
+            .filter(|it| self.is_local_gateway && !self.may_differ_for_caller(&it.0, &it.1))
+            .map(|it| &it.0)
     }
 
     /// Reports a handshake that stalls although the local mesh gateway responds. `self` holds the
@@ -110,8 +112,8 @@ impl Dials<'_> {
             )
         } else {
             (
-                format!("it fails behind the local mesh gateway, which forwards to {addresses}"),
-                "The local gateway responds. Trace from its node to test the next hop.",
+                format!("the local mesh gateway responds, but does not reach {addresses}"),
+                "Allow TCP from its node to there, or have the peer correct its -wan-address.",
                 "",
             )
         };

@@ -205,7 +205,7 @@ async fn dial(
     tracer.path.behind_gateways.extend(dials.is_local_gateway.then(|| target.clone()));
     dials.is_caller_elsewhere = origin.is_elsewhere;
     let mut verdicts = dials.verdicts();
-    if let Some(gateway) = dials.stuck_gateway().filter(|_| !origin.is_elsewhere) {
+    if let Some(gateway) = dials.stuck_gateway() {
         verdicts = vec![Box::pin(locate_stall(tracer, target, gateway, tls)).await?];
     }
     if let Err(reason) = handshake {

@@ -8,7 +8,11 @@ use mesh::{
     plan::{StreamError, Update},
     planner::{Implementation, PlanQuery, ProxyRef},
 };
-use model::{Caller, Str, agent::ScopedId, mesh::proxy_status::ConfigState};
+use model::{
+    Caller, Str,
+    agent::ScopedId,
+    mesh::proxy_status::{ConfigState, ReportGap},
+};
 use server::{Identity, ReadOptions, RpcError};
 use tokio::{
     sync::watch::Receiver,
@@ -132,9 +136,9 @@ impl ConfigWatch {
 
     /// Records whether the proxy reports its calls. If it does, an absence of reports means that it
     /// has no calls.
-    pub(crate) fn set_reporting(&self, is_reporting: bool) {
+    pub(crate) fn set_reporting(&self, is_reporting: bool, gap: Option<ReportGap>) {
         if let Some(reporter) = &self.reporter {
-            reporter.set_reporting(is_reporting);
+            reporter.set_reporting(is_reporting, gap);
         }
     }
 

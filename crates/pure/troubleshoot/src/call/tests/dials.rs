@@ -99,6 +99,13 @@ fn local_gateway_is_this_clusters_to_fix() {
     assert_eq!((finding.code.as_str(), &*finding.actor), ("reach.timeout", ""));
     assert!(through(Outcome::NoHandshake).stuck_gateway().is_some());
     assert!(through(Outcome::TimedOut).stuck_gateway().is_none());
+
+    // A trace from another node also tests the gateway, instead of calling it frozen.
+    let remote = dials(&api, "10.0.0.2", &[Outcome::NoHandshake]);
+    let remote = Dials { is_local_gateway: true, is_caller_elsewhere: true, ..remote };
+    assert!(remote.stuck_gateway().is_some());
+    let beyond = dials(&api, "10.9.0.1", &[Outcome::TimedOut]).behind_gateway(None);
+    assert!(beyond.finding().summary.contains("responds, but does not reach 10.9.0.1"));
 }
 
 #[test]
