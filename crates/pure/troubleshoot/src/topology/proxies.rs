@@ -38,7 +38,9 @@ impl ProxyRow {
         for kind in ServiceKind::GATEWAYS.into_iter().chain([ServiceKind::ConnectProxy]) {
             let scope = Scope::local(&tenancy.partition);
             let instances = reader.query(&query::InstancesOfKind { scope, kind });
-            rows.extend(instances.iter().filter(is_here).map(|proxy| Self::new(proxy, leader)));
+            rows.extend(
+                instances.iter().filter(is_here).map(|proxy| Self::new(reader, proxy, leader)),
+            );
         }
         rows.extend(Self::withdrawn(reader, leader, tenancy));
         rows
@@ -61,8 +63,8 @@ impl ProxyRow {
             && [&report.service, &report.name].iter().any(|it| it.matches_ascii(name))
     }
 
-    pub fn new(proxy: &CheckServiceNode, leader: &dyn LeaderView) -> Self {
-        let report = ProxyReport::of(proxy, leader);
+    pub fn new(reader: &Reader<'_>, proxy: &CheckServiceNode, leader: &dyn LeaderView) -> Self {
+        let report = ProxyReport::read(reader, proxy, leader);
         let findings = report.findings(leader.now());
         let health = Health::worst(&proxy.checks);
         let worst = proxy.checks.iter().find(|check| Health::from_status(&check.status) == health);
@@ -100,7 +102,8 @@ impl ProxyFault {
             let may_serve = report.current().is_some_and(|status| {
                 matches!(status.state, ConfigState::Rejected | ConfigState::Current)
             });
-            is_total &= !may_serve && finding.as_ref().is_some_and(Finding::is_broken);
+            let stops_all = |it: &Finding| !may_serve || it.code == Code::CertificateInvalid;
+            is_total &= finding.as_ref().is_some_and(|it| it.is_broken() && stops_all(it));
             worst = finding.into_iter().chain(worst).max_by_key(|finding| weight(finding.status));
         }
         worst.map(|Finding { status, summary, .. }| Self { status, summary, is_total })

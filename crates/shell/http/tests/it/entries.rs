@@ -223,3 +223,27 @@ async fn trace_follows_every_kind_of_dns_name_to_its_service() {
     }
     cluster.agent.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_inline_certificate_is_named_on_write_and_in_the_gateways_status() {
+    let cluster = Cluster::with_config("").await;
+    let params = pki::AgentCaParams {
+        common_name: "a.example".to_owned(),
+        lifetime: Duration::from_secs(3600),
+        permitted_domains: Vec::new(),
+        uri: None,
+    };
+    let expired = pki::new_agent_ca(&params, 1_600_000_000).unwrap();
+    let entry = json!({"Kind": "inline-certificate", "Name": "site",
+        "Certificate": expired.certificate, "PrivateKey": expired.private_key.expose()});
+    let written = cluster.put("/v1/config", &entry.to_string()).await;
+    assert!(written.headers["x-consul-warning"].contains("expired on 2020-09-13"), "{written:?}");
+    let gateway = json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [{"Name": "main",
+        "Port": 8080, "Protocol": "tcp", "TLS": {"Certificates": [{"Name": "site"}]}}]});
+    assert_eq!(cluster.put("/v1/config", &gateway.to_string()).await.status, 200);
+    let instance = json!({"Kind": "api-gateway", "Name": "edge"}).to_string();
+    assert_eq!(cluster.put("/v1/agent/service/register", &instance).await.status, 200);
+    let proxies = cluster.get("/v1/connect/proxy-status").await;
+    assert!(proxies.body.contains("certificate.invalid"), "{proxies:?}");
+    cluster.agent.shutdown().await;
+}

@@ -63,7 +63,7 @@ impl Instance {
             location.peer.is_local() && !proxy.service.kind.is_typical()
         };
         for proxy in sidecars.iter().chain([&instance]).filter(is_local_proxy) {
-            proxies.push(ProxyRow::new(proxy, leader));
+            proxies.push(ProxyRow::new(reader, proxy, leader));
             let Some(proxy) = merge_central_config(reader, &proxy.service) else { continue };
             for upstream in proxy.proxy.upstreams.iter().filter(|it| !it.centrally_configured) {
                 for link in chains.upstream_links(reader, partition, &proxy, upstream) {
