@@ -36,7 +36,7 @@ pub enum CertificateRole {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct StoredCertificate {
-    /// A noun phrase such as `the inline-certificate "site" of the API gateway "edge"`.
+    /// A description such as `the inline-certificate "site" of the API gateway "edge"`.
     pub subject: String,
     pub role: CertificateRole,
     pub validity: Validity,
