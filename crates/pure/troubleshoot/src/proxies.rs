@@ -28,11 +28,13 @@ use serde::{Deserialize, Serialize};
 use state::{
     Reader, ServiceQuery,
     query::{InstancesOfKind, KeyListPolicy, LeaderView, NodeServices, Query},
+    references::{StoredCertificate, gateway_certificates},
 };
 use syntax::shell::quoted;
 
 pub use self::findings::Silence;
 use crate::{
+    certificates,
     observed::proxy_traffic,
     report::{Code, Finding, Status},
 };
@@ -96,6 +98,9 @@ pub struct ProxyReport {
     /// the proxy itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traffic: Option<Traffic>,
+    /// The inline certificates that an API gateway serves.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub certificates: Vec<StoredCertificate>,
 }
 
 /// A [`ProxyReport`] with its findings at one moment.
@@ -155,7 +160,23 @@ impl ProxyReport {
             last_report: reported.map(|reported| reported.status),
             silence,
             traffic: None,
+            certificates: Vec::new(),
         }
+    }
+
+    /// Like [`Self::of`], but also reads the certificates of an API gateway.
+    pub(crate) fn read(
+        reader: &Reader<'_>,
+        proxy: &CheckServiceNode,
+        leader: &dyn LeaderView,
+    ) -> Self {
+        let mut this = Self::of(proxy, leader);
+        if this.kind == ServiceKind::ApiGateway {
+            let tenancy =
+                Tenancy { partition: this.partition.clone(), namespace: this.namespace.clone() };
+            this.certificates = gateway_certificates(reader, &tenancy, &this.name);
+        }
+        this
     }
 
     /// Replaces the report with the status that the proxy's own agent has at `now`.
@@ -197,6 +218,11 @@ impl ProxyReport {
         if self.traffic.as_ref().is_some_and(is_at_file_limit) {
             let summary = format!("{subject} has run out of file descriptors");
             found.insert(0, Finding::new(Code::TrafficFileLimit, summary).with_remedy());
+        }
+        for finding in self.certificates.iter().filter_map(|it| certificates::finding(it, now)) {
+            let position = if finding.is_broken() { 0 } else { found.len() };
+            found.insert(position, finding);
+            found.retain(|it| it.status != Status::Ok);
         }
         found
     }
@@ -289,6 +315,7 @@ impl ProxyStatusQuery {
                 silence: None,
                 traffic: None,
                 agentless: false,
+                certificates: Vec::new(),
             })
         });
         reports.collect()
@@ -330,7 +357,7 @@ impl Query for ProxyStatusQuery {
             .map(|one| ProxyReport {
                 traffic: proxy_traffic(reader, leader, one)
                     .filter(|it| self.service.is_some() || is_at_file_limit(it)),
-                ..ProxyReport::of(one, leader)
+                ..ProxyReport::read(reader, one, leader)
             })
             .chain(self.withdrawn(reader, leader))
             .collect();

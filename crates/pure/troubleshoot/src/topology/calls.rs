@@ -180,7 +180,9 @@ impl<'l> Calls<'l> {
             mesh_gateways: Gateway {
                 role: GatewayRole::LocalMesh,
                 presence: Presence::of(&gateways).unwrap_or_else(|| gateway.absence(reader)),
-                proxy_fault: ProxyFault::of(gateways.iter().map(|it| ProxyRow::new(it, leader))),
+                proxy_fault: ProxyFault::of(
+                    gateways.iter().map(|it| ProxyRow::new(reader, it, leader)),
+                ),
             },
         }
     }

@@ -369,7 +369,7 @@ fn read(
         let own = Service { name: service.name.clone(), tenancy: service.tenancy() };
         let filters = Filters::read(reader, &own);
         party.outbound_extensions = proxies.clone().find_map(|it| filters.outbound(&it.service));
-        let rows = proxies.map(|proxy| ProxyRow::new(proxy, leader));
+        let rows = proxies.map(|proxy| ProxyRow::new(reader, proxy, leader));
         party.proxy_fault = ProxyFault::of(rows.chain(withdrawn.cloned()));
     }
     let gateways =
