@@ -3,6 +3,9 @@
 //! Those agents are synthetic. Each acknowledges probes and gives a report on a gossip port of its
 //! own, but keeps no list of members. Gossip is not encrypted, so no keys are queried. The case
 //! reports nothing for Consul.
+//!
+//! The last measurement adds a sidecar for each agent, with five upstreams that have no instance,
+//! so that 5,000 pairs must be grouped and the worst ones traced.
 
 use std::cell::Cell;
 use std::io;
@@ -18,11 +21,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
 use super::Measurements;
+use super::tokens::put_concurrently;
 use crate::cluster::Cluster;
 use crate::harness::{Harness, Target};
+use crate::server::Server;
 
 const AGENTS: u32 = 1_000;
 const SMOKE_TEST_AGENTS: u32 = 50;
+const UPSTREAMS: usize = 5;
 /// Time that an agent takes to report, which includes the round trips of a real network.
 const REPORT_DELAY: Duration = Duration::from_millis(20);
 const PLAIN: Envelope<NoCipher> = Envelope::new(None);
@@ -102,11 +108,37 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
                 return Err(format!("the diagnosis did not cover {expected} agents: {report}"));
             }
         }
+        fleet.has_silent_agents.set(false);
+        measured.push(("pairs", Box::pin(measure_pairs(client, count as usize)).await?));
         Ok(measured)
     };
     tokio::select! {
         measured = measure => measured,
         Some(Err(error)) = agents.next() => Err(format!("a synthetic agent failed: {error}")),
+    }
+}
+
+async fn measure_pairs(client: &Server, sidecars: usize) -> Result<f64, String> {
+    put_concurrently(client, "/v1/catalog/register", sidecars, |number| {
+        let upstream = |offset: usize| {
+            let name = format!("db-{}", (number + offset) % sidecars);
+            json!({"DestinationName": name, "LocalBindPort": 9_000 + offset})
+        };
+        let upstreams: Vec<_> = (0..UPSTREAMS).map(upstream).collect();
+        let service = json!({
+            "Kind": "connect-proxy", "Service": format!("web-{number}-sidecar-proxy"), "Port": 1,
+            "Proxy": {"DestinationServiceName": format!("web-{number}"), "Upstreams": upstreams},
+        });
+        let node = format!("host-{number}");
+        json!({"Node": node, "Address": "127.0.0.1", "Service": service}).to_string()
+    })
+    .await?;
+    let start = Instant::now();
+    let report = client.request_json("GET", "/v1/operator/doctor", "").await?.json;
+    let seconds = Instant::now().duration_since(start).as_secs_f64();
+    match report["Calls"].as_array().map(Vec::len) {
+        Some(pairs) if pairs == sidecars * UPSTREAMS => Ok(seconds),
+        pairs => Err(format!("the diagnosis has {pairs:?} pairs: {}", report["Findings"][0])),
     }
 }
 

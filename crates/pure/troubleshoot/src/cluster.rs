@@ -72,6 +72,18 @@ pub struct ClusterReport {
     pub left: Vec<String>,
     /// The problems, most severe first.
     pub findings: Vec<Finding>,
+    /// The pairs of services that the findings affect.
+    pub calls: Vec<FailingCall>,
+}
+
+/// The calls from one service to another, which fail or would fail. An unknown end is `None`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct FailingCall {
+    pub source: Option<String>,
+    pub destination: Option<String>,
+    pub status: Status,
+    pub summary: String,
 }
 
 /// One server in a [`ClusterReport`].
@@ -123,7 +135,9 @@ pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
     findings.sort_by_key(|finding| Reverse(finding.status.severity()));
     let status = Status::of(&findings);
     let agent = facts.agent.clone();
-    ClusterReport { status, agent, leader, failure_tolerance, servers, left: pool.left, findings }
+    let left = pool.left;
+    let calls = Vec::new();
+    ClusterReport { status, agent, leader, failure_tolerance, servers, left, findings, calls }
 }
 
 /// Returns an agent's findings about itself. Their commands change the agent that the CLI talks to,

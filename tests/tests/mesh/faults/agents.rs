@@ -153,17 +153,29 @@ fn agent_with_another_nodes_token_is_named_and_marked_stale_for_peers() {
         format!("-token={}", cluster.create_token(&[], &[rules, more].concat()).secret)
     };
     let reads_nodes = flag("node_prefix \"\" { policy = \"read\" }");
-    let codes = ["agent.not-checked", "health.stale", "token.not-checked"];
+    let codes = [
+        "agent.not-checked",
+        "health.stale",
+        "mesh.not-checked",
+        "reference.not-checked",
+        "token.not-checked",
+    ];
     let text = expect_with(server, &[&reads_nodes], &codes, &["dc-c1", "agent:read"]);
     assert!(!text.contains("node:write"), "{text}");
-    let text = expect_with(server, &[&flag("")], &["member.not-checked", "token.not-checked"], &[]);
+    let codes =
+        ["member.not-checked", "mesh.not-checked", "reference.not-checked", "token.not-checked"];
+    let text = expect_with(server, &[&flag("")], &codes, &[]);
     assert!(!text.contains("dc-c1"), "{text}");
 
     set_token("dc-c1");
     expect_stale(peer.agent(), "&peer=dc", false);
     expect(server, &[], &[]);
     drop(peer);
-    expect(cluster.agent(), &["failure.peering"], &["consul peering doctor"]);
+    expect(
+        cluster.agent(),
+        &["failure.peering", "peering.unreachable"],
+        &["consul peering doctor"],
+    );
 }
 
 #[test]
@@ -234,7 +246,7 @@ fn logged_failures_and_refused_joins_are_findings_until_they_end() {
     dc.agent("dc-c3").request("PUT", "/v1/agent/service/register", &sidecar).unwrap();
     expect(
         dc.agent("dc-c1"),
-        &["certificate.expiring", "settings.no-grpc"],
+        &["certificate.expiring", "proxy.never-connected", "settings.no-grpc"],
         &["consul reload on dc-c3", "dc-c3 has no gRPC port"],
     );
     dc.agent("dc-c3").request("PUT", "/v1/agent/service/deregister/web", "").unwrap();

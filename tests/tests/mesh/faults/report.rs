@@ -158,7 +158,7 @@ pub(crate) fn wait_until_healthy(agent: &Agent, command: &str) -> Result<(), Str
 }
 
 /// Like [`wait_until_healthy`], but also ignores the findings with one of `codes`.
-pub(super) fn wait_until_healthy_except(
+pub(crate) fn wait_until_healthy_except(
     agent: &Agent,
     command: &str,
     codes: &[&str],

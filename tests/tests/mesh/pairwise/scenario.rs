@@ -12,7 +12,7 @@ use super::case::{AgentKind, Ca, Case, Certificate, Event, Peer};
 use super::hosts::{CLIENT, Hosts, SERVER, ours};
 use super::workloads::{Open, Workloads};
 use crate::ecosystem::vault::server::Vault;
-use crate::faults::report::wait_until_healthy;
+use crate::faults::report::wait_until_healthy_except;
 
 /// The steps that a case has begun, which are printed if it fails.
 struct Steps {
@@ -93,7 +93,11 @@ impl System {
         self.workloads.check_health(&self.east.cluster, &self.west);
         let server = self.east.cluster.datacenter.agent(SERVER);
         if server.spec.binary == ours() {
-            wait_until_healthy(server, "doctor").unwrap_or_else(|report| panic!("{report}"));
+            // Consul's client agents report neither their proxies nor their calls.
+            let is_ours = self.case.agent == AgentKind::Ours;
+            let gaps: &[&str] = if is_ours { &[] } else { &["mesh.not-checked"] };
+            wait_until_healthy_except(server, "doctor", gaps)
+                .unwrap_or_else(|report| panic!("{report}"));
         } else {
             // Consul's servers cannot run `doctor`.
             mesh::wait("`migrate check` passes", || self.east.check_migration());

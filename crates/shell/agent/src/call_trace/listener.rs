@@ -62,7 +62,7 @@ fn inspect(entrance: &Entrance, public_port: u16) -> (Option<SocketAddr>, Option
     }
 }
 
-fn listening_sockets() -> Vec<SocketAddr> {
+pub(super) fn listening_sockets() -> Vec<SocketAddr> {
     let files = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(File::open);
     // Stop at the first socket that does not listen. The kernel lists the listening sockets first,
     // so the established connections need not be read.
@@ -74,7 +74,7 @@ fn listening_sockets() -> Vec<SocketAddr> {
 
 /// Resets a connection before the last ACK of its handshake. The proxy never accepts it, and so
 /// neither forwards it nor counts it as a call.
-fn half_open(address: SocketAddr) -> io::Result<()> {
+pub(super) fn half_open(address: SocketAddr) -> io::Result<()> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     #[cfg(target_os = "linux")]
     socket.set_tcp_quickack(false)?;

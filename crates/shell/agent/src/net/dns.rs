@@ -3,6 +3,7 @@
 //! DNS allows stale reads by default. A request that needs the network is completed by a task.
 
 mod datagrams;
+pub(crate) mod empty_answers;
 mod framing;
 pub(crate) mod metric;
 mod reads;
@@ -29,7 +30,10 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use self::reads::{DnsSource, Fetched, Misses, RequestReads};
+use self::{
+    empty_answers::{EmptyAnswers, FailingName},
+    reads::{DnsSource, Fetched, Misses, RequestReads},
+};
 
 pub(crate) use reads::DnsContext;
 pub(crate) use sockets::DnsSockets;
@@ -83,6 +87,8 @@ struct Shared {
     zone: RwLock<(Arc<Zone>, Option<Duration>)>,
     recursions: Arc<Semaphore>,
     fetches: Arc<Semaphore>,
+    /// `None` for a workload, which looks up names with its own token.
+    empty_answers: Option<EmptyAnswers>,
 }
 
 /// The first attempt to answer a request.
@@ -132,6 +138,7 @@ fn serve_from_source(
         zone: RwLock::new((Arc::new(zone), max_stale)),
         recursions: Arc::new(Semaphore::new(MAX_WAITING_REQUESTS)),
         fetches: Arc::new(Semaphore::new(MAX_WAITING_REQUESTS)),
+        empty_answers: Some(EmptyAnswers::new()),
     });
     let DnsSockets { udp, tcp } = sockets;
     for listener in tcp {
@@ -157,6 +164,10 @@ impl DnsServer {
         Ok(())
     }
 
+    pub(crate) fn failing_names(&self, now: Instant) -> Vec<FailingName> {
+        self.shared.empty_answers.iter().flat_map(|it| it.failing(now)).collect()
+    }
+
     /// Answers a workload in `tenancy` from `context`. Returns `None` if the packet is not a query.
     pub(crate) async fn answer_workload(
         &self,
@@ -172,6 +183,7 @@ impl DnsServer {
             zone: RwLock::new((Arc::new(zone.for_workload(tenancy)), max_stale)),
             recursions: Arc::clone(&self.shared.recursions),
             fetches: Arc::clone(&self.shared.fetches),
+            empty_answers: None,
         };
         server.answer(packet, origin).await
     }
@@ -209,9 +221,12 @@ impl Shared {
     }
 
     fn measure(&self, packet: &[u8], step: &Step, started: Instant) {
-        if let Some((metrics, name)) = self.source.metrics().zip(metric::query_metric(packet, step))
-        {
+        let Some(name) = metric::query_metric(packet, step) else { return };
+        if let Some(metrics) = self.source.metrics() {
             metrics.measure_since(name, started);
+        }
+        if let (Some(answers), Step::Reply(reply)) = (&self.empty_answers, step) {
+            answers.record(packet, reply, started);
         }
     }
 

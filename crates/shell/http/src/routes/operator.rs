@@ -60,7 +60,12 @@ pub async fn read_raft_configuration(
 pub(super) async fn doctor(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let allow_cached = call.params.has("cached");
-    let report = agent::diagnose_cluster(call.api.agent(), &call.caller, allow_cached).await?;
+    let diagnose = if call.params.has("agents-only") {
+        agent::diagnose_agents
+    } else {
+        agent::diagnose_cluster
+    };
+    let report = diagnose(call.api.agent(), &call.caller, allow_cached).await?;
     call.json(&report)
 }
 

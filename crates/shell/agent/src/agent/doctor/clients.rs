@@ -19,6 +19,7 @@ use super::{
     DoctorState, admission_errors,
     local::{self, TokenLookup},
     own_report,
+    viewer::Viewer,
 };
 use crate::{
     Agent,
@@ -42,8 +43,9 @@ fn is_client(member: &Member) -> bool {
         && member.server_address().is_none()
 }
 
-/// Asks all client agents, and returns what `caller` may read.
-pub(super) async fn survey(agent: &Agent, caller: &Caller, allow_cached: bool) -> ClientSurvey {
+/// Asks all client agents, and returns what `viewer` may read.
+pub(super) async fn survey(agent: &Agent, viewer: &Viewer, allow_cached: bool) -> ClientSurvey {
+    let caller = &viewer.reader;
     let server = agent.local().node().node.to_string();
     let identity = match agent.cluster().identify(caller) {
         Ok(identity) => identity,
@@ -53,8 +55,10 @@ pub(super) async fn survey(agent: &Agent, caller: &Caller, allow_cached: bool) -
     };
     let outcomes = ask_all(agent, allow_cached).await;
     let members = agent.pool().members();
-    let is_visible =
-        |it: &Member| identity.can_read_node(&Scope::local(it.partition()), &(&it.name).into());
+    let is_visible = |it: &Member| {
+        viewer.sees_partition(it.partition())
+            && identity.can_read_node(&Scope::local(it.partition()), &(&it.name).into())
+    };
     let mut probes = Vec::new();
     for (member, outcome) in outcomes.iter().filter(|(member, _)| is_visible(member)) {
         let name = member.name.to_string();
@@ -70,6 +74,7 @@ pub(super) async fn survey(agent: &Agent, caller: &Caller, allow_cached: bool) -
                 let hidden = report.findings.first().map(|_| clients::hidden(&name));
                 report.findings = Vec::from_iter(hidden);
             }
+            viewer.reduce(&name, report);
         }
         let node_id = member.node_id().unwrap_or_default().to_owned();
         probes.push(Probe { node_id, name, address: None, outcome });

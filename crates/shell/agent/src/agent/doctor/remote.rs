@@ -1,5 +1,5 @@
-//! The RPC methods with which an agent asks a server for its report and for its survey of the
-//! client agents, and the tests of the connections to the servers.
+//! The RPC methods with which an agent asks a server for its report and for its surveys of the
+//! client agents and of the mesh, and the tests of the connections to the servers.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -9,19 +9,24 @@ use futures_util::{
     future::{BoxFuture, join_all},
     stream::{self, FuturesUnordered},
 };
-use model::{Caller, Secret, Str, acl::Resource, member::MemberStatus};
+use model::{Caller, Secret, Str, member::MemberStatus};
 use rpc::{Body, CallError, Handler, Lane, Peer, Rejection, RejectionKind};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use state::msgpack;
-use troubleshoot::cluster::{
-    agents::{AgentReport, Outcome, Probe},
-    clients::ClientSurvey,
+use troubleshoot::{
+    cluster::{
+        agents::{AgentReport, Outcome, Probe},
+        clients::ClientSurvey,
+    },
+    report::Status,
 };
 
 use super::{
     DoctorState, clients,
     local::{self, TokenLookup},
-    own_report, require_read,
+    own_report,
+    survey::{self, MeshSurvey},
+    viewer::Viewer,
 };
 use crate::{Agent, agent::member_calls::REDEEM_METHOD};
 
@@ -30,10 +35,14 @@ const METHOD: &str = "agent.doctor";
 /// request as [`METHOD`] and returns a [`ClientSurvey`] in JSON.
 const SURVEY_METHOD: &str = "agent.survey";
 const CACHED_SURVEY_METHOD: &str = "agent.survey.cached";
+/// The RPC method that takes the same request, and returns a [`MeshSurvey`] in JSON.
+const MESH_METHOD: &str = "agent.survey.mesh";
 /// A method that responds at once, which shows that a server is reachable and supports the survey.
 const PING_METHOD: &str = "agent.ping";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(4_500);
+/// Timeout of [`MESH_METHOD`]. A server ends its traces within 5 s, but a busy one responds later.
+const MESH_TIMEOUT: Duration = Duration::from_secs(8);
 const MAX_SURVEY_BYTES: usize = 64 << 20;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_CONCURRENT_PROBES: usize = 32;
@@ -60,7 +69,8 @@ impl Handler for ReportService {
         method: &str,
         request: Body,
     ) -> BoxFuture<'static, Result<Body, Rejection>> {
-        let methods = [METHOD, SURVEY_METHOD, CACHED_SURVEY_METHOD, PING_METHOD, REDEEM_METHOD];
+        let methods =
+            [METHOD, SURVEY_METHOD, CACHED_SURVEY_METHOD, MESH_METHOD, PING_METHOD, REDEEM_METHOD];
         match methods.into_iter().find(|known| *known == method) {
             Some(method) => Box::pin(async move { self.respond(method, request).await }),
             None => Arc::clone(&self.next).handle(peer, method, request),
@@ -87,11 +97,16 @@ impl ReportService {
             msgpack::read(&request).map_err(|_| Rejection::invalid("malformed doctor request"))?;
         let caller = Caller::Client(token);
         agent.cluster().prepare(&caller).await;
-        require_read(&agent, &caller, Resource::Operator).map_err(Rejection::forbidden)?;
-        if method == METHOD {
-            return json(&own_report(&agent, &caller, TokenLookup::Current).await);
+        let viewer = Viewer::authorize(&agent, &caller).map_err(Rejection::forbidden)?;
+        match method {
+            METHOD => {
+                let mut report = own_report(&agent, &viewer.reader, TokenLookup::Current).await;
+                viewer.reduce(&agent.local().node().node, &mut report);
+                json(&report)
+            }
+            MESH_METHOD => json(&survey_mesh(&agent, &viewer).await),
+            _ => json(&survey_clients(&agent, &viewer, method == CACHED_SURVEY_METHOD).await),
         }
-        json(&survey_clients(&agent, &caller, method == CACHED_SURVEY_METHOD).await)
     }
 }
 
@@ -102,12 +117,12 @@ fn json(response: &impl Serialize) -> Result<Body, Rejection> {
 /// Surveys the client agents, on a client agent through the first server that responds.
 pub(super) fn survey_clients<'a>(
     agent: &'a Agent,
-    caller: &'a Caller,
+    viewer: &'a Viewer,
     allow_cached: bool,
 ) -> BoxFuture<'a, ClientSurvey> {
     Box::pin(async move {
         if agent.server().is_some() {
-            return clients::survey(agent, caller, allow_cached).await;
+            return clients::survey(agent, viewer, allow_cached).await;
         }
         // If no server responds, return an empty survey. Other findings report that the servers are
         // unreachable or too old.
@@ -116,22 +131,55 @@ pub(super) fn survey_clients<'a>(
             return ClientSurvey::default();
         };
         let method = if allow_cached { CACHED_SURVEY_METHOD } else { SURVEY_METHOD };
-        let call = async {
-            let request = Request { token: caller.token().cloned() };
-            let request =
-                msgpack::write(Vec::new(), &request).map_err(|_| "invalid request".to_owned())?;
-            let rpc = &agent.shared.node.links.rpc;
-            let response = rpc.stream(server, Lane::Request, method, request.into()).await;
-            let response = response.map_err(|error| error.to_string())?;
-            let bytes =
-                response.bytes_up_to(MAX_SURVEY_BYTES).await.map_err(|it| it.to_string())?;
-            serde_json::from_slice::<ClientSurvey>(&bytes).map_err(|error| error.to_string())
-        };
-        let survey = tokio::time::timeout(SURVEY_TIMEOUT, call).await;
-        let survey = survey.unwrap_or_else(|_| Err(format!("no result from {server} in time")));
-        survey
-            .unwrap_or_else(|error| ClientSurvey { error: Some(error), ..ClientSurvey::default() })
+        let survey = call_server(agent, viewer, server, method, SURVEY_TIMEOUT).await;
+        survey.unwrap_or_else(|(_, error)| ClientSurvey {
+            error: Some(error),
+            ..ClientSurvey::default()
+        })
     })
+}
+
+/// Surveys the proxies, peerings and calls, on a client agent through the first server that
+/// responds.
+pub(super) fn survey_mesh<'a>(agent: &'a Agent, viewer: &'a Viewer) -> BoxFuture<'a, MeshSurvey> {
+    Box::pin(async move {
+        if let Some(server) = agent.server() {
+            return survey::run(agent, server, viewer).await;
+        }
+        let Ok(Some(server)) = tokio::time::timeout(RESPONSE_TIMEOUT, first_server(agent)).await
+        else {
+            return MeshSurvey::unchecked(Status::Warning, "no server offers the check");
+        };
+        let survey = call_server(agent, viewer, server, MESH_METHOD, MESH_TIMEOUT).await;
+        survey.unwrap_or_else(|(status, error)| MeshSurvey::unchecked(status, &error))
+    })
+}
+
+/// Requests a survey. The error's status is a warning if the server is of an earlier release.
+async fn call_server<T: DeserializeOwned>(
+    agent: &Agent,
+    viewer: &Viewer,
+    server: SocketAddr,
+    method: &'static str,
+    timeout: Duration,
+) -> Result<T, (Status, String)> {
+    let unknown = |error: String| (Status::Unknown, error);
+    let request = Request { token: viewer.presented.token().cloned() };
+    let request =
+        msgpack::write(Vec::new(), &request).map_err(|_| unknown("invalid request".to_owned()))?;
+    let call = async {
+        let rpc = &agent.shared.node.links.rpc;
+        let response = rpc.stream(server, Lane::Request, method, request.into()).await?;
+        Ok::<Bytes, CallError>(response.bytes_up_to(MAX_SURVEY_BYTES).await?)
+    };
+    match tokio::time::timeout(timeout, Box::pin(call)).await {
+        Err(_) => Err(unknown(format!("no result from {server} in time"))),
+        Ok(Err(CallError::Rejected(Rejection { kind: RejectionKind::UnknownMethod, .. }))) => {
+            Err((Status::Warning, format!("the server at {server} runs an earlier release")))
+        }
+        Ok(Err(error)) => Err(unknown(error.to_string())),
+        Ok(Ok(bytes)) => serde_json::from_slice(&bytes).map_err(|error| unknown(error.to_string())),
+    }
 }
 
 async fn first_server(agent: &Agent) -> Option<SocketAddr> {
@@ -246,4 +294,15 @@ fn request_keeps_its_released_format() {
     use crate::test_recordings::check_message;
 
     check_message::<Request>(METHOD, "request");
+}
+
+#[test]
+fn mesh_survey_can_be_recorded() {
+    let write = |survey: MeshSurvey| (serde_json::to_string(&survey).unwrap() + "\n").into_bytes();
+    let reencode = |bytes: &[u8]| {
+        let survey: MeshSurvey = serde_json::from_slice(bytes).map_err(|it| it.to_string())?;
+        Ok((serde_json::to_string(&survey).unwrap() + "\n").into_bytes())
+    };
+    let name = format!("{MESH_METHOD}.response");
+    recordings::check_unreleased(&name, recordings::Format::JsonLine, write, reencode);
 }

@@ -203,11 +203,12 @@ pub(super) async fn missing_servers(
     Ok((joined < expected as usize).then_some(finding))
 }
 
-/// Returns the findings of `consul doctor`.
+/// Returns the findings of `consul doctor` about the agents. Failing calls do not fail a set-up.
 pub(super) async fn diagnose_cluster(client: &Client) -> Vec<Finding> {
     let deadline = Instant::now() + RECONNECT_WAIT;
     loop {
-        let findings = match client.get("/v1/operator/doctor").fetch::<ClusterReport>().await {
+        let request = client.get("/v1/operator/doctor").query("agents-only", "true");
+        let findings = match request.fetch::<ClusterReport>().await {
             Ok(report) => report.findings,
             Err(error) => {
                 let summary = format!("the diagnosis failed: {error}");

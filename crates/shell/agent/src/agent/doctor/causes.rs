@@ -1,0 +1,336 @@
+//! Groups faulty proxies, peerings and failing calls by their root cause.
+//!
+//! A call belongs to a proxy's fault if that leaves its source or destination without a working
+//! proxy, and to a peering that is down if it crosses it. The other calls are grouped by their own
+//! findings, which a trace of one call of each of the worst groups then replaces.
+
+#[cfg(test)]
+mod tests;
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use model::{PeerName, ServiceKind, Timestamp, mesh::traffic::FlowEnd, tenancy::DEFAULT};
+use serde::Deserialize;
+use syntax::shell::{quote_arguments, quoted};
+use troubleshoot::{
+    cluster::list_names,
+    proxies::ProxyReport,
+    report::{Code, Finding, Group, Status},
+};
+
+/// Maximum number of calls that a finding names.
+const MAX_NAMED_CALLS: usize = 4;
+
+/// The calls from one service to another, which fail or would fail.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+pub(super) struct Call {
+    pub(super) source: Option<FlowEnd>,
+    pub(super) destination: Option<FlowEnd>,
+    /// The cause, as far as the servers know it without a trace.
+    pub(super) finding: Finding,
+    /// The figures of the failed calls. `None` if no proxy has reported a failure.
+    pub(super) symptom: Option<String>,
+}
+
+impl Call {
+    pub(super) const fn predicted(source: FlowEnd, destination: FlowEnd, finding: Finding) -> Self {
+        Self { source: Some(source), destination: Some(destination), finding, symptom: None }
+    }
+
+    pub(super) fn ends(&self) -> impl Iterator<Item = &FlowEnd> {
+        self.source.iter().chain(&self.destination)
+    }
+
+    fn peer(&self) -> Option<&PeerName> {
+        self.ends().map(|end| &end.peer).find(|peer| !peer.is_local())
+    }
+
+    fn name(&self) -> String {
+        let name = |end: Option<&FlowEnd>, unknown: &str| {
+            end.map_or_else(|| unknown.to_owned(), ToString::to_string)
+        };
+        let source = name(self.source.as_ref(), "an unknown caller");
+        format!("{source} -> {}", name(self.destination.as_ref(), "no service"))
+    }
+
+    /// Returns the command that shows more about the call.
+    fn command(&self) -> String {
+        let flag = match self.ends().next().map(|end| &*end.partition) {
+            None | Some(DEFAULT) => String::new(),
+            Some(partition) => format!(" -partition={}", quoted(partition)),
+        };
+        let (Some(source), Some(destination)) = (&self.source, &self.destination) else {
+            return format!("consul troubleshoot traffic{flag}");
+        };
+        let names = quote_arguments(&[&source.to_string(), &destination.to_string()]);
+        format!("consul troubleshoot call{flag} {names}")
+    }
+}
+
+/// Returns the form in which the names of a service are compared.
+pub(super) fn folded_end(peer: &PeerName, partition: &str, namespace: &str, name: &str) -> FlowEnd {
+    let end = FlowEnd::new(&peer.folded(), partition, namespace, name);
+    FlowEnd { service: end.service.case_folded(), ..end }
+}
+
+pub(super) fn service_of(proxy: &ProxyReport) -> FlowEnd {
+    folded_end(&PeerName::local(), &proxy.partition, &proxy.namespace, &proxy.service)
+}
+
+/// One finding, with the calls that it explains.
+#[derive(Debug)]
+pub(super) struct Cause {
+    pub(super) finding: Finding,
+    pub(super) calls: Vec<Call>,
+    /// The callers whose declared calls the cause affects, although none was seen to fail.
+    callers: BTreeSet<FlowEnd>,
+}
+
+impl Cause {
+    const fn new(finding: Finding) -> Self {
+        Self { finding, calls: Vec::new(), callers: BTreeSet::new() }
+    }
+
+    fn add(&mut self, call: Call) {
+        self.finding.set_status(self.finding.status.worse(call.finding.status));
+        self.calls.push(call);
+    }
+
+    /// Returns `true` if the cause concerns every call to a peer, whichever service it names.
+    fn is_shared_hop(&self) -> bool {
+        let code = &self.finding.code;
+        matches!(code, Code::LocalGatewayUnhealthy | Code::LocalGatewayCannotReach)
+            || matches!(code, Code::PeeringMissing | Code::PeeringDown | Code::PeeringEnded)
+            || matches!(code, Code::GatewayDown | Code::GatewayUnresponsive | Code::GatewayToken)
+                && !self.finding.actor.is_empty()
+    }
+
+    /// Replaces the finding with the result of a trace of the first call.
+    pub(super) fn apply_trace(&mut self, hops: &[Finding]) {
+        let find = |code: Code| hops.iter().find(|hop| hop.code == code);
+        let is_predicted = self.calls.iter().all(|call| call.symptom.is_none());
+        if let Some(broken) = hops.iter().find(|hop| hop.is_broken()) {
+            self.finding = broken.clone();
+        } else if let Some(hop) = find(Code::RouteFailedOver).filter(|_| is_predicted) {
+            self.finding = hop.clone();
+        } else if is_predicted && find(Code::Endpoints).is_some() && self.is_dead_end() {
+            self.finding = Finding::new(Code::Endpoints, "the destination has endpoints");
+        }
+        // The verdict on observed calls is shared with the other commands, so it stays.
+        for call in self.calls.iter_mut().filter(|call| call.symptom.is_none()) {
+            call.finding = self.finding.clone();
+        }
+    }
+
+    fn is_dead_end(&self) -> bool {
+        matches!(self.finding.code, Code::EndpointsMissing | Code::EndpointsUnhealthy)
+    }
+
+    fn into_finding(self, declared: &BTreeSet<(FlowEnd, FlowEnd)>) -> Finding {
+        let Self { mut finding, calls, callers } = self;
+        finding.details = finding.explanation();
+        let mut names: Vec<String> = calls.iter().map(Call::name).collect();
+        let idle = declared.iter().filter(|(source, _)| callers.contains(source));
+        let idle: Vec<String> = idle.map(|(from, to)| format!("{from} -> {to}")).collect();
+        let seen: BTreeSet<String> = names.iter().cloned().collect();
+        names.extend(idle.into_iter().filter(|name| !seen.contains(name)));
+        let more = match names.len().saturating_sub(MAX_NAMED_CALLS) {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        names.truncate(MAX_NAMED_CALLS);
+        let closer = calls.first().map(|it| format!(" To look closer: {}", it.command()));
+        if !names.is_empty() {
+            let closer = closer.unwrap_or_default();
+            finding.details.push(format!("Affects {}{more}.{closer}", names.join(", ")));
+        }
+        finding
+    }
+}
+
+/// The causes of one partition.
+#[derive(Debug, Default)]
+pub(super) struct Causes {
+    proxies: Vec<Cause>,
+    /// The position in `proxies` of the fault of each service that has no working proxy.
+    outages: BTreeMap<FlowEnd, usize>,
+    /// The same for the mesh gateways, if none of them works.
+    gateway_outage: Option<usize>,
+    /// The proxies whose status their agent or program cannot report.
+    pub(super) unsupported: Vec<String>,
+    /// The groups of the calls that no proxy's fault explains, worst first.
+    pub(super) groups: Vec<Cause>,
+}
+
+impl Causes {
+    pub(super) fn new(proxies: &[ProxyReport], calls: Vec<Call>, now: Timestamp) -> Self {
+        let mut causes = Self::default();
+        causes.add_proxies(proxies, now);
+        let mut groups: BTreeMap<_, Cause> = BTreeMap::new();
+        for call in calls {
+            let outage = call.ends().find_map(|end| causes.outages.get(end)).copied();
+            let outage = outage.or_else(|| call.peer().and(causes.gateway_outage));
+            if let Some(cause) = outage.and_then(|at| causes.proxies.get_mut(at)) {
+                cause.add(call);
+                continue;
+            }
+            let Finding { code, summary, .. } = &call.finding;
+            let key = (code.clone(), summary.clone(), call.destination.clone());
+            groups.entry(key).or_insert_with(|| Cause::new(call.finding.clone())).add(call);
+        }
+        causes.groups = groups.into_values().collect();
+        sort(&mut causes.groups);
+        causes
+    }
+
+    fn add_proxies(&mut self, proxies: &[ProxyReport], now: Timestamp) {
+        let mut groups: BTreeMap<(Code, u8, String), Vec<(&ProxyReport, Finding)>> =
+            BTreeMap::new();
+        let mut working = BTreeSet::new();
+        for proxy in proxies {
+            let Some(worst) = proxy.findings(now).into_iter().next() else { continue };
+            let is_unsupported = proxy.passes_checks
+                && matches!(
+                    worst.code,
+                    Code::ProxyUnreported | Code::ProxyUnmanaged | Code::ProxyUnconfirmed
+                );
+            if !worst.is_broken() && worst.code != Code::ProxyAgentFailed {
+                working.insert(service_of(proxy));
+            }
+            // The leader's own report covers a proxy without an agent that has no status.
+            let is_covered =
+                proxy.agentless && proxy.passes_checks && worst.status == Status::Unknown;
+            if worst.status == Status::Ok || is_covered {
+                continue;
+            }
+            if is_unsupported {
+                self.unsupported.push(format!("{} on node {}", proxy.id, proxy.node));
+                continue;
+            }
+            let is_of_node = matches!(worst.code, Code::ProxyAgentFailed | Code::ProxySilent);
+            let owner =
+                if is_of_node { proxy.node.to_string() } else { service_of(proxy).to_string() };
+            let key = (worst.code.clone(), worst.status.severity(), owner);
+            groups.entry(key).or_default().push((proxy, worst));
+        }
+        let is_gateway = |proxy: &&ProxyReport| proxy.kind == ServiceKind::MeshGateway;
+        let has_gateway =
+            proxies.iter().filter(is_gateway).any(|it| working.contains(&service_of(it)));
+        for group in groups.into_values() {
+            let Some(((_, first), others)) = group.split_first() else { continue };
+            let mut cause = Cause::new(first.clone());
+            let others: Vec<String> =
+                others.iter().map(|(it, _)| format!("{} on node {}", it.id, it.node)).collect();
+            if !others.is_empty() {
+                cause.finding.details = first.explanation();
+                cause.finding.details.push(format!("The same holds for {}.", list_names(&others)));
+            }
+            let is_down = first.is_broken() || first.code == Code::ProxyAgentFailed;
+            for (proxy, _) in group.iter().filter(|_| is_down) {
+                let service = service_of(proxy);
+                if is_gateway(proxy) && !has_gateway {
+                    self.gateway_outage = Some(self.proxies.len());
+                }
+                if !working.contains(&service) {
+                    self.outages.insert(service.clone(), self.proxies.len());
+                }
+                cause.callers.insert(service);
+            }
+            self.proxies.push(cause);
+        }
+    }
+
+    /// Merges the groups that have turned out to share a cause.
+    pub(super) fn merge(&mut self, traced: usize) {
+        let mut merged: Vec<Cause> = Vec::new();
+        let mut positions: BTreeMap<(Code, String, String), usize> = BTreeMap::new();
+        let mut shared_hops: BTreeMap<PeerName, usize> = BTreeMap::new();
+        for (rank, group) in std::mem::take(&mut self.groups).into_iter().enumerate() {
+            if group.finding.status == Status::Ok {
+                continue;
+            }
+            let peer = group.calls.first().and_then(Call::peer).cloned();
+            let Finding { code, summary, actor, .. } = &group.finding;
+            let key = (code.clone(), summary.clone(), actor.clone());
+            // Keep a traced group apart if its trace has found a cause of its own.
+            let may_share = group.is_shared_hop() || rank >= traced;
+            let shared = peer.as_ref().and_then(|it| shared_hops.get(it)).filter(|_| may_share);
+            let known = positions.get(&key).or(shared).copied();
+            if let Some(cause) = known.and_then(|at| merged.get_mut(at)) {
+                group.calls.into_iter().for_each(|call| cause.add(call));
+                continue;
+            }
+            if let Some(peer) = peer.filter(|_| group.is_shared_hop()) {
+                shared_hops.insert(peer, merged.len());
+            }
+            positions.insert(key, merged.len());
+            merged.push(group);
+        }
+        sort(&mut merged);
+        self.groups = merged;
+    }
+
+    /// Adds the finding about a peering. `is_down` is `true` if it has no stream.
+    pub(super) fn add_peering(&mut self, peer: &PeerName, finding: Finding, is_down: bool) {
+        let crosses = |call: &Call| call.peer().is_some_and(|it| it.matches(peer));
+        let line = format!("Also, {}. See consul peering doctor.", finding.summary);
+        if let Some(gateway) = self.gateway_outage.and_then(|at| self.proxies.get_mut(at))
+            && finding.is_broken()
+        {
+            gateway.finding.set_status(Status::Broken);
+            gateway.finding.details = gateway.finding.explanation();
+            gateway.finding.details.push(line);
+            return;
+        }
+        let explains = |it: &&mut Cause| it.finding.is_broken() && it.calls.iter().any(crosses);
+        if !is_down
+            && finding.is_broken()
+            && let Some(cause) = self.proxies.iter_mut().chain(&mut self.groups).find(explains)
+        {
+            cause.finding.details = cause.finding.explanation();
+            cause.finding.details.push(line);
+            return;
+        }
+        let mut cause = Cause::new(finding);
+        // Calls outlast a stream, so a cause that the destination has named stays on its own.
+        let is_effect = |it: &Cause| {
+            let is_specific = matches!(
+                it.finding.code.group(),
+                Group::Application | Group::Inbound | Group::Intention | Group::Sidecar
+            );
+            is_down && !is_specific && it.calls.iter().all(crosses)
+        };
+        let (effects, others): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.groups).into_iter().partition(is_effect);
+        self.groups = others;
+        effects.into_iter().flat_map(|it| it.calls).for_each(|call| cause.add(call));
+        self.proxies.push(cause);
+    }
+
+    pub(super) fn has_faulty_proxies(&self) -> bool {
+        !self.proxies.is_empty() || !self.unsupported.is_empty()
+    }
+
+    pub(super) fn calls(&self) -> impl Iterator<Item = &Call> {
+        self.proxies.iter().chain(&self.groups).flat_map(|cause| &cause.calls)
+    }
+
+    /// Returns one finding for each cause, worst first.
+    pub(super) fn into_findings(self, declared: &BTreeSet<(FlowEnd, FlowEnd)>) -> Vec<Finding> {
+        let mut all = self.proxies;
+        all.extend(self.groups);
+        sort(&mut all);
+        all.into_iter().map(|cause| cause.into_finding(declared)).collect()
+    }
+}
+
+/// Sorts by status, and then by the number of pairs that are seen to fail, or would fail.
+fn sort(causes: &mut [Cause]) {
+    causes.sort_by_cached_key(|cause| {
+        let observed = cause.calls.iter().filter(|call| call.symptom.is_some()).count();
+        Reverse((cause.finding.status.severity(), observed, cause.calls.len()))
+    });
+}

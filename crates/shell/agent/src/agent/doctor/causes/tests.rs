@@ -1,0 +1,122 @@
+//! Tests the grouping of faults by their cause.
+
+use std::sync::Arc;
+
+use model::mesh::proxy_status::{ConfigState, ProxyStatus};
+use troubleshoot::proxies::Silence;
+
+use super::*;
+
+fn end(name: &str) -> FlowEnd {
+    let (peer, name) = name.split_once('/').unwrap_or(("", name));
+    folded_end(&peer.into(), DEFAULT, DEFAULT, name)
+}
+
+fn proxy(service: &str, node: &str, state: ConfigState) -> ProxyReport {
+    let is_gateway = service == "mesh-gateway";
+    ProxyReport {
+        node: node.into(),
+        partition: DEFAULT.into(),
+        namespace: DEFAULT.into(),
+        id: format!("{service}-proxy").into(),
+        name: service.into(),
+        kind: if is_gateway { ServiceKind::MeshGateway } else { ServiceKind::ConnectProxy },
+        service: service.into(),
+        passes_checks: state == ConfigState::Current,
+        last_report: Some(Arc::new(ProxyStatus { state, ..ProxyStatus::default() })),
+        reported_at: Some(Timestamp::default()),
+        silence: None,
+        agentless: false,
+        traffic: None,
+    }
+}
+
+fn failing(source: &str, destination: &str) -> Call {
+    let finding = Finding::new(Code::TrafficConnect, format!("{destination} is unreachable"));
+    Call {
+        symptom: Some("all fail".into()),
+        ..Call::predicted(end(source), end(destination), finding)
+    }
+}
+
+fn group(proxies: &[ProxyReport], calls: Vec<Call>) -> Causes {
+    Causes::new(proxies, calls, Timestamp::default())
+}
+
+/// Returns the code, the status and the last detail of each finding.
+fn describe(causes: Causes) -> Vec<String> {
+    let findings = causes.into_findings(&[(end("web"), end("db"))].into());
+    let describe = |it: &Finding| {
+        let last = it.details.last().unwrap().split(" To look").next().unwrap();
+        format!("{} {}: {last}", it.status, it.code)
+    };
+    findings.iter().map(describe).collect()
+}
+
+#[test]
+fn only_gateway_explains_the_calls_to_peers_and_their_peering() {
+    let calls = || vec![failing("web", "east/api"), failing("job", "north/db"), failing("a", "b")];
+    let dead = proxy("mesh-gateway", "n1", ConfigState::Disconnected);
+    let mut causes = group(std::slice::from_ref(&dead), calls());
+    causes.add_peering(&"east".into(), Finding::new(Code::PeeringDisconnected, "down"), true);
+    let expected = [
+        "BROKEN proxy.disconnected: Affects web -> peer:east/api, job -> peer:north/db.",
+        "BROKEN traffic.connect: Affects a -> b.",
+    ];
+    assert_eq!(describe(causes), expected);
+
+    let both = [dead, proxy("mesh-gateway", "n2", ConfigState::Current)];
+    assert_eq!(describe(group(&both, calls())).len(), 4);
+}
+
+#[test]
+fn failed_node_is_one_finding_which_is_broken_once_calls_fail() {
+    let failed = |service| ProxyReport {
+        silence: Some(Silence::AgentFailed),
+        ..proxy(service, "n1", ConfigState::Current)
+    };
+    let proxies = [failed("api"), failed("web")];
+    let idle = describe(group(&proxies, Vec::new()));
+    assert_eq!(idle, ["UNKNOWN proxy.agent-failed: Affects web -> db."]);
+    let busy = describe(group(&proxies, vec![failing("job", "api")]));
+    assert_eq!(busy, ["BROKEN proxy.agent-failed: Affects job -> api, web -> db."]);
+}
+
+#[test]
+fn dead_gateway_of_a_peer_absorbs_the_untraced_calls_but_no_other_cause() {
+    let calls = ["a", "b", "c", "d"].map(|name| failing("web", &format!("east/{name}")));
+    let mut causes = group(&[], calls.to_vec());
+    let down = |name| Finding::new(Code::GatewayDown, name).actor("east");
+    let traced = [down("a"), Finding::new(Code::IntentionDenied, "b"), down("c")];
+    for (group, hop) in causes.groups.iter_mut().zip(&traced) {
+        group.apply_trace(std::slice::from_ref(hop));
+    }
+    causes.merge(traced.len());
+    let expected = [
+        "BROKEN gateway.down: Affects web -> peer:east/a, web -> peer:east/c, web -> peer:east/d.",
+        "BROKEN intention.denied: Affects web -> peer:east/b.",
+    ];
+    assert_eq!(describe(causes), expected);
+}
+
+#[test]
+fn trace_overrules_a_prediction_but_no_observed_failure() {
+    let finding = Finding::new(Code::EndpointsMissing, "no instance");
+    let calls = vec![Call::predicted(end("web"), end("db"), finding), failing("web", "api")];
+    let mut causes = group(&[], calls);
+    causes.groups.iter_mut().for_each(|it| it.apply_trace(&[Finding::new(Code::Endpoints, "")]));
+    causes.merge(2);
+    assert_eq!(describe(causes), ["BROKEN traffic.connect: Affects web -> api."]);
+}
+
+#[test]
+fn proxy_that_passes_its_checks_without_a_status_is_no_fault() {
+    let silent = ProxyReport {
+        last_report: None,
+        silence: Some(Silence::NotReported),
+        ..proxy("web", "n1", ConfigState::Current)
+    };
+    let causes = group(&[silent], Vec::new());
+    assert_eq!(causes.unsupported, ["web-proxy on node n1"]);
+    assert!(describe(causes).is_empty());
+}

@@ -1,0 +1,400 @@
+//! A server's diagnosis of every proxy, peering and pair of services.
+//!
+//! It reads the results that the other diagnostic commands print, so that it cannot contradict
+//! them, groups them by their [`Causes`], and traces one call of each of the worst groups. Whatever
+//! has not finished by the deadline keeps the cause that the servers know without dialing.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use futures_util::future::{BoxFuture, join_all};
+use mesh::DefaultPolicy;
+use model::{
+    PeerName, PeeringState, Str, Tenancy,
+    intention::Service,
+    mesh::traffic::FlowEnd,
+    peering::{StoredPeering, Verdict},
+};
+use serde::{Deserialize, Serialize};
+use server::{DiagnosePeerings, ReadOptions, RpcError, Server};
+use state::query::{PartitionList, PeeringList, has_proxies};
+use tokio::time::{Instant, sleep, timeout_at};
+use troubleshoot::{
+    call::{CallRequest, Target},
+    cluster::{FailingCall, list_names, one_line},
+    pairs::{TrafficList, TrafficQuery},
+    peerings,
+    proxies::{ProxyReport, ProxyStatusQuery},
+    report::{Code, Finding, Status},
+};
+
+use super::{
+    causes::{Call, Cause, Causes, service_of},
+    unobserved::{Unobserved, UnobservedQuery},
+    viewer::{self, Viewer},
+};
+use crate::{Agent, agent::references, call_trace};
+
+/// Time after which traces and the tests of peerings are canceled. A dial takes up to 3 s.
+const TIME_BUDGET: Duration = Duration::from_millis(4_200);
+/// Time to wait for each inquiry about calls that the server sends to a peer.
+const INQUIRY_TIME: Duration = Duration::from_millis(300);
+const MAX_AWAITED_INQUIRIES: u32 = 6;
+/// Maximum number of calls that are traced in one partition.
+const MAX_TRACES: usize = 8;
+/// Maximum number of peerings that are tested in one partition. Those with errors come first.
+const MAX_TESTED_PEERINGS: usize = 32;
+
+/// The response of a server. Agents of different releases exchange it, so every field has a
+/// default.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct MeshSurvey {
+    pub(super) findings: Vec<Finding>,
+    pub(super) calls: Vec<FailingCall>,
+}
+
+impl MeshSurvey {
+    pub(super) fn unchecked(status: Status, cause: &str) -> Self {
+        let finding = not_checked("the proxies, peerings and calls", cause).with_status(status);
+        Self { findings: vec![finding], calls: Vec::new() }
+    }
+}
+
+fn not_checked(subject: &str, cause: &str) -> Finding {
+    Finding::new(Code::MeshNotChecked, format!("{subject} were not checked: {}", one_line(cause)))
+}
+
+/// Diagnoses the partitions that `viewer` may see, including their stored configuration.
+pub(super) async fn run(agent: &Agent, server: &Server, viewer: &Viewer) -> MeshSurvey {
+    let partition = viewer.host.as_ref().map(|host| &host.partition);
+    let stored = references::findings(agent, &viewer.reader, partition);
+    let (mut survey, mut stored) = tokio::join!(diagnose_partitions(agent, server, viewer), stored);
+    // An expired certificate is also the fault of the gateway that serves it.
+    let known: BTreeSet<&String> = survey.findings.iter().map(|it| &it.summary).collect();
+    stored.retain(|it| it.status != Status::Ok && !known.contains(&it.summary));
+    survey.findings.extend(stored);
+    survey
+}
+
+fn diagnose_partitions<'a>(
+    agent: &'a Agent,
+    server: &'a Server,
+    viewer: &'a Viewer,
+) -> BoxFuture<'a, MeshSurvey> {
+    Box::pin(async move {
+        let deadline = Instant::now() + TIME_BUDGET;
+        let store = server.store();
+        let mut partitions = Vec::new();
+        for partition in store.query(&PartitionList) {
+            let partition = partition.name.clone();
+            let peerings = store.query(&PeeringList { partition: partition.clone() });
+            if viewer.sees_partition(&partition) && (has_proxies(&store) || !peerings.is_empty()) {
+                partitions.push(Survey { agent, viewer, partition, peerings, deadline });
+            }
+        }
+        drop(store);
+        if !partitions.is_empty() && agent.cluster().known_status().leader.is_none() {
+            return MeshSurvey::unchecked(Status::Unknown, "there is no leader");
+        }
+        let permits = &agent.shared.node.doctor.survey_permits;
+        let Ok(_permit) = timeout_at(deadline, permits.acquire()).await else {
+            return MeshSurvey::unchecked(Status::Unknown, "too many diagnoses are running");
+        };
+        let mut pending = Vec::new();
+        for partition in &partitions {
+            pending.push(partition.run());
+        }
+        let mut all = MeshSurvey::default();
+        for found in join_all(pending).await {
+            all.findings.extend(found.findings);
+            all.calls.extend(found.calls);
+        }
+        all
+    })
+}
+
+/// The diagnosis of one partition.
+struct Survey<'a> {
+    agent: &'a Agent,
+    viewer: &'a Viewer,
+    partition: Str,
+    /// Not filtered by ACLs.
+    peerings: Vec<Arc<StoredPeering>>,
+    deadline: Instant,
+}
+
+struct Facts {
+    proxies: Vec<ProxyReport>,
+    traffic: TrafficList,
+    unobserved: Unobserved,
+}
+
+/// The findings about a partition's peerings.
+#[derive(Default)]
+struct Peerings {
+    /// Each with `true` if the peering has no stream.
+    faulty: Vec<(PeerName, Finding, bool)>,
+    unchecked: Option<Finding>,
+}
+
+impl Survey<'_> {
+    fn run(&self) -> BoxFuture<'_, MeshSurvey> {
+        Box::pin(async move {
+            let (calls, peerings) = tokio::join!(self.diagnose_calls(), self.diagnose_peerings());
+            let (mut causes, declared, mut gaps) = calls.unwrap_or_else(|error| {
+                let unchecked = MeshSurvey::unchecked(Status::Unknown, &error.to_string());
+                (Causes::default(), BTreeSet::new(), unchecked.findings)
+            });
+            for (peer, finding, is_down) in peerings.faulty {
+                causes.add_peering(&peer, finding, is_down);
+            }
+            gaps.extend(peerings.unchecked);
+            let calls = causes.calls().map(describe).collect();
+            let mut findings = causes.into_findings(&declared);
+            findings.extend(gaps);
+            MeshSurvey { findings, calls }
+        })
+    }
+
+    fn read(&self) -> BoxFuture<'_, Result<Facts, RpcError>> {
+        Box::pin(async move {
+            let cluster = self.agent.cluster();
+            let caller = &self.viewer.reader;
+            let partition = self.partition.clone();
+            let datacenter: Str = self.agent.startup_config().node.datacenter.as_str().into();
+            let proxies =
+                ProxyStatusQuery { tenancy: Tenancy::all_namespaces(&partition), service: None };
+            let traffic = TrafficQuery {
+                partition: partition.clone(),
+                datacenter: datacenter.clone(),
+                only_failing: true,
+                ..TrafficQuery::default()
+            };
+            let unobserved = UnobservedQuery { partition, datacenter };
+            let options = ReadOptions::STALE;
+            Ok(Facts {
+                proxies: cluster.query(caller, &proxies, options).await?.result.into_value(),
+                traffic: cluster.query(caller, &traffic, options).await?.result.into_value(),
+                unobserved: cluster
+                    .query_page(caller, &unobserved, options)
+                    .await?
+                    .result
+                    .into_value(),
+            })
+        })
+    }
+
+    /// Returns the causes, the declared calls, and the findings about what was left out.
+    fn diagnose_calls(&self) -> BoxFuture<'_, Result<Diagnosed, RpcError>> {
+        Box::pin(async move {
+            let mut facts = self.read().await?;
+            // A TCP proxy does not see every failure at a peer, and the first read has made the
+            // server ask. If other calls are known to fail, their traces need the time instead.
+            let unanswered = facts.traffic.pairs_without_peer_reply.min(MAX_AWAITED_INQUIRIES);
+            if unanswered > 0 && facts.traffic.pairs.iter().all(|it| it.status != Status::Broken) {
+                sleep(INQUIRY_TIME * (unanswered + 1)).await;
+                facts = self.read().await?;
+            }
+            let Facts { mut proxies, traffic, unobserved } = facts;
+            let Unobserved { calls: predicted, mut declared, is_partial } = unobserved;
+            let now = self.agent.cluster().now();
+            let mut calls = merge_calls(&traffic, predicted);
+            let sees = |end: &FlowEnd| self.viewer.sees_service(end);
+            let mut hidden = Status::Ok;
+            calls.retain(|call| {
+                let is_visible = self.viewer.host.is_none() || call.ends().any(sees);
+                hidden = if is_visible { hidden } else { hidden.worse(call.finding.status) };
+                is_visible
+            });
+            for proxy in proxies.extract_if(.., |proxy| !sees(&service_of(proxy))) {
+                hidden = hidden.worse(Status::of(&proxy.findings(now)));
+            }
+            declared.retain(|(source, _)| sees(source));
+            let mut causes = Causes::new(&proxies, calls, now);
+            let mut gaps = Vec::from_iter(gap(&causes, &traffic, &proxies, is_partial));
+            if hidden != Status::Ok {
+                gaps.push(viewer::hidden(hidden, "other namespaces have findings"));
+            }
+            let mut traces = Vec::new();
+            for group in causes.groups.iter_mut().take(MAX_TRACES) {
+                traces.push(self.trace(group));
+            }
+            join_all(traces).await;
+            causes.merge(MAX_TRACES);
+            Ok((causes, declared, gaps))
+        })
+    }
+
+    fn trace<'s>(&'s self, group: &'s mut Cause) -> BoxFuture<'s, ()> {
+        Box::pin(async move {
+            let Some(call) = group.calls.first() else { return };
+            // A trace cannot improve on a missing proxy, and must not raise an observed warning.
+            let has_cause =
+                matches!(group.finding.code, Code::SourceNoSidecar | Code::ProxyMissing);
+            if has_cause || call.symptom.is_some() && !group.finding.is_broken() {
+                return;
+            }
+            let Some(request) = request(call) else { return };
+            let caller = &self.viewer.reader;
+            let hops = call_trace::trace_until(self.agent, caller, &request, self.deadline).await;
+            group.apply_trace(&hops.unwrap_or_default());
+        })
+    }
+
+    fn diagnose_peerings(&self) -> BoxFuture<'_, Peerings> {
+        Box::pin(async move {
+            let mut found = Peerings::default();
+            if self.peerings.is_empty() || self.agent.cluster().require_peering().is_err() {
+                return found;
+            }
+            let query = PeeringList { partition: self.partition.clone() };
+            let read = self.agent.cluster().query(&self.viewer.reader, &query, ReadOptions::STALE);
+            let mut rows = match Box::pin(read).await {
+                Ok(read) => read.result.into_value(),
+                Err(error) => {
+                    found.unchecked = Some(not_checked("the peerings", &error.to_string()));
+                    return found;
+                }
+            };
+            rows.retain(|row| row.peering.state != PeeringState::Deleting);
+            rows.sort_by_key(|row| row.peering.state == PeeringState::Active);
+            let mut tests = Vec::new();
+            for row in rows.iter().take(MAX_TESTED_PEERINGS) {
+                tests.push(self.test_peering(row));
+            }
+            let mut results = join_all(tests).await.into_iter();
+            let mut untested = Vec::new();
+            let mut reason = String::new();
+            for row in &rows {
+                let name = &row.peering.name;
+                let result = results.next().unwrap_or_else(|| Err("there are too many".into()));
+                let fault = result.unwrap_or_else(|cause| {
+                    let fault = stream_fault(row).map(|finding| (finding, true));
+                    if fault.is_none() {
+                        untested.push(name.to_string());
+                        reason = cause;
+                    }
+                    fault
+                });
+                found.faulty.extend(fault.map(|(it, is_down)| (name.clone(), it, is_down)));
+            }
+            let subject = format!("the imports and exports of {}", list_names(&untested));
+            found.unchecked = (!untested.is_empty())
+                .then(|| not_checked(&subject, &reason).detail("Run consul peering doctor."));
+            found
+        })
+    }
+
+    fn test_peering<'s>(&'s self, row: &'s StoredPeering) -> BoxFuture<'s, PeeringResult> {
+        Box::pin(async move {
+            let policy = self.agent.proxy_configs().default_policy();
+            let request = DiagnosePeerings {
+                partition: self.partition.clone(),
+                name: row.peering.name.clone(),
+                domain: self.agent.config().dns.domain.trim_end_matches('.').into(),
+                default_allow: policy == DefaultPolicy::Explicit(true),
+                // Each agent checks its own DNS token.
+                is_dns_denied: false,
+                is_dns_required: false,
+            };
+            let test = self.agent.cluster().operate(&self.viewer.reader, request);
+            let diagnoses = timeout_at(self.deadline, test).await;
+            let diagnoses = diagnoses.map_err(|_| "the test takes too long".to_owned())?;
+            let diagnoses = diagnoses.map_err(|error| error.to_string())?;
+            Ok(diagnoses.first().and_then(|diagnosis| {
+                let is_down = !matches!(diagnosis.verdict, Verdict::Ok | Verdict::Impaired);
+                Some((peerings::finding(diagnosis)?, is_down))
+            }))
+        })
+    }
+}
+
+type Diagnosed = (Causes, BTreeSet<(FlowEnd, FlowEnd)>, Vec<Finding>);
+/// The finding about a peering, with `true` if it has no stream, or the reason why it is unknown.
+type PeeringResult = Result<Option<(Finding, bool)>, String>;
+
+/// Returns the failing pairs, followed by the `predicted` failures of other pairs.
+fn merge_calls(traffic: &TrafficList, predicted: Vec<Call>) -> Vec<Call> {
+    let mut calls = Vec::new();
+    let failing = traffic.pairs.iter().filter(|pair| pair.status != Status::Ok);
+    for pair in failing {
+        let (source, destination) = pair.ends.clone();
+        let finding = pair.finding.clone().unwrap_or_else(|| pair.to_finding());
+        calls.push(Call { source, destination, finding, symptom: Some(pair.summary.clone()) });
+    }
+    let ends = |call: &Call| (call.source.clone(), call.destination.clone());
+    let is_broken = |call: &&Call| call.finding.is_broken();
+    let broken: BTreeSet<_> = calls.iter().filter(is_broken).map(ends).collect();
+    let predicted: Vec<Call> =
+        predicted.into_iter().filter(|call| !broken.contains(&ends(call))).collect();
+    // A lasting fault says more than the failures that have paused.
+    let explained: BTreeSet<_> = predicted.iter().filter(is_broken).map(ends).collect();
+    calls.retain(|call| !explained.contains(&ends(call)));
+    calls.extend(predicted);
+    calls
+}
+
+/// Reports the proxies whose faults or calls the diagnosis cannot see.
+fn gap(
+    causes: &Causes,
+    traffic: &TrafficList,
+    proxies: &[ProxyReport],
+    is_partial: bool,
+) -> Option<Finding> {
+    if is_partial {
+        let cause = "the token needs service:read and node:read on everything";
+        return Some(not_checked("some proxies and calls", cause));
+    }
+    if !causes.unsupported.is_empty() {
+        let subject = format!("the calls of {}", list_names(&causes.unsupported));
+        return Some(
+            not_checked(&subject, "no agent reports their status")
+                .detail("They pass their health checks. See consul troubleshoot proxies."),
+        );
+    }
+    // A faulty proxy does not report either, and has its own finding.
+    let silent = traffic.proxies_not_reporting;
+    (silent > 0 && !causes.has_faulty_proxies()).then(|| {
+        let subject = format!("the calls of {silent} of {} proxies", traffic.proxies);
+        let reason = proxies.iter().find_map(|proxy| {
+            let gap = proxy.current()?.report_gap.as_ref()?;
+            Some(format!("For {} on node {}: {gap}", proxy.id, proxy.node))
+        });
+        let advice = reason.unwrap_or_else(|| Code::TrafficUnreported.advice());
+        not_checked(&subject, "they do not report them").detail(advice)
+    })
+}
+
+/// Describes a peering by its state alone, if that shows that it has no stream.
+fn stream_fault(row: &StoredPeering) -> Option<Finding> {
+    let code = match row.peering.state {
+        PeeringState::Failing | PeeringState::Establishing => Code::PeeringDisconnected,
+        PeeringState::Terminated => Code::PeeringEnded,
+        _ => return None,
+    };
+    let error = row.live.as_ref().and_then(|live| live.trouble.as_deref());
+    let error = one_line(error.unwrap_or("it has no stream"));
+    let summary = format!("the peering with {} is down: {error}", row.peering.name);
+    Some(Finding::new(code, summary).with_remedy())
+}
+
+fn request(call: &Call) -> Option<CallRequest> {
+    let service = |end: &FlowEnd| {
+        let partition = end.partition.clone();
+        let namespace = end.service.namespace.clone();
+        Service { name: end.service.name.clone(), tenancy: Tenancy { partition, namespace } }
+    };
+    let (source, destination) = call.source.as_ref().zip(call.destination.as_ref())?;
+    let target = Target { peer: destination.peer.clone(), service: service(destination) };
+    let source_peer = source.peer.clone().into();
+    Some(CallRequest { source_peer, ..CallRequest::new(service(source), target) })
+}
+
+fn describe(call: &Call) -> FailingCall {
+    FailingCall {
+        source: call.source.as_ref().map(ToString::to_string),
+        destination: call.destination.as_ref().map(ToString::to_string),
+        status: call.finding.status,
+        summary: call.symptom.clone().unwrap_or_else(|| call.finding.summary.clone()),
+    }
+}

@@ -1,0 +1,141 @@
+//! The caller of a diagnosis, and the part of it that the caller may see.
+//!
+//! A token with `operator:read` sees what its other permissions allow. A token of a joined host has
+//! almost none of them, so the agents read on its behalf, and reduce the result to what the host's
+//! administrator needs: faults and their remedies, but no log lines and no weak settings.
+
+use std::collections::BTreeSet;
+
+use model::{Caller, Str, acl::Resource, mesh::traffic::FlowEnd};
+use server::{Identity, RpcError};
+use state::{Reader, query::host_tokens};
+use troubleshoot::{
+    cluster::agents::AgentReport,
+    report::{Code, Finding, Status},
+};
+
+use super::require_read;
+use crate::Agent;
+
+/// The first parts of the codes whose warnings a host's token may read. The other warnings name
+/// weak settings, tokens, or the services of any partition.
+const HOST_TOPICS: [&str; 13] = [
+    "agent",
+    "agent-ca",
+    "backup",
+    "ca",
+    "certificate",
+    "disk",
+    "dns",
+    "failure",
+    "gossip",
+    "join",
+    "limits",
+    "proxy",
+    "upstream",
+];
+
+#[derive(Clone, Debug)]
+pub(super) struct Viewer {
+    /// The caller as it arrived, which every server authorizes again.
+    pub(super) presented: Caller,
+    /// The caller with whose permissions the facts are read.
+    pub(super) reader: Caller,
+    /// Set for the token of a joined host.
+    pub(super) host: Option<HostScope>,
+}
+
+/// The part of the mesh that a host's token may see.
+#[derive(Clone, Debug)]
+pub(super) struct HostScope {
+    pub(super) partition: Str,
+    namespaces: BTreeSet<Str>,
+}
+
+impl Viewer {
+    /// Fails unless `caller` has `operator:read`, or is a token of a joined host.
+    pub(super) fn authorize(agent: &Agent, caller: &Caller) -> Result<Self, RpcError> {
+        let presented = caller.clone();
+        let Err(denial) = require_read(agent, caller, Resource::Operator) else {
+            return Ok(Self { presented, reader: caller.clone(), host: None });
+        };
+        let identity = agent.cluster().identify(caller)?;
+        let host = HostScope::of(agent, &identity).ok_or(denial)?;
+        Ok(Self { presented, reader: Caller::Agent, host: Some(host) })
+    }
+
+    pub(super) fn sees_partition(&self, partition: &str) -> bool {
+        self.host.as_ref().is_none_or(|host| *host.partition == *partition)
+    }
+
+    /// Returns `true` unless a host's token is limited to other namespaces than the local `end`'s.
+    pub(super) fn sees_service(&self, end: &FlowEnd) -> bool {
+        let namespace = &end.service.namespace;
+        self.host.as_ref().is_none_or(|it| end.peer.is_local() && it.namespaces.contains(namespace))
+    }
+
+    /// Reduces the report of the agent `name`, if the viewer is a host.
+    pub(super) fn reduce(&self, name: &str, report: &mut AgentReport) {
+        if self.host.is_some() {
+            report.acl_settings = None;
+            report.findings = for_host(name, std::mem::take(&mut report.findings));
+        }
+    }
+}
+
+impl HostScope {
+    fn of(agent: &Agent, identity: &Identity) -> Option<Self> {
+        let token = identity.token().filter(|token| token.host.is_some())?;
+        let tenancy = token.tenancy();
+        let mut namespaces = BTreeSet::from([tenancy.namespace]);
+        // An agent token can read the tokens of its host's services, and so their namespaces.
+        if let Some((server, node)) = agent.server().zip(token.grants.node_identities.first()) {
+            let store = server.store();
+            let own = host_tokens(&Reader::new(&store), &tenancy.partition, &node.node_name);
+            let own = own.into_iter().flat_map(|tokens| tokens.0);
+            namespaces.extend(own.map(|it| it.token.purpose.tenancy(&tenancy.partition).namespace));
+        }
+        Some(Self { partition: tenancy.partition, namespaces })
+    }
+}
+
+fn for_host(name: &str, findings: Vec<Finding>) -> Vec<Finding> {
+    let mut shown = Vec::new();
+    let mut withheld = None;
+    for finding in findings {
+        let topic = finding.code.as_str().split('.').next().unwrap_or_default();
+        // The details of a lasting failure quote the log, whatever its status.
+        if finding.is_broken() && topic != "failure" {
+            shown.push(finding);
+        } else if HOST_TOPICS.contains(&topic) {
+            let bare = Finding { details: Vec::new(), commands: Vec::new(), ..finding };
+            shown.push(bare.with_remedy());
+        } else {
+            withheld = Some(finding.status.worse(withheld.unwrap_or(Status::Ok)));
+        }
+    }
+    shown.extend(withheld.map(|status| hidden(status, &format!("{name} has findings"))));
+    shown
+}
+
+/// Returns the finding that stands for those which a host's token may not read.
+pub(super) fn hidden(status: Status, subject: &str) -> Finding {
+    let summary = format!("{subject} that a host's token may not read");
+    Finding::new(Code::DoctorHidden, summary).with_status(status).with_remedy()
+}
+
+#[test]
+fn host_sees_faults_but_neither_logs_nor_weak_settings() {
+    let finding = |code: Code| Finding::new(code, "summary").detail("private");
+    let all = [Code::CaCannotSign, Code::FailureReload, Code::SettingsXdsExposed];
+    let shown = for_host("s1", all.map(finding).to_vec());
+    let codes: Vec<_> = shown.iter().map(|it| (it.code.as_str(), it.status)).collect();
+    let expected = [
+        ("ca.cannot-sign", Status::Broken),
+        ("failure.reload", Status::Warning),
+        ("doctor.hidden", Status::Warning),
+    ];
+    assert_eq!(codes, expected);
+    let has_details: Vec<_> = shown.iter().map(|it| it.details == ["private"]).collect();
+    assert_eq!(has_details, [true, false, false]);
+}
