@@ -72,8 +72,8 @@ fn allow_only_documented_ports(host: &Host) {
 
 fn run_and_verify(setup: &mut QuickStart, commands: &[Step]) {
     setup.run(commands);
-    for server in ["east-1", "west-1"] {
-        verify_diagnosis(setup.host(server));
+    for host in ["east-1", "west-1", "west-2"] {
+        verify_diagnosis(setup.host(host));
     }
     setup.host("east-1").eventually("consul operator raft list-peers | grep -cw true", "3");
     for step in steps(PAGE, "Check the result") {
@@ -97,7 +97,7 @@ fn run_and_verify(setup: &mut QuickStart, commands: &[Step]) {
 
 fn verify_advice_on_wrong_hosts(setup: &QuickStart) {
     for (host, command, advice) in [
-        ("west-2", "doctor", "that ran `consul cluster init`"),
+        ("west-2", "peering doctor", "that ran `consul cluster init`"),
         ("west-2", "doctor -http-addr 127.0.0.1:9", "`join` to start it"),
         ("east-2", "peering generate-token -name west", "that ran `consul cluster init`"),
         ("west-2", "troubleshoot call web peer:east/api", "tokens/service-web.token"),

@@ -168,11 +168,7 @@ fn saved_token(
     environment: &Environment,
     address: &Address,
 ) -> Option<String> {
-    let variables = ["CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"];
-    let is_given = flags.token.is_some()
-        || flags.token_file.is_some()
-        || variables.iter().any(|name| environment.variables.contains_key(*name));
-    if is_given || flags.ignores_saved_token {
+    if flags.gives_token(environment) || flags.ignores_saved_token {
         return None;
     }
     let address = address.host.replace("localhost:", "127.0.0.1:").parse().ok()?;

@@ -1,37 +1,49 @@
 //! `consul doctor`.
 
-use troubleshoot::cluster::{ClusterReport, ServerSummary, list_names};
-use troubleshoot::report::{EXIT_COULD_NOT_RUN, Status};
+use rustix::process::geteuid;
+use troubleshoot::cluster::{ClusterReport, FailingCall, ServerSummary, list_names};
+use troubleshoot::report::{EXIT_COULD_NOT_RUN, Finding, Status};
 
 use crate::client::ClientError;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
-use crate::output::findings::format_local_findings;
+use crate::host::has_packaged_units;
+use crate::output::findings;
 use crate::output::go_json::Layout;
 use crate::output::{columns, terminal};
 use crate::report::{Failure, Report};
 use crate::subcommand::{Invocation, Subcommand};
 
+/// Maximum length of the output without `-all`.
+const MAX_LINES: usize = 40;
+/// Maximum number of servers that are listed without `-all`.
+const MAX_SERVERS: usize = 7;
+/// Maximum number of lines that are reserved for the summaries of later findings.
+const RESERVED_SUMMARIES: usize = 5;
+const USE_SUDO: &str = "\nOn a host of `consul cluster init` or `join`, run it with sudo.";
+
 #[derive(Default)]
 pub(crate) struct Doctor {
     http: ClientFlags,
     format: String,
+    all: bool,
 }
 
 impl Subcommand for Doctor {
     const PAGE: HelpPage = HelpPage {
         path: "doctor",
-        synopsis: "Diagnose the cluster and suggest fixes",
+        synopsis: "Diagnose the cluster and its calls, and suggest fixes",
         usage: &["[options]"],
         about: &[
-            "Check every agent of the cluster: quorum and failure tolerance, replication, \
-             connections, disk space, clocks, certificates, tokens, gossip keys, versions, unsafe \
-             settings and lasting failures in the logs. The command works on any agent, also \
-             without a leader, and prints the cause and the remedy of each problem.",
+            "Check every agent, sidecar, gateway and peering of the cluster, the calls between \
+             its services, and the references in its config entries. The command works on any \
+             agent, also without a leader. It groups the problems by their cause, and prints the \
+             worst first, each with its remedy.",
             "$ consul doctor",
-            "With ACLs, the token needs operator:read. A complete diagnosis also needs agent:read, \
-             node:read, keyring:read and acl:read.",
+            "A host of `consul cluster init` or `join` needs no token. Any other token needs \
+             operator:read, and for a complete diagnosis agent:read, node:read, service:write, \
+             peering:read, mesh:read, keyring:read and acl:read.",
             "The exit code is 0 if there are no findings or only warnings, 1 if something is \
              broken, 2 if the diagnosis could not be run, and 3 if nothing is broken but \
              something could not be checked.",
@@ -42,6 +54,11 @@ impl Subcommand for Doctor {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::CLIENT);
         set.string(&mut self.format, "format", "Output format: pretty or json. Default: pretty.");
+        set.switch(
+            &mut self.all,
+            "all",
+            "Print every finding and failing call, not just 40 lines.",
+        );
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
@@ -53,13 +70,24 @@ impl Subcommand for Doctor {
                 return Err(failure.exit(EXIT_COULD_NOT_RUN));
             }
         };
-        let client = call.client(&self.http).map_err(|failure| failure.exit(EXIT_COULD_NOT_RUN))?;
+        let could_not_run = |failure: Failure| failure.exit(EXIT_COULD_NOT_RUN);
+        let mut client = call.client(&self.http).map_err(could_not_run)?;
+        if !self.http.gives_token(call.environment)
+            && !client.has_token()
+            && let Some(flags) = self.http.as_host(call.environment)
+        {
+            client = call.client(&flags).map_err(could_not_run)?;
+        }
+        let needs_sudo = !client.has_token() && has_packaged_units() && !geteuid().is_root();
         let failed = |error: ClientError| {
             let cause = match error {
                 ClientError::Status { code: 404, .. } => {
                     "the agent does not support this command; upgrade it, or ask another agent \
                      with -http-addr"
                         .to_owned()
+                }
+                error @ ClientError::Status { code: 403, .. } if needs_sudo => {
+                    format!("{error}{USE_SUDO}")
                 }
                 error => error.to_string(),
             };
@@ -70,15 +98,20 @@ impl Subcommand for Doctor {
         let report = if is_json {
             Report::json(&response.value().map_err(failed)?, Layout::Compact)
         } else {
-            Report::text(format_report(&diagnosis))
+            Report::text(format_report(&diagnosis, self.all))
         };
         Ok(report.exit(diagnosis.status.exit_code()))
     }
 }
 
-fn format_report(report: &ClusterReport) -> String {
+/// Formats the findings first, because they hold the cause.
+fn format_report(report: &ClusterReport, shows_all: bool) -> String {
     let mut blocks = Vec::new();
-    if !report.servers.is_empty() {
+    if shows_all && !report.calls.is_empty() {
+        let header = ["Source", "Destination", "Status", "Calls"].map(String::from);
+        blocks.push(columns::table([header].into_iter().chain(report.calls.iter().map(call_row))));
+    }
+    if !report.servers.is_empty() && (shows_all || report.servers.len() <= MAX_SERVERS) {
         let header = ["Server", "Address", "Role", "Status", "Index", "Release"].map(String::from);
         blocks.push(columns::table([header].into_iter().chain(report.servers.iter().map(row))));
     }
@@ -88,9 +121,6 @@ fn format_report(report: &ClusterReport) -> String {
              Their services are unavailable. If that was not intended, start those agents again.",
             terminal::escape_line(&list_names(&report.left))
         ));
-    }
-    if !report.findings.is_empty() {
-        blocks.push(format_local_findings(&report.findings));
     }
     let outcome = match (report.status, report.findings.len()) {
         (Status::Ok, 0) => "no problems found".to_owned(),
@@ -102,7 +132,43 @@ fn format_report(report: &ClusterReport) -> String {
     let agent = terminal::escape_line(&report.agent);
     let tolerance = tolerance.unwrap_or_default();
     blocks.push(format!("{status}: {outcome}, as seen from {agent}.{tolerance}"));
-    blocks.join("\n\n")
+    let rest = blocks.join("\n\n");
+    if report.findings.is_empty() {
+        return rest;
+    }
+    let budget = if shows_all { usize::MAX } else { MAX_LINES - rest.lines().count() - 1 };
+    format!("{}\n\n{rest}", fit(&report.findings, budget).join("\n"))
+}
+
+/// Returns at most `budget` lines: the first findings in full, and then the summaries of others.
+fn fit(all: &[Finding], budget: usize) -> Vec<String> {
+    let full = |finding: &Finding| findings::lines(finding, !finding.actor.is_empty());
+    let blocks: Vec<Vec<String>> = all.iter().map(full).collect();
+    if blocks.iter().map(Vec::len).sum::<usize>() <= budget {
+        return blocks.concat();
+    }
+    let budget = budget - 1;
+    let mut lines = Vec::new();
+    let mut is_brief = false;
+    for (index, mut block) in blocks.into_iter().enumerate() {
+        let reserved = (all.len() - index - 1).min(RESERVED_SUMMARIES);
+        let space = budget.saturating_sub(lines.len() + reserved);
+        if index == 0 && block.len() > space {
+            // Cut the middle of the worst finding, because its remedy comes last.
+            block.drain(space / 2..block.len() - space / 2);
+        }
+        is_brief |= block.len() > space;
+        block.truncate(if is_brief { 1 } else { space });
+        lines.extend(block);
+    }
+    lines.truncate(budget);
+    lines.push("The output is shortened. For the rest, run consul doctor -all.".to_owned());
+    lines
+}
+
+fn call_row(call: &FailingCall) -> [String; 4] {
+    let name = |end: &Option<String>| end.clone().unwrap_or_else(|| "-".to_owned());
+    [name(&call.source), name(&call.destination), call.status.to_string(), call.summary.clone()]
 }
 
 fn row(server: &ServerSummary) -> [String; 6] {
@@ -119,27 +185,50 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prints_servers_findings_and_verdict() {
+    fn prints_findings_servers_and_verdict() {
         let report = json!({
             "Status": "unknown", "Agent": "c1", "FailureTolerance": 0,
             "Servers": [{"Name": "s1", "Address": "10.0.0.1:8300", "Role": "leader"}],
             "Findings": [{"Status": "unknown", "Summary": "server s1 was not checked"}],
         });
         let expected = [
+            "UNKNOWN  server s1 was not checked",
+            "",
             "Server  Address        Role    Status   Index  Release",
             "s1      10.0.0.1:8300  leader  UNKNOWN  -      -",
             "",
-            "UNKNOWN  server s1 was not checked",
-            "",
             "UNKNOWN: 1 finding, as seen from c1. Failure tolerance: 0.",
         ];
-        assert_eq!(format_report(&serde_json::from_value(report).unwrap()), expected.join("\n"));
+        let report = serde_json::from_value(report).unwrap();
+        assert_eq!(format_report(&report, false), expected.join("\n"));
+    }
+
+    #[test]
+    fn prints_at_most_40_lines_with_the_worst_cause_and_its_remedy() {
+        for (count, details, servers) in [(1, 99, 3), (3, 20, 7), (500, 3, 9), (30, 0, 7)] {
+            let finding = |number| {
+                json!({"Status": "broken", "Summary": format!("cause {number}."), "Actor": "east",
+                    "Details": vec!["detail"; details], "Commands": [format!("fix {number}.")]})
+            };
+            let report = json!({
+                "Findings": (0..count).map(finding).collect::<Vec<_>>(), "Left": ["gone"],
+                "Servers": vec![json!({"Name": "s"}); servers], "Calls": [{"Source": "web"}],
+            });
+            let report: ClusterReport = serde_json::from_value(report).unwrap();
+            let text = format_report(&report, false);
+            assert!(text.lines().count() <= MAX_LINES, "{text}");
+            assert!(text.starts_with("BROKEN   cause 0."), "{text}");
+            assert!(text.contains("fix 0.") && text.contains("doctor -all"), "{text}");
+            assert!(text.contains(&format!("cause {}.", (count - 1).min(5))), "{text}");
+            let all = format_report(&report, true);
+            assert!(all.contains(&format!("fix {}.", count - 1)) && all.contains("web"), "{all}");
+        }
     }
 
     #[test]
     fn response_without_a_status_is_not_reported_as_healthy() {
         let report: ClusterReport = serde_json::from_value(json!({})).unwrap();
         assert_eq!(report.status.exit_code(), 3);
-        assert!(!format_report(&report).contains("no problems"));
+        assert!(!format_report(&report, false).contains("no problems"));
     }
 }

@@ -52,12 +52,7 @@ impl Subcommand for Leave {
         }
         let mut client = call.client(&self.http)?;
         let mut remedy = "";
-        let variables = ["CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"];
-        // An empty token counts as given, as it does for the saved management token.
-        let is_given = self.http.token.is_some()
-            || self.http.token_file.is_some()
-            || variables.iter().any(|name| call.environment.variables.contains_key(*name));
-        if !is_given && !client.has_token() {
+        if !self.http.gives_token(call.environment) && !client.has_token() {
             let hosts = [false, true].map(|foreground| Host::detect(call.environment, foreground));
             let as_agent = |host: &Host| self.http.as_agent(host, call.environment).ok()?;
             match hosts.iter().flatten().find_map(as_agent) {

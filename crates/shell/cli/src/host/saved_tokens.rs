@@ -209,6 +209,17 @@ impl SavedTokens {
         names
     }
 
+    /// Returns the token of any service, if this host's agent listens at `address`.
+    pub(crate) fn any_service(
+        &self,
+        address: SocketAddr,
+        environment: &Environment,
+    ) -> Option<Secret<String>> {
+        let is_agent = |uid| LocalAgent { address, uid, expires: None }.is_at(address);
+        let token = self.services().iter().find_map(|service| self.service(service).ok()?);
+        token.filter(|_| agent_users(environment).into_iter().any(is_agent))
+    }
+
     /// Saves a service's token, replacing an earlier one. Unlike the management token, a service's
     /// token is safe to overwrite, because an operator can read or recreate it.
     pub(crate) fn save_service(

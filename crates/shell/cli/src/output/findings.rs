@@ -18,10 +18,10 @@ pub(crate) fn format_local_findings(findings: &[Finding]) -> String {
     findings.iter().flat_map(|finding| lines(finding, false)).collect::<Vec<_>>().join("\n")
 }
 
-fn lines(finding: &Finding, names_actor: bool) -> Vec<String> {
+pub(crate) fn lines(finding: &Finding, names_actor: bool) -> Vec<String> {
     let indented = |text: &str| format!("{:INDENT$}{}", "", escape_line(text));
     let mut lines = vec![format!("{:<INDENT$}{}", finding.status, escape_line(&finding.summary))];
-    lines.extend(finding.details.iter().map(|detail| indented(detail)));
+    lines.extend(finding.explanation().iter().map(|detail| indented(detail)));
     let cluster = match finding.actor.as_str() {
         "" => "this cluster".to_owned(),
         peer => format!("peer {peer}"),

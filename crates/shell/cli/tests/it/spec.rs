@@ -128,7 +128,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     // Proconsul omits Consul's `-since` flag, which runs an external program.
     ("debug", "C", "archive capture duration interval output"),
     // `doctor` exists only in Proconsul.
-    ("doctor", "C", "format"),
+    ("doctor", "C", "format all"),
     ("event", "C", "name node service tag"),
     ("exec", "CS", "node service tag prefix shell wait wait-repl verbose"),
     ("force-leave", "CP", "prune wan"),
