@@ -491,6 +491,7 @@ pub const METRICS: &[Metric] = &[
     ),
     metric(Case::Doctor, "all", "doctor with 1,000 agents, s", Goal::AtMostAbsolute(5.0)),
     metric(Case::Doctor, "silent", "doctor, 100 of them silent, s", Goal::AtMostAbsolute(5.0)),
+    metric(Case::Doctor, "pairs", "doctor, with 5,000 pairs too, s", Goal::AtMostAbsolute(5.0)),
     metric(Case::Setup, "total", "quick start on six hosts, s", Goal::AtMostAbsolute(30.0)),
     metric(Case::Connections, "rss", "1,000 client connections, server memory, MB", Goal::None),
     metric(

@@ -10,6 +10,7 @@ mod branch;
 pub(crate) mod dns;
 mod evidence;
 mod listener;
+pub(crate) mod own_proxies;
 mod probe;
 mod request;
 mod sidecar;
@@ -22,7 +23,7 @@ use model::Caller;
 use server::RpcError;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
-    time::{Instant, timeout},
+    time::{Instant, timeout, timeout_at},
 };
 use troubleshoot::{
     call::{CallReport, CallRequest, Stopped, Target, source},
@@ -63,6 +64,22 @@ pub fn troubleshoot_call<'a>(
             tracer.trail.stop(Finding::new(Code::TraceTimeout, summary).detail(advice));
         }
         Ok(tracer.trail.into_report(request))
+    })
+}
+
+/// Returns the hops that a trace has checked by `deadline`, for `consul doctor`.
+pub(crate) fn trace_until<'a>(
+    agent: &'a Agent,
+    caller: &'a Caller,
+    request: &'a CallRequest,
+    deadline: Instant,
+) -> BoxFuture<'a, Result<Vec<Finding>, RpcError>> {
+    Box::pin(async move {
+        let _ = timeout_at(deadline, agent.cluster().prepare(caller)).await;
+        let mut tracer = Tracer::new(agent, caller, request)?;
+        tracer.probes_source = false;
+        let _ = timeout_at(deadline, Box::pin(trace(&mut tracer))).await;
+        Ok(tracer.trail.into_report(request).findings)
     })
 }
 

@@ -52,7 +52,7 @@ pub mod watches;
 pub mod xds_access;
 
 pub use agent::Agent;
-pub use agent::doctor::diagnose_cluster;
+pub use agent::doctor::{diagnose_agents, diagnose_cluster};
 pub use agent::https::TlsConnection;
 pub use agent::keyring::{run_key_operation, skipped_members_warning};
 pub use agent::removal::host_removed;

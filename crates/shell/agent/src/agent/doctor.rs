@@ -3,17 +3,24 @@
 //! The agent asks every server directly, so that the diagnosis needs no leader. Each server
 //! authorizes the caller's token against its own store, and reports only what the token may read.
 //! It also tests its connections to the other servers, and one server asks all client agents.
+//! One server also makes the [`survey`] of the proxies, peerings and calls.
 //! During an election and just after startup, the diagnosis is repeated until there is a leader.
 
+mod causes;
 mod clients;
 pub(crate) mod local;
+mod lookups;
 mod mesh;
 mod pool;
 mod remote;
 pub(super) mod stored_data;
+mod survey;
 pub(super) mod sync_monitor;
+mod unobserved;
+mod viewer;
 
 use std::{
+    cmp::Reverse,
     sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
@@ -26,14 +33,18 @@ use model::{
 use parking_lot::Mutex;
 use server::RpcError;
 use tokio::{sync::Semaphore, time::Instant};
-use troubleshoot::cluster::{
-    self, ClusterFacts, ClusterReport, Outage,
-    admission::AdmissionErrors,
-    agents::{AgentReport, Outcome, Probe},
+use troubleshoot::{
+    cluster::{
+        self, ClusterFacts, ClusterReport, Outage,
+        admission::AdmissionErrors,
+        agents::{AgentReport, Outcome, Probe},
+    },
+    report::{Code, Finding, Group, Status},
 };
 
-use self::local::TokenLookup;
+use self::{local::TokenLookup, survey::MeshSurvey, viewer::Viewer};
 use super::{Agent, Shared};
+use crate::call_trace::own_proxies;
 pub(super) use remote::ReportService;
 
 const MAX_ELECTION_WAIT: Duration = Duration::from_secs(30);
@@ -42,6 +53,11 @@ const STARTUP_WAIT: Duration = Duration::from_secs(5);
 /// Timeout for resolving the caller's token on an agent that is known to reach no server.
 const DISCONNECTED_WAIT: Duration = Duration::from_millis(1_500);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// Maximum number of surveys of the mesh that a server makes at the same time.
+const MAX_SURVEYS: usize = 8;
+/// Faults that cause many others, and so are listed first.
+const ROOT_CAUSES: [Code; 4] =
+    [Code::ClockSkew, Code::DiskLow, Code::DiskUnwritable, Code::CaCannotSign];
 
 /// The state that diagnoses share.
 #[derive(Debug)]
@@ -54,6 +70,10 @@ pub(super) struct DoctorState {
     stored_datacenter: OnceLock<String>,
     keys: pool::KeyCache,
     clients: clients::SurveyCache,
+    survey_permits: Semaphore,
+    /// The last test of this agent's proxies and lookups, and the time at which it ended. The lock
+    /// is held during a test, so that concurrent diagnoses share it.
+    calls: tokio::sync::Mutex<Option<(Instant, Vec<Finding>)>>,
     connection_error: Mutex<Option<String>>,
     created: Instant,
     pub(super) auto_encrypt_error: Arc<Mutex<Option<String>>>,
@@ -67,6 +87,8 @@ impl DoctorState {
             stored_datacenter: OnceLock::new(),
             keys: pool::KeyCache::default(),
             clients: clients::SurveyCache::default(),
+            survey_permits: Semaphore::new(MAX_SURVEYS),
+            calls: tokio::sync::Mutex::default(),
             connection_error: Mutex::default(),
             created: Instant::now(),
             auto_encrypt_error: Arc::default(),
@@ -82,31 +104,46 @@ impl DoctorState {
     }
 }
 
-/// Diagnoses the servers, the gossip pool and this agent. With `allow_cached`, a recent result of
-/// the query for gossip keys, which every member must answer, is used again.
+/// Diagnoses the agents, proxies, peerings and calls. With `allow_cached`, a recent result of the
+/// query for gossip keys, which every member must answer, is used again.
 ///
 /// # Errors
-/// [`RpcError::PermissionDenied`] without `operator:read`, or [`RpcError::TokenNotFound`].
+/// [`RpcError::TokenNotFound`], or [`RpcError::PermissionDenied`] unless the token has
+/// `operator:read` or belongs to a joined host.
 pub fn diagnose_cluster<'a>(
     agent: &'a Agent,
     caller: &'a Caller,
     allow_cached: bool,
 ) -> BoxFuture<'a, Result<ClusterReport, RpcError>> {
     // Proving `Send` through the concrete future can exceed a caller's recursion limit.
-    Box::pin(diagnose(agent, caller, allow_cached))
+    Box::pin(diagnose(agent, caller, allow_cached, true))
+}
+
+/// Like [`diagnose_cluster`], but only for the agents themselves.
+///
+/// # Errors
+/// See [`diagnose_cluster`].
+pub fn diagnose_agents<'a>(
+    agent: &'a Agent,
+    caller: &'a Caller,
+    allow_cached: bool,
+) -> BoxFuture<'a, Result<ClusterReport, RpcError>> {
+    Box::pin(diagnose(agent, caller, allow_cached, false))
 }
 
 async fn diagnose(
     agent: &Agent,
     caller: &Caller,
     mut allow_cached: bool,
+    covers_calls: bool,
 ) -> Result<ClusterReport, RpcError> {
     // An election that ends while requests are held fails none of them, so it is not a problem.
     let hold = agent.startup_config().performance.rpc_hold_timeout;
     let election_deadline = Instant::now() + hold.min(MAX_ELECTION_WAIT);
     let startup_deadline = agent.shared.node.doctor.created + STARTUP_WAIT;
     loop {
-        let (mut report, is_electing) = attempt(agent, caller, allow_cached).await?;
+        let (mut report, is_electing) =
+            Box::pin(attempt(agent, caller, allow_cached, covers_calls)).await?;
         if report.leader.is_none() && admission_errors(agent).is_empty() {
             // Test the connection to the servers now, so that the report can explain the missing
             // leader. The connection may have failed since `sync_monitor` last tested it.
@@ -115,7 +152,8 @@ async fn diagnose(
         let now = Instant::now();
         let is_starting = report.leader.is_none() && now < startup_deadline;
         if !(is_starting || is_electing && now < election_deadline) {
-            let may_read = require_read(agent, caller, Resource::Agent).is_ok();
+            let may_read = require_read(agent, caller, Resource::Agent).is_ok()
+                || agent.is_host_administrator(caller);
             admission_errors(agent).explain(&mut report, may_read);
             return Ok(report);
         }
@@ -129,6 +167,7 @@ async fn attempt(
     agent: &Agent,
     caller: &Caller,
     allow_cached: bool,
+    covers_calls: bool,
 ) -> Result<(ClusterReport, bool), RpcError> {
     let name = agent.local().node().node.to_string();
     let prepare = agent.cluster().prepare(caller);
@@ -147,14 +186,20 @@ async fn attempt(
     let may_see_errors = agent.server().is_none()
         && !admission_errors(agent).is_empty()
         && require_read(agent, caller, Resource::Agent).is_ok();
-    match require_read(agent, caller, Resource::Operator) {
+    let viewer = match Viewer::authorize(agent, caller) {
         Err(_) if identity.is_unresolved() || may_see_errors && !has_leader(agent).await => {
             return Ok((cluster::unverified(&name, Outage::NoServers), false));
         }
         authorized => authorized?,
-    }
+    };
+    let reader = &viewer.reader;
+    let identity = agent.cluster().identify(reader)?;
     let own = async {
-        let report = own_report(agent, caller, TokenLookup::Current).await;
+        let mut report = own_report(agent, reader, TokenLookup::Current).await;
+        // The administrator of a client agent can read all of this on its host.
+        if agent.server().is_some() || !agent.is_host_administrator(caller) {
+            viewer.reduce(&name, &mut report);
+        }
         let sent_ms = report.clock_ms;
         let received_ms = report.clock_ms;
         Probe {
@@ -165,19 +210,58 @@ async fn attempt(
         }
     };
     let servers = Box::pin(remote::ask_servers(agent, caller));
-    let pool = Box::pin(pool::facts(agent, caller, &identity, allow_cached));
-    let clients = remote::survey_clients(agent, caller, allow_cached);
+    let pool = Box::pin(pool::facts(agent, reader, &identity, allow_cached));
+    let clients = remote::survey_clients(agent, &viewer, allow_cached);
     let running = remote::running_servers(agent);
-    let removals = Box::pin(pool::excluded_hosts(agent, caller));
-    let (own, mut probes, pool, clients, running, removals) =
-        tokio::join!(own, servers, pool, clients, running, removals);
+    let removals = Box::pin(pool::excluded_hosts(agent, reader));
+    let mesh =
+        async { if covers_calls { Some(remote::survey_mesh(agent, &viewer).await) } else { None } };
+    let (own, mut probes, pool, clients, running, removals, mesh) =
+        tokio::join!(own, servers, pool, clients, running, removals, mesh);
     probes.push(own);
     probes.sort_by(|a, b| a.name.cmp(&b.name));
     let is_electing = cluster::is_electing(&probes);
     let facts = ClusterFacts { agent: name, probes, pool, running, clients };
     let members = agent.pool().members();
     let members: Vec<_> = members.values().map(|member| &**member).collect();
-    Ok((cluster::removed::diagnose(facts, &removals, &members), is_electing))
+    let report = cluster::removed::diagnose(facts, &removals, &members);
+    Ok((with_mesh(report, mesh), is_electing))
+}
+
+/// Adds the survey of the mesh. Without one, it removes the agents' own findings about calls.
+fn with_mesh(mut report: ClusterReport, mesh: Option<MeshSurvey>) -> ClusterReport {
+    if let Some(MeshSurvey { mut findings, calls }) = mesh {
+        // The missing leader explains what could not be checked.
+        findings.retain(|finding| report.leader.is_some() || finding.is_broken());
+        report.findings.extend(findings);
+        report.calls = calls;
+    } else {
+        let is_about_calls = |group| matches!(group, Group::Dns | Group::Proxy | Group::Upstream);
+        report.findings.retain(|finding| !is_about_calls(finding.code.group()));
+    }
+    // The sort is stable, so the faults of agents stay before the failing calls that they cause.
+    report.findings.sort_by_key(|finding| {
+        let is_root = finding.is_broken() && ROOT_CAUSES.contains(&finding.code);
+        Reverse((finding.status.severity(), is_root))
+    });
+    report.status = Status::of(&report.findings);
+    report
+}
+
+/// Tests this agent's proxies, and explains its failing DNS lookups.
+async fn test_calls(agent: &Agent) -> Vec<Finding> {
+    let arrival = Instant::now();
+    let mut last = agent.shared.node.doctor.calls.lock().await;
+    if let Some((end, findings)) = &*last
+        && *end > arrival
+    {
+        return findings.clone();
+    }
+    let (mut findings, lookups) =
+        tokio::join!(own_proxies::findings(agent), lookups::findings(agent));
+    findings.extend(lookups);
+    *last = Some((Instant::now(), findings.clone()));
+    findings
 }
 
 /// Describes this agent, including the unresolved failures that it has logged and the state of its
@@ -189,7 +273,11 @@ fn own_report<'a>(
 ) -> BoxFuture<'a, AgentReport> {
     Box::pin(async move {
         let report = local::report(agent, caller, lookup);
-        let (mut report, unreachable) = tokio::join!(report, remote::test_servers(agent));
+        let may_read = require_read(agent, caller, Resource::Agent).is_ok();
+        let calls = async { if may_read { test_calls(agent).await } else { Vec::new() } };
+        let (mut report, unreachable, calls) =
+            tokio::join!(report, remote::test_servers(agent), calls);
+        report.findings.extend(calls);
         report.unreachable_servers = unreachable;
         let senders = agent.pool().serf().undecryptable_senders();
         report.undecryptable = senders.iter().map(ToString::to_string).collect();
@@ -198,7 +286,7 @@ fn own_report<'a>(
         }
         // These findings reveal details of the agent's log, so they require `agent:read`, as
         // reading the log does.
-        if require_read(agent, caller, Resource::Agent).is_ok() {
+        if may_read {
             let name = agent.local().node().node.as_str();
             if let Some(log) = agent.log() {
                 report.findings.extend(log.failures().findings(name).await);

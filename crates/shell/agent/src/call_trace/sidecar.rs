@@ -100,6 +100,9 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
 
 /// Returns the address at which the agent can test whether a proxy responds.
 async fn probe_address(tracer: &mut Tracer<'_>, row: &CheckServiceNode) -> Option<HostPort> {
+    if !tracer.probes_source && !tracer.vantage().shares_machine(&row.node) {
+        return None;
+    }
     if !gateway::is_caller(row) {
         return sidecar::public_address(row, tracer.vantage());
     }

@@ -56,6 +56,8 @@ pub(super) struct Tracer<'t> {
     /// The hops and inbound calls of each destination, which all branches share.
     pub(super) destinations: BTreeMap<Target, destination::Observed>,
     pub(super) path: Path,
+    /// `false` if the agents of the source's proxies test whether those respond.
+    pub(super) probes_source: bool,
 }
 
 impl<'t> Tracer<'t> {
@@ -74,6 +76,7 @@ impl<'t> Tracer<'t> {
             was_filtered: false,
             destinations: BTreeMap::new(),
             path: Path::default(),
+            probes_source: true,
         })
     }
 

@@ -25,6 +25,8 @@ const UNMONITORED: &[Code] = &[
     Code::PeeringFormerSharedCa,
     Code::DataplaneFailing,
     Code::DataplaneUnchecked,
+    Code::MeshNotChecked,
+    Code::DoctorHidden,
     Code::IntentionConsulAgent,
     Code::IntentionDefaultMismatch,
 ];

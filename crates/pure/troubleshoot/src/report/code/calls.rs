@@ -33,7 +33,7 @@ macro_rules! calls {
             ProxyTokenRejected "proxy.token-rejected" Broken | Unknown, "[Its token](proxies.md#when-the-token-is-rejected) was deleted, has expired, or lacks `service:write`, as the token of another service does.", "Restart it with the token that the printed command creates. If the rejected token also registered it, its agent removes it from the catalog: register it again.";
             ProxyTokenInsufficient "proxy.token-insufficient" Broken, "A mesh gateway opens no listener, because its token has no `mesh` rule.", remedies::NEW_TOKEN;
             ProxyUnresponsive "proxy.unresponsive" Broken, "It is frozen or overloaded, and sends no acknowledgements.", "It may be frozen or overloaded. See its log, or restart it.";
-            ProxyFrozen "proxy.frozen" Broken, "In a trace, the source's sidecar accepts connections, but does not respond.", remedies::RESTART_PROXY;
+            ProxyFrozen "proxy.frozen" Broken, "The proxy accepts connections, but does not respond.", remedies::RESTART_PROXY;
             ProxyRejected "proxy.rejected" Broken | Warning | Unknown, "Envoy rejected a resource, or the built-in proxy cannot open a port. The details quote the reason.", "Correct the setting that the finding names, such as `AccessLogs.Path`, `CAFile` or `local_bind_address`.";
             ProxyClosed "proxy.closed" Broken | Warning | Unknown, "A listener closes its connections, for example because it cannot enforce a setting.", remedies::FIX_SETTING;
             ProxyLeafExpired "proxy.leaf-expired" Broken, "A leaf certificate was not renewed.", remedies::RENEW_LEAF;
@@ -43,7 +43,7 @@ macro_rules! calls {
             ProxyPending "proxy.pending" Unknown, "It has not applied a change yet, or its agent cannot reach the leader or read the configuration.", "If this lasts, see the logs of the proxy and of its agent.";
             ProxyUnconfirmed "proxy.unconfirmed" Unknown, "It is a built-in proxy that sends no acknowledgements, or `allow_write_http_from` or `block_endpoints` rejects them.", "Restart it with its agent's release, and let `http_config` admit its writes to `proxy-ack`.";
             ProxyUnmanaged "proxy.unmanaged" Unknown, "Its checks pass, but it is not connected to its node's agent: another agent configures it, or it is a built-in proxy of an earlier release.", "Another agent configures it, it is a built-in proxy of an earlier release, or another program has its port. Check which program listens there.";
-            ProxyAgentFailed "proxy.agent-failed" Unknown, "Its agent has failed.", "Start the agent on that node.";
+            ProxyAgentFailed "proxy.agent-failed" Unknown | Broken, "Its agent has failed.", "Start the agent on that node.";
             ProxySilent "proxy.silent" Unknown, "Its agent has missed three reports.", "Check that the agent reaches the leader, and that its token has `node:write`.";
             ProxyUnreported "proxy.unreported" Unknown, "Its agent's token lacks `node:write`, or it has no agent and has not connected to a server.", "Only an agent on that node reports it, and its agent token needs `node:write`. After all servers have restarted, reports arrive within a minute.";
             ProxyUnverified "proxy.unverified" Unknown, "The trace did not see the source's proxy respond.", remedies::FOLLOW_DETAILS;

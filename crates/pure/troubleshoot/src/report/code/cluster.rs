@@ -85,6 +85,8 @@ macro_rules! cluster {
             ServerNotChecked "server.not-checked" Unknown, "A server was not checked.", remedies::FIX_CAUSE;
             AgentNotChecked "agent.not-checked" Unknown, "A client agent was not checked.", "Run `consul doctor` on that node.";
             MemberNotChecked "member.not-checked" Unknown, "The members of the gossip pool were not checked.", remedies::GRANT;
+            MeshNotChecked "mesh.not-checked" Warning | Unknown, "Proxies, peerings or calls were not checked. A warning if the token lacks a permission, or a proxy or server lacks support.", remedies::FIX_CAUSE;
+            DoctorHidden "doctor.hidden" Warning | Unknown | Broken, "There are findings that [a host's token](../diagnosis/cluster.md#run-it-with-acls) may not read.", "On a server, run `consul cluster login` and `consul doctor`.";
             GossipNotChecked "gossip.not-checked" Unknown, "The gossip keys were not checked.", remedies::FIX_CAUSE;
             DiskNotChecked "disk.not-checked" Unknown, "The free space of `data_dir` was not checked.", remedies::FIX_CAUSE;
             SettingsNotChecked "settings.not-checked" Unknown, "An agent's settings were not checked.", remedies::GRANT;

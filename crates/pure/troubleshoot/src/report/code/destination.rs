@@ -67,6 +67,7 @@ macro_rules! destination {
             DnsAlias "dns.alias" Warning, "The instance has a host name that no recursor resolves.", "Set `recursors`, or register an IP address.";
             DnsFailed "dns.failed" Broken | Warning, "The agent cannot read the catalog.", remedies::RUN_DOCTOR;
             DnsEmpty "dns.empty" Broken | Warning, "The agent finds no usable address.", "Correct the addresses of the instances.";
+            DnsFailing "dns.failing" Broken, "In `consul doctor`, an agent has answered repeated lookups of a service without an address. The finding gives the cause.", remedies::FIX_CAUSE;
             DnsUnchecked "dns.unchecked" Unknown, "The DNS token could not be resolved.", remedies::RUN_DOCTOR;
         }
         "Observed calls" {

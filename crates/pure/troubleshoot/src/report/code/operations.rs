@@ -11,7 +11,7 @@ macro_rules! operations {
             PeeringUnsupported "peering.unsupported" Broken, "The server does not implement the peering protocol.", "Correct the address, or enable peering there.";
             PeeringRejected "peering.rejected" Broken, "The peer rejects the stream, has no record of the peering, or has given it to another cluster.", "Establish the peering again with a new token.";
             PeeringDisconnected "peering.disconnected" Broken, "The stream is lost or silent, or the dialer has disconnected.", "Run `consul peering doctor` in the dialing cluster.";
-            PeeringTokenUnused "peering.token-unused" Warning, "The peering token has not been used.", "Use it in the other cluster.";
+            PeeringTokenUnused "peering.token-unused" Warning | Broken, "The peering token has not been used.", "Use it in the other cluster.";
             PeeringAdvertisedAddresses "peering.advertised-addresses" Warning, "This cluster's tokens advertise unusable addresses.", remedies::FIX_CAUSE;
             PeeringGatewayBypassed "peering.gateway-bypassed" Warning, "`PeerThroughMeshGateways` is set, but the stream uses no mesh gateway.", remedies::FOLLOW_DETAILS;
             PeeringProxiesCritical "peering.proxies-critical" Warning, "Some sidecars or gateways that carry the peer's calls are critical.", remedies::FIX_CHECKS;
