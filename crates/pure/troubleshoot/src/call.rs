@@ -13,7 +13,6 @@
 //! Finally, [`evidence`] compares the trail with the calls that the proxies have observed.
 
 mod dead_end;
-mod reasons;
 mod target;
 mod trail;
 mod vantage;
@@ -28,7 +27,6 @@ pub mod lookup;
 pub mod peering;
 pub mod request;
 pub mod route;
-pub mod settings;
 pub mod sidecar;
 pub mod source;
 pub mod upstream;

@@ -15,9 +15,6 @@ use state::Reader;
 
 use crate::report::{Code, Finding};
 
-pub(crate) const ADVICE: &str = "Its verdict is not checked. If calls fail, see the logs of Envoy \
-                                 and of the extension's server.";
-
 /// The filters that config entries give to one service's proxies.
 #[derive(Debug)]
 pub(crate) struct Filters(Vec<EnvoyExtension>);
@@ -72,7 +69,7 @@ pub(crate) fn of_listener(
     });
     let names = joined(filters.map(|it| &*it.name))?;
     let summary = format!("the proxy of {source} runs {names}, which can refuse calls");
-    Some(Finding::new(Code::ExtensionOutbound, summary).detail(ADVICE))
+    Some(Finding::new(Code::ExtensionOutbound, summary).with_remedy())
 }
 
 fn joined<'n>(names: impl Iterator<Item = &'n str>) -> Option<String> {

@@ -4,8 +4,9 @@
 //! reader therefore goes through [`proxy_traffic`], which applies the registration and the ACLs.
 
 use model::{
-    CheckServiceNode, NodeService, Scope, ServiceKind, Str, Tenancy,
+    CheckServiceNode, CheckStatus, NodeService, Scope, ServiceKind, Str, Tenancy,
     acl::{Access::Read, Names, Permission, Required, Resource},
+    catalog::SERF_HEALTH,
     mesh::traffic::{Direction, FlowEnd, FlowKey, Traffic},
 };
 use state::{
@@ -14,9 +15,27 @@ use state::{
     query::{LeaderView, is_allowed},
 };
 
+const HIDDEN_ADDRESS: &str = "an address that ACLs hide";
+
 /// Returns the recent calls of a proxy that the caller may read, or `None` if it does not report.
 /// A flow is listed if the caller may read both of its ends.
 pub fn proxy_traffic(
+    reader: &Reader<'_>,
+    leader: &dyn LeaderView,
+    proxy: &CheckServiceNode,
+) -> Option<Traffic> {
+    if is_stale(proxy) { None } else { last_traffic(reader, leader, proxy) }
+}
+
+/// Returns `true` if the proxy's agent has failed or lost the servers, so that its last report says
+/// nothing about the present.
+pub(crate) fn is_stale(proxy: &CheckServiceNode) -> bool {
+    let mut gossip = proxy.checks.iter().filter(|check| &*check.check_id == SERF_HEALTH);
+    proxy.is_health_stale() || gossip.any(|it| it.status.or_critical() == CheckStatus::Critical)
+}
+
+/// Like [`proxy_traffic`], but also for a proxy that [is stale](is_stale).
+pub(crate) fn last_traffic(
     reader: &Reader<'_>,
     leader: &dyn LeaderView,
     proxy: &CheckServiceNode,
@@ -45,13 +64,17 @@ pub fn proxy_traffic(
         // access to the whole catalog, unless the next hop is the sidecar's own application.
         let ends_at_application =
             *direction == Direction::Inbound && proxy.service.kind == ServiceKind::ConnectProxy;
-        if let Some(error) = flow.last_error.as_mut().filter(|_| !ends_at_application) {
-            let mut partitions =
-                destination.iter().map(|end| &end.partition).chain([&proxy.service.partition]);
-            if !partitions.all(|partition| may_read_catalog(reader, partition)) {
+        let mut partitions =
+            destination.iter().map(|end| &end.partition).chain([&proxy.service.partition]);
+        if (flow.last_error.is_some() || !flow.failed_dials.is_empty())
+            && !ends_at_application
+            && !partitions.all(|partition| may_read_catalog(reader, partition))
+        {
+            if let Some(error) = &mut flow.last_error {
                 error.endpoint = Str::default();
                 error.detail = Str::default();
             }
+            flow.failed_dials.iter_mut().for_each(|dial| dial.endpoint = HIDDEN_ADDRESS.into());
         }
         is_visible
     });

@@ -3,39 +3,55 @@
 //! Up to four proxies see one call. Their flows are grouped by pair, and [`assess`] takes the
 //! figures from the first hop that saw it, so no call is counted twice.
 
+mod finding;
+pub(crate) mod settings;
+mod verdict;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    PeerName, Scope, ServiceKind, Str, Tenancy,
+    NodeName, PeerName, Scope, ServiceKind, Str, Tenancy,
     acl::Required,
-    mesh::traffic::{Direction, Flow, FlowEnd, FlowState, Latency, Reason},
+    mesh::{
+        discovery_chain::ChainTarget,
+        traffic::{Direction, Flow, FlowEnd, FlowState, Latency, Reason},
+    },
 };
 use peering::used_resolvers;
 use serde::{Deserialize, Serialize};
 use state::{
-    Reader,
+    Reader, ServiceQuery,
     exports::export_chain,
     query::{InstancesOfKind, KeyListPolicy, LeaderView, Query},
 };
 
+pub(crate) use self::finding::at_local_gateway;
+pub use self::{finding::explain, settings::Settings, verdict::Verdict};
 use crate::{
-    destination::{Subject, cached_peer_facts},
-    observed::proxy_traffic,
+    health::gets_calls,
+    observed::{is_stale, last_traffic},
     proxies::ProxyStatusQuery,
-    report::Status,
+    report::{Code, Finding, Status},
     traffic::{Assessment, Hop, assess},
 };
 
 /// Maximum number of pairs in a result.
 const MAX_PAIRS: usize = 10_000;
+/// Maximum number of pairs in a result whose cause is sought in the store.
+const MAX_EXPLAINED: usize = 50;
 
 /// A source and a destination, with their names case-folded. An end is `None` if it is not known.
-pub(crate) type Pair = (Option<FlowEnd>, Option<FlowEnd>);
+pub type Pair = (Option<FlowEnd>, Option<FlowEnd>);
 
 /// The flows that the caller may read, by pair.
 #[derive(Debug, Default)]
-pub(crate) struct PairFlows {
+pub struct PairFlows {
     flows: BTreeMap<Pair, Vec<(Hop, Flow)>>,
+    /// The last flow of a proxy that has stopped reporting, with its node.
+    stale: BTreeMap<Pair, (NodeName, Hop, Flow)>,
+    /// A proxy at each hop whose calls do not all succeed.
+    witnesses: BTreeMap<(Pair, Hop), String>,
+    datacenter: Str,
     /// The services to which the discovery chain of a local destination sends calls.
     targets: BTreeMap<FlowEnd, Targets>,
     proxies: usize,
@@ -45,29 +61,31 @@ pub(crate) struct PairFlows {
 
 #[derive(Debug, Default)]
 struct Targets {
-    primary: BTreeSet<FlowEnd>,
+    in_use: BTreeSet<FlowEnd>,
     with_failover: BTreeSet<FlowEnd>,
+    has_failed_over: bool,
 }
 
 impl PairFlows {
-    pub(crate) fn read(
+    pub fn read(
         reader: &Reader<'_>,
         leader: &dyn LeaderView,
         partition: &str,
         datacenter: &Str,
     ) -> Self {
-        let mut this = Self::default();
+        let mut this = Self { datacenter: datacenter.clone(), ..Self::default() };
         let of_kind =
             |kind| reader.query(&InstancesOfKind { scope: Scope::local(partition), kind });
         for proxy in
             [ServiceKind::ConnectProxy].into_iter().chain(ServiceKind::GATEWAYS).flat_map(of_kind)
         {
             let row = &proxy.service;
-            let traffic = proxy_traffic(reader, leader, &proxy);
+            let traffic = last_traffic(reader, leader, &proxy);
             this.proxies += 1;
             // Count a disconnected proxy as not reporting, because calls through a stopped proxy
             // fail without being counted.
-            let is_gone = leader.proxy_status(&proxy).is_some_and(|it| !it.status.connected);
+            let is_gone = is_stale(&proxy)
+                || leader.proxy_status(&proxy).is_some_and(|it| !it.status.connected);
             if is_gone || traffic.as_ref().is_none_or(|it| it.is_truncated) {
                 let name = if row.kind.is_gateway() {
                     &row.service
@@ -86,7 +104,16 @@ impl PairFlows {
                     flow.key.source.as_ref().map(folded),
                     flow.key.destination.as_ref().map(folded),
                 );
-                this.flows.entry(pair).or_default().push((hop, flow));
+                if flow.state() > FlowState::Succeeding {
+                    let name = format!("{} on node {}", row.id, proxy.node.node);
+                    this.witnesses.insert((pair.clone(), hop), name);
+                }
+                let current = this.flows.entry(pair.clone()).or_default();
+                if !is_gone {
+                    current.push((hop, flow));
+                } else if pair.0.is_some() && this.stale.get(&pair).is_none_or(|it| hop < it.1) {
+                    this.stale.insert(pair, (proxy.node.node.clone(), hop, flow));
+                }
             }
         }
         let all = ProxyStatusQuery {
@@ -134,7 +161,7 @@ impl PairFlows {
         }
     }
 
-    pub(crate) fn pairs(&self) -> impl Iterator<Item = &Pair> {
+    pub fn pairs(&self) -> impl Iterator<Item = &Pair> {
         self.flows.keys()
     }
 
@@ -144,28 +171,36 @@ impl PairFlows {
         self.flows.get(pair).into_iter().chain(unknown).flatten().map(|(hop, flow)| (*hop, flow))
     }
 
-    /// Returns the services at which calls to `destination` end, unless they fail over.
+    /// Returns the services at which calls to `destination` end now.
     pub(crate) fn targets<'a>(
         &'a self,
         destination: &'a FlowEnd,
     ) -> impl Iterator<Item = &'a FlowEnd> {
-        let chain = self.targets.get(destination).into_iter().flat_map(|it| &it.primary);
+        let chain = self.targets.get(destination).into_iter().flat_map(|it| &it.in_use);
         chain.chain((!destination.peer.is_local()).then_some(destination))
     }
 
-    /// Assesses the connections that a destination closed before it knew their source.
+    /// Returns the service of a peer at which calls to `destination` end now.
+    pub fn peer_target<'a>(&'a self, destination: &'a FlowEnd) -> Option<&'a FlowEnd> {
+        self.targets(destination).find(|it| !it.peer.is_local())
+    }
+
+    /// Assesses the connections that a proxy handled without knowing their source.
     pub(crate) fn assess_unknown_source(&self, pair: &Pair) -> Assessment {
         let flows = self.flows.get(pair).into_iter().flatten();
-        let flows =
-            flows.filter(|(hop, flow)| *hop == Hop::Destination || flow.latest.failed() > 0);
+        let flows = flows
+            .filter(|(hop, flow)| *hop == Hop::Destination || flow.state() > FlowState::Succeeding);
+        let anyone = FlowEnd::new(&PeerName::local(), "", "", "");
         let identified: Vec<(Hop, Flow)> = flows
             .map(|(hop, flow)| {
                 let mut flow = flow.clone();
-                flow.key.source.clone_from(&pair.1);
+                flow.key.source = Some(anyone.clone());
                 (*hop, flow)
             })
             .collect();
+        let others = self.flows.iter().filter(|(it, _)| it.0.is_some() && it.1 == pair.1);
         assess(identified.iter().map(|(hop, flow)| (*hop, flow)))
+            .among(others.flat_map(|(_, flows)| flows).map(|(_, flow)| flow))
     }
 }
 
@@ -173,21 +208,36 @@ impl Targets {
     fn read(reader: &Reader<'_>, of: &FlowEnd, datacenter: &Str) -> Option<Self> {
         let of = of.peer.is_local().then_some(of)?;
         let chain = export_chain(reader, &of.partition, &of.service, datacenter)?;
-        let end = |it: &model::mesh::discovery_chain::ChainTarget| {
+        let end = |it: &ChainTarget| {
             let partition = if it.peer.is_local() { &it.partition } else { &of.partition };
             let name = peering::target_name(it);
             folded(&FlowEnd::new(&it.peer, partition, &name.namespace, &name.name))
         };
-        let primary =
-            used_resolvers(&chain).into_iter().filter_map(|it| chain.targets.get(&it.target));
-        Some(Self {
-            primary: primary.map(end).collect(),
-            with_failover: chain.targets.values().map(end).collect(),
-        })
+        let is_usable = |FlowEnd { partition, service, peer }: &FlowEnd| {
+            let query = ServiceQuery {
+                scope: Scope::peer(partition, peer),
+                namespace: service.namespace.clone(),
+                name: service.name.clone(),
+                connect: true,
+                tags: Vec::new(),
+            };
+            reader.query_unfiltered(&query).iter().any(|row| gets_calls(row, false))
+        };
+        let with_failover = chain.targets.values().map(end).collect();
+        let mut this = Self { with_failover, ..Self::default() };
+        for resolver in used_resolvers(&chain) {
+            let Some(primary) = chain.targets.get(&resolver.target).map(end) else { continue };
+            let standby = resolver.failover.iter().filter(|_| !is_usable(&primary));
+            let standby = standby.flat_map(|it| &it.targets).filter_map(|id| chain.targets.get(id));
+            let failover = standby.map(end).find(is_usable);
+            this.has_failed_over |= failover.is_some();
+            this.in_use.insert(failover.unwrap_or(primary));
+        }
+        Some(this)
     }
 }
 
-pub(crate) fn folded(end: &FlowEnd) -> FlowEnd {
+pub fn folded(end: &FlowEnd) -> FlowEnd {
     FlowEnd {
         partition: end.partition.clone(),
         service: end.service.case_folded(),
@@ -227,6 +277,9 @@ pub struct TrafficList {
     pub proxies: usize,
     /// Number of the `proxies` that report none, or only some, of their calls.
     pub proxies_not_reporting: usize,
+    /// The service of each of those proxies. Only the server that ran the query has it.
+    #[serde(skip)]
+    pub unreported: Vec<FlowEnd>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -254,22 +307,31 @@ pub struct PairTraffic {
     /// The reason for most of the latest failures, and the hop that reported it.
     pub reason: Option<Reason>,
     pub failed_at: Option<Hop>,
+    /// The cause and the remedy, if the status is not OK. Release 0.4.0 sends none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finding: Option<Finding>,
+    /// A sentence about the faults that the pair's proxies would not report.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blind_spots: Option<String>,
+    /// The case-folded ends. Only the server that ran the query has this field and the next.
+    #[serde(skip)]
+    pub ends: Pair,
+    /// Number of the `calls` that got the application's own 4xx status.
+    #[serde(skip)]
+    pub client_errors: u64,
 }
 
 impl PairTraffic {
     /// Returns `None` for a pair without calls.
-    fn new((source, destination): &Pair, found: Assessment) -> Option<Self> {
-        // TLS failures and unrouted connections from an unknown source may be a port scan and not
-        // real calls, so they get the status unknown instead of broken.
-        let may_be_no_call = source.is_none()
-            && found.status() == Status::Broken
-            && found
-                .cause
-                .is_some_and(|it| matches!(it.reason, Reason::CallerTls | Reason::NoRoute));
+    fn new(verdict: Verdict<'_>, finding: Option<Finding>) -> Option<Self> {
+        let status = verdict.status();
+        let Verdict { pair, assessment: found, .. } = verdict;
+        let (source, destination) = &pair;
+        let cause = found.cause.or(found.denial);
         Some(Self {
             source: source.as_ref().map(ToString::to_string),
             destination: destination.as_ref().map(ToString::to_string),
-            status: if may_be_no_call { Status::Unknown } else { found.status() },
+            status,
             state: found.state,
             summary: found.summary(),
             measured_at: found.measured_at?,
@@ -279,10 +341,23 @@ impl PairTraffic {
             success: found.success(),
             latency_microseconds: found.latency,
             last_call_seconds: found.last_call_age?.as_secs(),
-            reason: found.cause.map(|cause| cause.reason),
-            failed_at: found.cause.map(|cause| cause.hop),
+            reason: cause.map(|cause| cause.reason),
+            failed_at: cause.map(|cause| cause.hop),
+            finding,
+            blind_spots: found.blind_spots(),
+            ends: pair,
+            client_errors: found.recent.client_errors,
             failures: found.recent.failures,
         })
+    }
+
+    /// Returns the finding with the names of the pair in front of its summary.
+    pub fn to_finding(&self) -> Finding {
+        let bare = || Finding::new(Code::Traffic, &*self.summary).with_status(self.status);
+        let finding = self.finding.clone().unwrap_or_else(bare);
+        let names =
+            [&self.source, &self.destination].map(|it| it.as_deref().unwrap_or("(unknown)"));
+        Finding { summary: format!("{}: {}", names.join(" to "), finding.summary), ..finding }
     }
 }
 
@@ -297,10 +372,10 @@ impl TrafficQuery {
         let ends = || source.iter().chain(destination);
         is_named(source.as_ref(), &self.source)
             && is_named(destination.as_ref(), &self.destination)
-            && ends().any(|end| is_named(Some(end), &self.service))
-            && ends().any(|end| self.peer.is_empty() || end.peer.matches(&self.peer))
-            && ends()
-                .any(|end| self.namespace.is_empty() || end.service.namespace == self.namespace)
+            && (self.service.is_empty() || ends().any(|end| is_named(Some(end), &self.service)))
+            && (self.peer.is_empty() || ends().any(|end| end.peer.matches(&self.peer)))
+            && (self.namespace.is_empty()
+                || ends().any(|it| it.service.namespace == self.namespace))
     }
 }
 
@@ -311,36 +386,42 @@ impl Query for TrafficQuery {
 
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> TrafficList {
         let all = PairFlows::read(reader, leader, &self.partition, &self.datacenter);
-        let (known, unknown): (Vec<_>, Vec<_>) =
-            all.pairs().filter(|it| self.selects(it)).partition(|it| it.0.is_some());
-        let mut pairs_without_peer_reply = 0;
-        let mut found: Vec<_> = known
-            .into_iter()
-            .map(|pair| {
-                (pair, assess_pair(reader, leader, &all, pair, &mut pairs_without_peer_reply))
-            })
-            .collect();
-        // Omit a destination's failures from unknown sources if a known source reports failed calls
-        // to it, because they are probably the same calls.
-        let explained: BTreeSet<_> = found
-            .iter()
-            .filter(|(_, it)| it.recent.failed() > 0)
-            .map(|(pair, _)| &pair.1)
-            .collect();
-        let unknown = unknown.into_iter().filter(|pair| !explained.contains(&pair.1));
-        found.extend(unknown.map(|pair| (pair, all.assess_unknown_source(pair))));
-        let mut pairs: Vec<_> =
-            found.into_iter().filter_map(|(pair, it)| PairTraffic::new(pair, it)).collect();
-        pairs.retain(|it| !self.only_failing || it.status != Status::Ok);
-        pairs.sort_by_key(|it| std::cmp::Reverse(it.status.severity()));
-        let omitted_pairs = pairs.len().saturating_sub(MAX_PAIRS);
-        pairs.truncate(MAX_PAIRS);
+        let selected = all.pairs().filter(|it| self.selects(it));
+        let mut verdicts: Vec<_> = selected.map(|pair| all.verdict(reader, leader, pair)).collect();
+        let without_reply = verdicts.iter().filter(|it| it.lacks_peer_reply).count();
+        let failing =
+            verdicts.iter().filter(|it| it.pair.0.is_some() && it.assessment.cause.is_some());
+        let explained: BTreeSet<_> = failing.filter_map(|it| it.pair.1.clone()).collect();
+        verdicts.retain(|verdict| {
+            let is_listed = match &verdict.pair {
+                (Some(_), _) => true,
+                // The failures of unknown sources are probably those that a known source reports.
+                (None, Some(destination)) => !explained.contains(destination),
+                (None, None) => verdict.assessment.latest.failed_for(Reason::FileLimit) > 0,
+            };
+            is_listed
+                && verdict.assessment.state != FlowState::Idle
+                && (!self.only_failing || verdict.status() != Status::Ok)
+        });
+        verdicts.sort_by_key(|it| std::cmp::Reverse(it.status().severity()));
+        let omitted_pairs = verdicts.len().saturating_sub(MAX_PAIRS);
+        let rows = verdicts.into_iter().take(MAX_PAIRS).enumerate().filter_map(|(index, it)| {
+            let finding = match it.status() {
+                Status::Ok => None,
+                _ if index < MAX_EXPLAINED => Some(it.finding(reader, leader)),
+                status => {
+                    Some(explain(&it.assessment, &[], &Settings::default()).with_status(status))
+                }
+            };
+            PairTraffic::new(it, finding)
+        });
         TrafficList {
-            pairs,
+            pairs: rows.collect(),
             omitted_pairs,
-            pairs_without_peer_reply,
+            pairs_without_peer_reply: u32::try_from(without_reply).unwrap_or(u32::MAX),
             proxies: all.proxies,
             proxies_not_reporting: all.unreported.len(),
+            unreported: all.unreported.clone(),
         }
     }
 
@@ -360,30 +441,5 @@ impl Query for TrafficQuery {
 
     fn row_count(list: &TrafficList) -> usize {
         list.pairs.len()
-    }
-}
-
-/// Assesses a pair's calls, including a peer's cached report if the destination is in a peer.
-fn assess_pair(
-    reader: &Reader<'_>,
-    leader: &dyn LeaderView,
-    all: &PairFlows,
-    pair: &Pair,
-    without_reply: &mut u32,
-) -> Assessment {
-    let own = assess(all.of(pair));
-    // A TCP proxy does not see every failure at later hops, so its calls may fail even if it
-    // reports none.
-    let may_fail = own.cause.is_some() || !own.is_http;
-    let (Some(source), Some(destination), true) = (&pair.0, &pair.1, may_fail) else {
-        return own;
-    };
-    let at_peer = all.targets(destination).find(|it| !it.peer.is_local());
-    match at_peer.and_then(|it| cached_peer_facts(reader, leader, &Subject::between(source, it))) {
-        Some(facts) => assess(all.of(pair).chain(facts.flows())),
-        None => {
-            *without_reply += u32::from(at_peer.is_some());
-            own
-        }
     }
 }

@@ -8,12 +8,25 @@
 //! gets. It often sees only an effect, such as status 503 or a closed connection. The later hops
 //! then supply the reason, and show whether the application or a proxy sent an error response.
 
+mod cause;
+mod intent;
+
 use std::time::Duration;
 
-use model::mesh::traffic::{CURRENT_AGE, Counts, Flow, FlowState, LATEST_PERIOD, Latency, Reason};
-use serde::{Deserialize, Serialize};
+use model::{
+    NodeName,
+    mesh::traffic::{
+        CURRENT_AGE, Counts, Coverage, FailedDial, Flow, FlowState, LATEST_PERIOD, LastError,
+        Latency, Reason, Slowdown,
+    },
+};
 
-use crate::report::Status;
+pub(crate) use self::cause::is_wait;
+pub use self::{
+    cause::{Cause, Hop},
+    intent::{Context, assess, assess_with},
+};
+use crate::report::{Code, Finding, Status};
 
 /// Maximum difference between the ages that two proxies report for the same call.
 const MAX_SKEW: Duration = Duration::from_secs(5);
@@ -22,33 +35,10 @@ const MAX_SKEW: Duration = Duration::from_secs(5);
 /// proxies' calls succeed.
 const MIN_CALLS: u64 = 3;
 
-/// The position of a proxy on the path of a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Hop {
-    /// The caller's sidecar, or an ingress or API gateway.
-    Source,
-    /// A mesh gateway.
-    Gateway,
-    /// The destination's sidecar, or a terminating gateway.
-    Destination,
-}
-
-/// The most frequent reason for which the latest calls failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cause {
-    pub hop: Hop,
-    pub reason: Reason,
-    /// Position, among the assessed flows, of the one with most such failures.
-    pub flow: usize,
-    /// The status that the caller last got for a failed request.
-    pub http_status: Option<u16>,
-}
-
 #[derive(Clone, Debug, PartialEq)]
 pub struct Assessment {
     pub state: FlowState,
-    /// `None` if the state is idle or succeeding.
+    /// `None` if none of the latest calls failed.
     pub cause: Option<Cause>,
     /// The hop whose figures these are. `None` if the state is idle.
     pub measured_at: Option<Hop>,
@@ -60,15 +50,25 @@ pub struct Assessment {
     /// The proxies' percentiles, averaged by their numbers of calls.
     pub latency: Option<Latency>,
     pub last_call_age: Option<Duration>,
+    /// The last error of the flow that `cause` names.
+    pub last_error: Option<LastError>,
+    /// `true` if `cause` is at a mesh gateway of this cluster, on the way to a peer.
+    pub fails_at_local_gateway: bool,
+    /// The rule that denies some or all of the latest calls on purpose.
+    pub denial: Option<Cause>,
+    /// `true` if the failures are no fault: deliberate denials, or a few stray calls.
+    pub is_harmless: bool,
+    /// A node that made calls, and whose reports are no longer current.
+    pub stale_node: Option<NodeName>,
+    pub failed_dials: Vec<FailedDial>,
+    pub slowdown: Option<Slowdown>,
+    /// The faults that at least one hop would observe.
+    pub coverage: Coverage,
 }
 
-/// Combines the flows of one pair of services into a verdict. The ages in the flows must be
-/// relative to the present.
-///
-/// A flow without a source at a later hop may hold other services' calls. It is therefore used to
-/// explain a failure that another flow shows, but never as evidence that the pair's calls fail.
-pub fn assess<'f>(flows: impl IntoIterator<Item = (Hop, &'f Flow)>) -> Assessment {
-    let all = flows.into_iter().enumerate().map(|(index, (hop, flow))| Seen { index, hop, flow });
+/// Combines the flows of one pair, with every failure counted as a fault.
+fn combine(flows: &[(Hop, &Flow)]) -> Assessment {
+    let all = flows.iter().enumerate().map(|(index, &(hop, flow))| Seen { index, hop, flow });
     let all: Vec<Seen<'_>> = all.filter(|it| it.flow.state() != FlowState::Idle).collect();
     let mut sums = [Hop::Source, Hop::Gateway, Hop::Destination]
         .into_iter()
@@ -84,25 +84,36 @@ pub fn assess<'f>(flows: impl IntoIterator<Item = (Hop, &'f Flow)>) -> Assessmen
     }
     let mut state = first.state();
     // Ignore a later hop whose last call is far in time from the first hop's, because it has seen
-    // only probes. Newer canceled calls do count, because they may be calls that hang.
+    // only probes. Newer calls that wait do count, because the first hop may not report them yet.
     let is_relevant = |Sum { total, .. }: &&Sum<'_>| {
         total.last_call_age.abs_diff(age) <= MAX_SKEW
-            || (total.last_call_age < age && total.latest.failed_for(Reason::Canceled) > 0)
+            || (total.last_call_age < age && total.latest.failures.keys().any(|it| is_wait(*it)))
     };
+    let mut failed_dials = first.total.failed_dials.clone();
+    let mut slowdown = first.total.slowdown;
+    let mut coverage = first.total.coverage;
     for sum in later.iter().filter(is_relevant) {
+        failed_dials.extend_from_slice(&sum.total.failed_dials);
+        slowdown = slowdown.or(sum.total.slowdown);
+        coverage = coverage.union(sum.total.coverage);
         // Limit how much a later hop's failures worsen the state. A TCP proxy at the first hop
         // cannot see them, so the calls may be failing. An HTTP proxy would see them, so it must
-        // have retried, and the calls are at worst degraded.
-        let limit = if first.total.is_http { FlowState::Degraded } else { FlowState::Failing };
+        // have retried, and the calls are at worst degraded, unless they are still waiting.
+        let is_stalled =
+            matches!(sum.total.latest.main_reason(), Some(Reason::Stalled | Reason::Unanswered));
+        let was_retried = first.total.is_http && !is_stalled;
+        let limit = if was_retried { FlowState::Degraded } else { FlowState::Failing };
         if sum.state().min(limit) > state && !sum.has_only_error_responses() {
             state = sum.state().min(limit);
             cause = sum.cause().map(|effect| root_cause(effect, age, &all));
-            if !first.total.is_http {
+            if !was_retried {
                 first = sum.clone();
             }
         }
     }
     let Flow { is_http, recent, latest, latency, last_call_age, .. } = first.total;
+    let witness = cause.and_then(|cause| flows.get(cause.flow));
+    let leads_to_peer = |it: &Flow| it.key.destination.iter().any(|end| !end.peer.is_local());
     Assessment {
         state,
         cause,
@@ -113,6 +124,13 @@ pub fn assess<'f>(flows: impl IntoIterator<Item = (Hop, &'f Flow)>) -> Assessmen
         rate: first.rate,
         latency,
         last_call_age: Some(last_call_age),
+        last_error: witness.and_then(|(_, flow)| flow.last_error.clone()),
+        fails_at_local_gateway: witness
+            .is_some_and(|it| it.0 == Hop::Gateway && leads_to_peer(it.1)),
+        failed_dials,
+        slowdown,
+        coverage,
+        ..Assessment::default()
     }
 }
 
@@ -128,6 +146,14 @@ impl Default for Assessment {
             rate: 0.0,
             latency: None,
             last_call_age: None,
+            last_error: None,
+            fails_at_local_gateway: false,
+            denial: None,
+            is_harmless: false,
+            stale_node: None,
+            failed_dials: Vec::new(),
+            slowdown: None,
+            coverage: Coverage::FULL,
         }
     }
 }
@@ -138,6 +164,8 @@ impl Assessment {
         let is_current = self.last_call_age.is_some_and(|age| age <= CURRENT_AGE);
         let fails_most = self.latest.failed().saturating_mul(2) >= self.latest.calls;
         match self.state {
+            _ if self.stale_node.is_some() => Status::Unknown,
+            _ if self.is_harmless => Status::Ok,
             FlowState::Succeeding if self.has_mostly_client_errors() => Status::Warning,
             FlowState::Idle | FlowState::Succeeding => Status::Ok,
             FlowState::ApplicationErrors if fails_most && is_current => Status::Broken,
@@ -149,13 +177,39 @@ impl Assessment {
         }
     }
 
-    /// Returns `true` if the source has just made calls, and all of them succeeded.
+    /// Returns `true` if the source has just made calls, and all of them succeeded, apart from
+    /// those that a rule denies on purpose.
     pub fn is_succeeding_now(&self) -> bool {
-        self.measured_at == Some(Hop::Source) && self.latest.failed() == 0 && self.is_now()
+        self.measured_at == Some(Hop::Source) && self.is_delivering() && self.is_now()
+    }
+
+    fn is_delivering(&self) -> bool {
+        self.latest.failed() == 0 && self.status().exit_code() == 0
+    }
+
+    /// Returns `true` if all of the latest calls are denied, and that is no fault.
+    pub const fn is_denied_on_purpose(&self) -> bool {
+        self.is_harmless && self.denial.is_some()
+    }
+
+    /// Returns `true` if `finding` says only that calls may fail, and current calls succeed. If
+    /// some are denied, they must be in progress, because the successes may precede the rule.
+    pub fn overrules(&self, finding: &Finding) -> bool {
+        let max_age = if self.denial.is_some() { LATEST_PERIOD } else { CURRENT_AGE };
+        is_prediction(finding)
+            && self.is_delivering()
+            && self.last_call_age.is_some_and(|age| age <= max_age)
     }
 
     pub const fn has_mostly_client_errors(&self) -> bool {
-        self.latest.client_errors > self.latest.calls / 2
+        self.cause.is_none()
+            && self.latest.client_errors > self.latest.calls / 2
+            && (self.latest.client_errors >= MIN_CALLS || self.recent.client_errors >= MIN_CALLS)
+    }
+
+    pub(crate) fn count_failures(&self) -> Option<String> {
+        let failed = self.latest.failed();
+        (failed > 0).then(|| format!("{failed} of the latest {} calls failed.", self.latest.calls))
     }
 
     /// Returns `true` if a call has just been made.
@@ -174,97 +228,59 @@ impl Assessment {
         let calls = if self.is_http { "requests" } else { "connections" };
         let Some(age) = self.last_call_age else { return "no recent calls".to_owned() };
         let when = if age > MAX_SKEW { format!(" {}s ago", age.as_secs()) } else { String::new() };
-        let total = self.latest.calls;
-        match (self.cause, self.latest.failed()) {
-            (None, _) if self.has_mostly_client_errors() => {
-                let share = format!("{} of the latest {total} {calls}", self.latest.client_errors);
-                format!("the application answers {share} with a 4xx status")
-            }
-            (None, _) => format!("the latest {calls} succeeded{when}"),
-            (Some(cause), 0) => format!("some attempts failed{when}: {}", cause.describe()),
-            (Some(cause), failed) => {
-                format!("{failed} of the latest {total} {calls} failed{when}: {}", cause.describe())
-            }
+        let share = |count: u64| format!("{count} of the latest {} {calls}", self.latest.calls);
+        if let Some(node) = &self.stale_node {
+            return format!("the calls on node {node} are unknown: its reports have stopped");
         }
+        if let Some(cause) = self.cause {
+            let outcome = match self.latest.failed() {
+                _ if self.is_denied_on_purpose() => format!("the {calls} are denied on purpose"),
+                _ if self.is_harmless => format!("stray {calls} failed"),
+                0 => "some attempts failed".to_owned(),
+                failed => format!("{} failed", share(failed)),
+            };
+            return format!("{outcome}{when}: {}", cause.describe());
+        }
+        if self.has_mostly_client_errors() {
+            let share = share(self.latest.client_errors);
+            return format!("the application answers {share} with a 4xx status");
+        }
+        if !self.failed_dials.is_empty() {
+            let dials =
+                self.failed_dials.iter().map(|it| format!("{} ({})", it.endpoint, it.reason));
+            return format!("dials to {} fail", Vec::from_iter(dials).join(", "));
+        }
+        if let Some(Slowdown { usual, current }) = self.slowdown {
+            let [usual, current] = [usual, current].map(|it| Duration::from_micros(it.into()));
+            return format!("responses take {current:.1?} instead of {usual:.1?}");
+        }
+        let denied = if self.denial.is_some() { ", apart from deliberate denials" } else { "" };
+        format!("the latest {calls} succeeded{when}{denied}")
+    }
+
+    /// Names the faults that the pair's proxies would not report.
+    pub fn blind_spots(&self) -> Option<String> {
+        let gaps = Vec::from_iter(self.coverage.gaps()).join(", ");
+        (!gaps.is_empty()).then(|| format!("The proxies cannot show {gaps}."))
     }
 }
 
-impl Cause {
-    /// Returns `true` for a status such as 401, which a healthy application also sends.
-    fn may_be_ordinary(self) -> bool {
-        self.reason == Reason::ErrorResponse && self.http_status.is_some_and(is_client_error)
-    }
-
-    pub fn describe(self) -> String {
-        let (proxy, next) = match self.hop {
-            Hop::Source => ("the source's proxy", "the next proxy"),
-            Hop::Gateway => ("the mesh gateway", "the next proxy"),
-            Hop::Destination => ("the destination's proxy", "the application"),
-        };
-        let text = match self.reason {
-            Reason::NoRoute => format!("{proxy} has no matching route"),
-            Reason::NoHealthyEndpoint => format!("{proxy} has no healthy endpoint"),
-            Reason::ConnectFailed => format!("{proxy} cannot connect to {next}"),
-            Reason::ConnectTimeout => format!("{proxy} reaches its connect timeout"),
-            Reason::Tls => format!("the TLS handshake of {proxy} with {next} fails"),
-            Reason::CallerTls => format!("the caller's TLS handshake with {proxy} fails"),
-            Reason::Reset => format!("{next} closes the connection from {proxy}"),
-            Reason::Protocol => format!("{next} does not speak the protocol that {proxy} uses"),
-            Reason::InvalidRequest => format!("{proxy} rejects the request's protocol or size"),
-            Reason::RequestTimeout => format!("{proxy} reaches its request timeout"),
-            Reason::IdleTimeout => format!("{proxy} reaches its idle timeout"),
-            Reason::Canceled => format!("the caller gives up while {proxy} waits for {next}"),
-            Reason::ConnectionLimit => format!("{proxy} is at its limit of inbound connections"),
-            Reason::UpstreamLimit => format!("{proxy} is at a limit of the upstream"),
-            Reason::RateLimited => format!("{proxy} is at its rate limit"),
-            Reason::Denied => format!("{proxy} denies the call by its intentions"),
-            Reason::JwtRejected => format!("{proxy} finds no valid JWT"),
-            Reason::Extension => format!("an Envoy extension of {proxy} rejects the call"),
-            Reason::ErrorResponse => format!("{proxy} receives an error response"),
-            Reason::Application => "the application itself responds with an error".to_owned(),
-            Reason::Other => format!("{proxy} reports an error"),
-        };
-        match self.http_status {
-            Some(status) => format!("{text} (status {status})"),
-            None => text,
-        }
-    }
-
-    /// Returns `true` if a failure for `reason` at a later hop can have this effect.
-    fn may_follow_from(self, reason: Reason) -> bool {
-        use Reason::{CallerTls, ConnectFailed, ConnectTimeout, ConnectionLimit, Denied};
-        match self.reason {
-            // A caller cancels only after waiting, so an immediate rejection cannot be the cause.
-            Reason::Canceled => matches!(
-                reason,
-                Reason::Canceled
-                    | ConnectTimeout
-                    | Reason::RequestTimeout
-                    | Reason::IdleTimeout
-                    | Reason::Protocol
-                    | Reason::Other
-            ),
-            Reason::ErrorResponse | Reason::Application => reason != Reason::Canceled,
-            Reason::Reset | Reason::Protocol | Reason::Other => {
-                !matches!(reason, Reason::Canceled | Reason::Application)
-            }
-            // Envoy dials the next hop of a TCP service before the caller's handshake ends, so a
-            // failure there can look like a failed handshake or connection.
-            Reason::Tls | ConnectFailed => matches!(
-                reason,
-                CallerTls
-                    | ConnectionLimit
-                    | Denied
-                    | ConnectFailed
-                    | ConnectTimeout
-                    | Reason::Tls
-                    | Reason::NoRoute
-                    | Reason::NoHealthyEndpoint
-            ),
-            ConnectTimeout => matches!(reason, ConnectTimeout | ConnectionLimit),
-            _ => false,
-        }
-    }
+/// Returns `true` if `finding` is about a rule or a setting that may fail calls, and whose effect
+/// only real calls show.
+pub fn is_prediction(finding: &Finding) -> bool {
+    !finding.is_broken()
+        && matches!(
+            finding.code,
+            Code::IntentionL7
+                | Code::IntentionJwt
+                | Code::GatewayJwt
+                | Code::ExtensionInbound
+                | Code::ExtensionOutbound
+                | Code::ApplicationUnchecked
+                | Code::SidecarBindAddress
+                | Code::GatewayBindAddress
+                | Code::GatewayNotRelayed
+        )
 }
 
 #[derive(Clone, Copy)]
@@ -312,6 +328,15 @@ impl<'f> Sum<'f> {
             sum.rate += float(seen.flow.recent.calls) / seen.flow.period.as_secs_f64().max(1.0);
             if seen.flow.last_call_age <= max_age {
                 sum.total.latest.add(&seen.flow.latest);
+                sum.total.slowdown = sum.total.slowdown.or(seen.flow.slowdown);
+                sum.total.coverage = sum.total.coverage.intersection(seen.flow.coverage);
+                for dial in &seen.flow.failed_dials {
+                    let dials = &mut sum.total.failed_dials;
+                    if dials.iter().all(|it| it.endpoint != dial.endpoint) {
+                        dials.push(dial.clone());
+                        dials.truncate(Flow::MAX_FAILED_DIALS);
+                    }
+                }
                 sum.current.push(*seen);
             }
         }
@@ -370,7 +395,7 @@ impl<'f> Sum<'f> {
             let Some(mut count) = own.failures.remove(&Reason::ErrorResponse) else { continue };
             // Do not count the application's own 4xx responses as failures, because the
             // destination's proxy counts them as successes.
-            if status.is_some_and(is_client_error) && theirs.client_errors > 0 {
+            if matches!(status, Some(400..500)) && theirs.client_errors > 0 {
                 let scaled = |it: u64| it.saturating_mul(own.calls).div_ceil(theirs.calls.max(1));
                 // Accept up to twice the share of 4xx responses that the destination saw, because
                 // the two proxies report different periods.
@@ -426,10 +451,6 @@ fn mean_latency(flows: &[&Flow]) -> Option<Latency> {
         u32::try_from(weighted.sum::<u128>().checked_div(calls)?).ok()
     };
     Some(Latency { p50: mean(|it| it.p50)?, p95: mean(|it| it.p95)?, p99: mean(|it| it.p99)? })
-}
-
-fn is_client_error(status: u16) -> bool {
-    (400..500).contains(&status)
 }
 
 fn float(count: u64) -> f64 {

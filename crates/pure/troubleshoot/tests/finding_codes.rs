@@ -62,6 +62,10 @@ fn every_row_is_reported() {
     for name in REPORTING_CRATES {
         collect_variants(&project::path(format!("crates/{name}/src")), &mut variants);
     }
-    let unused: Vec<_> = rows().filter(|code| !variants.contains(&format!("{code:?}"))).collect();
+    let current = Code::SECTIONS.iter().filter(|(title, _)| *title != "No longer reported");
+    let unused: Vec<_> = current
+        .flat_map(|(_, codes)| codes.iter())
+        .filter(|code| !variants.contains(&format!("{code:?}")))
+        .collect();
     assert!(unused.is_empty(), "nothing reports {unused:?}");
 }

@@ -2,6 +2,7 @@
 
 use std::{io::ErrorKind, net::SocketAddr, time::Duration};
 
+use connector::tls_probe::{Reaction, probe};
 use futures_util::future::join_all;
 use raft::rt;
 use troubleshoot::destination::{Facts, Host};
@@ -33,6 +34,20 @@ pub(crate) async fn dial_applications(facts: &mut Facts, host: &Host, dial: &Pee
     for (address, _) in refused.into_iter().zip(results).filter(|(_, it)| *it == Some(true)) {
         facts.record_listener_at_node_address(host, address);
     }
+    if facts.may_expect_tls() {
+        let addresses = facts.applications_on(host);
+        let results = join_all(addresses.iter().map(|address| speaks_tls(dial, *address))).await;
+        for (address, _) in addresses.into_iter().zip(results).filter(|(_, is_tls)| *is_tls) {
+            facts.record_tls(host, address);
+        }
+    }
+}
+
+async fn speaks_tls(dial: &PeerDial, address: SocketAddr) -> bool {
+    let Ok(hello) = pki::client_hello("") else { return false };
+    let ip = address.ip().to_string();
+    let connecting = dial.connect(&ip, address.port());
+    matches!(Box::pin(probe(connecting, &hello, CONNECT_TIMEOUT / 2)).await, Reaction::Tls)
 }
 
 /// Returns `None` for a failure that says nothing about the application.

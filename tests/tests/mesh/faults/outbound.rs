@@ -52,7 +52,11 @@ fn trace_follows_real_calls_and_its_own_request() {
         });
     };
     application.fail_next(usize::MAX, 404);
-    expect_after(HttpCall::get("/old"), 3, r#"Routes[0].Destination.PrefixRewrite = "/new""#);
+    mesh::wait("requests that used to succeed get only 404", || {
+        (0..3)
+            .try_for_each(|_| HttpCall::get("/old").send(system.web.upstream("api")).map(drop))?;
+        expect("", 1, &[r#"Routes[0].Destination.PrefixRewrite = "/new""#])
+    });
     let timeout = r#"service-router/api sets Routes[0].Destination.RequestTimeout = "300ms""#;
     expect_after(HttpCall::get("/old").header("x-hang", "1"), 1, timeout);
     application.fail_next(usize::MAX, 500);

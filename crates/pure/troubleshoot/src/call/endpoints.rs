@@ -25,8 +25,6 @@ use crate::{
 const MAX_CHECKS: usize = 5;
 /// Maximum length of a check's output in a finding, in characters.
 const MAX_OUTPUT_CHARS: usize = 200;
-/// An upstream's limit below this number is a warning, because a few slow calls exhaust it.
-const LOW_LIMIT: i64 = 10;
 
 /// Facts that may explain why a cluster has no healthy endpoint.
 #[derive(Clone, Debug, Default)]
@@ -59,25 +57,6 @@ pub const fn is_only_passing(member: &Member) -> bool {
         member.cluster.discovery,
         Discovery::Query(EndpointsQuery::Connect { only_passing: true, .. })
     )
-}
-
-/// Reports the cluster's circuit breakers. Only the proxy knows how much of them is in use.
-pub fn limits(member: &Member) -> Option<Finding> {
-    let limits = member.cluster.limits.as_ref()?;
-    let all = [
-        ("max_connections", limits.max_connections),
-        ("max_pending_requests", limits.max_pending_requests),
-        ("max_concurrent_requests", limits.max_concurrent_requests),
-    ];
-    let set = all.iter().filter_map(|(name, limit)| Some((name, limit.filter(|it| *it > 0)?)));
-    let code = match set.clone().map(|(_, limit)| limit).min()? {
-        ..LOW_LIMIT => Code::UpstreamLowLimit,
-        _ => Code::Upstream,
-    };
-    let set: Vec<String> = set.map(|(name, limit)| format!("{name} = {limit}")).collect();
-    let summary =
-        format!("calls to {} are limited: {}", member.cluster.description, set.join(", "));
-    Some(Finding::new(code, summary).detail("Calls beyond a limit fail."))
 }
 
 /// Reports a cluster that has a healthy endpoint.
@@ -153,13 +132,13 @@ pub fn unusable(
                 finding = finding.detail("The subset sets OnlyPassing, so a warning counts too.");
                 finding.details.extend(failing_checks(&facts.instances, CheckStatus::Warning));
             }
-            return Verdict::symptom(finding);
+            return Verdict::symptom(finding.with_remedy());
         }
         UpstreamError::NoLocalGateway => without_gateway(description, facts),
-        UpstreamError::InvalidChain => match &facts.chain_error {
-            Some(error) => plain(Code::RouteInvalid).detail(error.as_str()),
-            None => plain(Code::RouteInvalid),
-        },
+        UpstreamError::InvalidChain => {
+            let details = Vec::from_iter(facts.chain_error.clone());
+            Finding { details, ..plain(Code::RouteInvalid) }.with_remedy()
+        }
         UpstreamError::InvalidFilter => plain(Code::RouteInvalidFilter),
         UpstreamError::OtherDatacenter => plain(Code::RouteOtherDatacenter),
         UpstreamError::NotLocal => plain(Code::RouteNotLocal),

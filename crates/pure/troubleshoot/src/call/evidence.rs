@@ -5,47 +5,36 @@
 
 use std::time::Duration;
 
-use model::mesh::traffic::{CURRENT_AGE, Flow, FlowState, Reason};
+use model::mesh::traffic::{Flow, FlowState, Reason};
 
-use super::{
-    reasons::{self, REWRITE_ADVICE, REWRITE_KEYS, TLS_ADVICE, TLS_KEYS},
-    request::Exchange,
-    settings::Settings,
-    trail::CallRequest,
-};
+use super::request::Exchange;
 use crate::{
     destination::{Facts, Subject},
+    pairs::{
+        at_local_gateway, explain,
+        settings::{Settings, TLS_KEYS},
+    },
     report::{Code, Finding, Group, Status},
-    traffic::{Assessment, Cause, Hop, assess},
+    traffic::{Assessment, Cause, Context, Hop, assess, assess_with, is_prediction, is_wait},
 };
 
-/// Time since the last failure after which a successful probe suggests that the fault was fixed.
+/// Age beyond which a call no longer shows the present state of a hop that the trace has tested.
 const REPAIR_AGE: Duration = Duration::from_secs(5);
-/// Codes of the findings that name only a suspected cause, each with the failure reasons that
-/// confirm the suspicion.
-const SUSPICIONS: &[(Code, &[Reason])] = &[
-    (Code::IntentionL7, &[]),
-    (Code::DestinationClosed, &[]),
-    (Code::GatewayNotRelayed, &[]),
-    (Code::UpstreamShortTimeout, &[]),
-    (Code::UpstreamLowLimit, &[]),
-    (Code::UpstreamTransparent, &[]),
-    (Code::UpstreamProtocol, &[Reason::Protocol, Reason::InvalidRequest, Reason::Reset]),
-    (Code::ExtensionOutbound, &[Reason::Extension, Reason::Other]),
-    (Code::ExtensionInbound, &[Reason::Extension, Reason::Other]),
-];
 
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
     /// The flows of the source's proxies, each with a description of its proxy.
     pub outbound: Vec<(Flow, String)>,
-    /// The flows from the local mesh gateways to the destination, each with a description of its
-    /// gateway.
-    pub local_gateways: Vec<(Flow, String)>,
-    /// The calls to a gateway that matched no service.
-    pub unrouted: Vec<Flow>,
+    /// The flows from the local mesh gateways to the destination.
+    pub local_gateways: Vec<Flow>,
+    /// All flows of a source that is a gateway, including the calls that matched no service.
+    pub at_gateway: Vec<Flow>,
+    /// Set if the servers have seen the pair succeed before its present calls.
+    pub should_succeed: bool,
     /// Descriptions of the source's proxies that do not report their calls.
     pub unreported: Vec<String>,
+    /// The reason why one of those proxies does not report, with its remedy.
+    pub report_gap: Option<String>,
     /// Descriptions of the source's proxies on other machines than the agent's.
     pub remote: Vec<String>,
     /// Set if ACLs may hide calls from the trace.
@@ -62,15 +51,9 @@ pub struct Evidence {
 /// Returns `true` if a mesh gateway could not forward the calls of `flow`. A gateway's other
 /// failures are only effects of a fault at another hop.
 pub fn is_not_forwarded(flow: &Flow) -> bool {
-    matches!(
-        flow.latest.main_reason(),
-        Some(
-            Reason::ConnectFailed
-                | Reason::ConnectTimeout
-                | Reason::NoRoute
-                | Reason::NoHealthyEndpoint
-        )
-    )
+    use Reason::{ConnectFailed, ConnectTimeout, FileLimit, NoHealthyEndpoint, NoRoute};
+    let reason = flow.latest.main_reason();
+    matches!(reason, Some(ConnectFailed | ConnectTimeout | NoRoute | NoHealthyEndpoint | FileLimit))
 }
 
 /// Returns `true` if `finding` is about a probe whose connection was closed, or got no handshake,
@@ -81,48 +64,37 @@ pub fn is_unexplained(finding: &Finding) -> bool {
 
 impl Evidence {
     pub fn assess(&self) -> Assessment {
-        let seen = assess(self.flows());
+        let later = self.destinations.iter().flat_map(|(_, facts)| facts.flows());
+        let local = self.local_gateways.iter().map(|flow| (Hop::Gateway, flow));
+        let flows = self.outbound.iter().map(|it| (Hop::Source, &it.0)).chain(local).chain(later);
+        let context =
+            Context { should_succeed: self.should_succeed, is_forbidden: false, is_traced: true };
+        let seen = assess_with(flows, &context);
         // Ignore connections that the source's proxies did not report, because they are probably
         // the probes of traces and not real calls.
         let is_source_idle = self.listener.is_some()
             && self.unreported.is_empty()
             && seen.measured_at != Some(Hop::Source);
-        let may_be_probes = !seen.is_http && seen.latest.failed_for(Reason::Canceled) == 0;
+        let may_be_probes = !seen.is_http && !seen.latest.main_reason().is_some_and(is_wait);
         if is_source_idle && may_be_probes { Assessment::default() } else { seen }
-    }
-
-    fn flows(&self) -> impl Iterator<Item = (Hop, &Flow)> {
-        let later = self.destinations.iter().flat_map(|(_, facts)| facts.flows());
-        let local = self.local_gateways.iter().map(|(flow, _)| (Hop::Gateway, flow));
-        self.outbound.iter().map(|(flow, _)| (Hop::Source, flow)).chain(local).chain(later)
-    }
-
-    /// Explains why the flow at `position` in [`Self::flows`] fails for `reason`. Returns `None`
-    /// for a flow of the source's own proxies.
-    fn explain_inbound(&self, position: usize, reason: Reason) -> Option<Finding> {
-        let position = position.checked_sub(self.outbound.len())?;
-        if let Some((flow, gateway)) = self.local_gateways.get(position) {
-            return Some(reasons::at_local_gateway(gateway, flow, reason));
-        }
-        let mut all = self.destinations.iter().flat_map(|(subject, facts)| {
-            (0..facts.flows().count()).map(move |index| (subject, facts, index))
-        });
-        let (subject, facts, index) = all.nth(position.checked_sub(self.local_gateways.len())?)?;
-        facts.explain(subject, index, reason)
     }
 
     /// Explains why the trace's probe was closed, if a gateway or a proxy of the destination has
     /// just reported an error that closes new connections.
     pub fn explain_probe(&self) -> Option<Finding> {
-        self.flows().enumerate().find_map(|(position, (_, flow))| {
-            let error = flow.last_error.as_ref().filter(|error| error.age <= REPAIR_AGE)?;
-            let closes = error.reason == Reason::ConnectionLimit
-                || (!flow.is_http
-                    && matches!(
-                        error.reason,
-                        Reason::ConnectFailed | Reason::ConnectTimeout | Reason::Tls
-                    ));
-            self.explain_inbound(position, error.reason).filter(|_| closes)
+        use Reason::{ConnectFailed, ConnectTimeout, ConnectionLimit, FileLimit, Tls};
+        let closing = |flow: &Flow| {
+            let reason = flow.last_error.as_ref().filter(|it| it.age <= REPAIR_AGE)?.reason;
+            let closes = matches!(reason, ConnectionLimit | FileLimit)
+                || (!flow.is_http && matches!(reason, ConnectFailed | ConnectTimeout | Tls));
+            closes.then_some(reason)
+        };
+        if let Some(flow) = self.local_gateways.iter().find(|flow| closing(flow).is_some()) {
+            return Some(at_local_gateway(closing(flow)?, flow.last_error.as_ref()));
+        }
+        self.destinations.iter().find_map(|(subject, facts)| {
+            let mut flows = facts.flows().enumerate();
+            flows.find_map(|(index, (_, flow))| facts.explain(subject, index, closing(flow)?))
         })
     }
 
@@ -133,17 +105,15 @@ impl Evidence {
         let Some(cause) = seen.cause else {
             return self.exchange.as_ref().is_some_and(Exchange::has_failed);
         };
-        is_effect(cause) && seen.state == FlowState::Failing && seen.is_now()
+        cause.is_effect() && seen.state == FlowState::Failing && seen.is_now()
     }
 
     /// Revises the findings of the earlier hops, and adds those about the calls.
-    pub fn conclude(&self, request: &CallRequest, mut findings: Vec<Finding>) -> Vec<Finding> {
+    pub fn conclude(&self, mut findings: Vec<Finding>) -> Vec<Finding> {
         let seen = self.assess();
-        let is_explained = seen.status() == Status::Broken && !seen.cause.is_some_and(is_effect);
-        // A canceled call does not explain a stalled handshake, because callers cancel as a result
-        // of the stall.
-        let is_behind = |cause: Cause| cause.hop != Hop::Source && cause.reason != Reason::Canceled;
-        if is_explained && seen.cause.is_some_and(is_behind) {
+        let cause = seen.cause.filter(|it| seen.status() == Status::Broken && !it.is_effect());
+        // A waiting call does not explain a stalled handshake, because it is a result of the stall.
+        if cause.is_some_and(|cause| cause.hop != Hop::Source && !is_wait(cause.reason)) {
             findings.pop_if(|last| is_unexplained(last));
         } else if findings.iter().any(is_unexplained)
             && let Some(cause) = self.explain_probe()
@@ -161,25 +131,27 @@ impl Evidence {
         {
             *untested = tested;
         }
-        let mut verdict = match seen.cause {
-            Some(cause) => self.failure(request, &seen, cause, &findings),
-            None => {
-                self.client_errors(&seen).unwrap_or_else(|| self.without_failure(request, &seen))
-            }
-        };
-        // Drop the suspected causes once the observed calls show the real one. Keep them if this
-        // trace has disproved the failures, in which case the verdict is not broken.
-        if let Some(cause) = seen.cause.filter(|_| is_explained && verdict.is_broken()) {
-            findings.retain(|finding| {
-                let suspicion = SUSPICIONS.iter().find(|(code, _)| *code == finding.code);
-                if suspicion.is_some_and(|(_, reasons)| reasons.contains(&cause.reason)) {
-                    verdict.details.push(format!("Note that {}.", finding.summary));
-                }
-                suspicion.is_none()
-            });
-        }
-        let mut added = Vec::from_iter(self.unreported());
-        added.extend(self.unrouted(&seen));
+        let mut verdict = self.verdict(&seen, &findings);
+        // Drop the suspected causes once the calls succeed or show the real one. A JWT rule or an
+        // extension that does reject them stays, because its finding describes it.
+        let is_explained = verdict.is_broken()
+            && cause
+                .is_some_and(|it| !matches!(it.reason, Reason::JwtRejected | Reason::Extension));
+        findings.retain(|it| {
+            !(seen.overrules(it) || (is_explained && (is_prediction(it) || is_unexplained(it))))
+        });
+        let mut added = Vec::from_iter(self.unreported.first().map(|proxy| {
+            let summary = format!("{proxy} does not report its calls");
+            let advice =
+                self.report_gap.clone().unwrap_or_else(|| Code::TrafficUnreported.advice());
+            Finding::new(Code::TrafficUnreported, summary).detail(advice)
+        }));
+        let (unrouted, routed): (Vec<_>, Vec<_>) =
+            self.at_gateway.iter().partition(|flow| flow.key.destination.is_none());
+        let strays = assess(unrouted.into_iter().map(|it| (Hop::Source, it)));
+        let strays = strays.among(routed.into_iter());
+        added
+            .extend((strays.status() != Status::Ok).then(|| explain(&strays, &[], &self.settings)));
         match self.exchange.as_ref().map(|it| it.finding(&self.settings)) {
             // The operator asked for this request, so its failure breaks the verdict even if most
             // other calls succeed.
@@ -197,23 +169,17 @@ impl Evidence {
         findings
     }
 
-    /// Reports the network from the source's proxies on other machines as OK, if the current calls
-    /// of each of those proxies succeed.
+    /// Reports the network from the source's proxies on other machines as OK, if each of those
+    /// proxies has just made calls that succeeded.
     fn remote_network(&self) -> Option<Finding> {
         let has_succeeded = |proxy: &String| {
-            self.outbound.iter().any(|(flow, name)| {
-                name == proxy
-                    && flow.state() == FlowState::Succeeding
-                    && flow.last_call_age <= CURRENT_AGE
-            })
+            let own = self.outbound.iter().filter(|(_, name)| name == proxy);
+            let seen = assess(own.map(|(flow, _)| (Hop::Source, flow)));
+            seen.state == FlowState::Succeeding && seen.last_call_age <= Some(REPAIR_AGE)
         };
-        let proxies = match &self.remote[..] {
-            [] => return None,
-            [only] => only.clone(),
-            all => format!("the {} proxies on other nodes", all.len()),
-        };
-        let summary = format!("the network carried the latest calls of {proxies}");
-        self.remote.iter().all(has_succeeded).then(|| Finding::new(Code::Reach, summary))
+        let summary = format!("the network carried the latest calls of {}", self.remote.join(", "));
+        let is_tested = !self.remote.is_empty() && self.remote.iter().all(has_succeeded);
+        is_tested.then(|| Finding::new(Code::Reach, summary))
     }
 
     /// Adjusts the finding of a broken hop to the observed calls. The finding's status becomes
@@ -228,7 +194,7 @@ impl Evidence {
                 broken.actor.clear();
             }
             broken.details = tls;
-            broken.details.push(TLS_ADVICE.to_owned());
+            broken.details.push(Code::TrafficTls.advice());
         }
         // Successful calls cannot disprove a fault at the source, proxy, upstream or DNS hop,
         // because a call that fails before it reaches the source's proxy is not counted.
@@ -237,7 +203,7 @@ impl Evidence {
             Group::Source | Group::Proxy | Group::Upstream | Group::Dns
         );
         let has_failed = self.exchange.as_ref().is_some_and(Exchange::has_failed);
-        if seen.is_succeeding_now() && is_observable && !has_failed {
+        if seen.is_succeeding_now() && seen.denial.is_none() && is_observable && !has_failed {
             broken.set_status(Status::Unknown);
             broken.details.push(
                 "The latest calls succeeded all the same. They may precede the fault, or use open \
@@ -245,35 +211,27 @@ impl Evidence {
                     .to_owned(),
             );
         } else if seen.state == FlowState::Failing {
-            broken.details.extend(count_failures(seen));
+            broken.details.extend(seen.count_failures());
         }
         broken.details.extend(self.exchange.iter().map(|sent| format!("{sent}.")));
     }
 
-    fn failure(
-        &self,
-        request: &CallRequest,
-        seen: &Assessment,
-        cause: Cause,
-        earlier: &[Finding],
-    ) -> Finding {
-        let mut finding =
-            Finding::new(Code::TrafficFailing, seen.summary()).with_status(seen.status());
-        if let Some(found) = self.explain_inbound(cause.flow, cause.reason) {
-            finding = found.with_status(finding.status);
-            finding.details.splice(..0, count_failures(seen));
-        } else if cause.hop == Hop::Source || cause.reason == Reason::Application {
-            finding.details.extend(self.last_error(cause));
-            finding = reasons::explain(finding, cause.reason, &self.settings);
-        } else {
-            finding = finding.actor(&*request.destination.peer).detail("See that proxy's log.");
-        }
-        if cause.hop != Hop::Source && cause.reason == Reason::InvalidRequest {
-            finding.details.extend(self.settings.find(&["Protocol"]));
-        }
-        if cause.reason == Reason::Application {
-            finding.details.extend(self.settings.find(REWRITE_KEYS));
-        }
+    /// Returns the finding that every command has for the calls, revised by what this trace saw.
+    fn verdict(&self, seen: &Assessment, earlier: &[Finding]) -> Finding {
+        let mut finding = explain(seen, &self.destinations, &self.settings);
+        let Some(cause) = seen.cause else {
+            finding.details.extend(seen.blind_spots());
+            let listener =
+                self.listener.iter().filter(|_| !seen.is_now() && self.exchange.is_none());
+            finding.details.extend(listener.map(|address| {
+                format!(
+                    "If the source is calling now, its calls hang or miss the proxy at {address}."
+                )
+            }));
+            return finding;
+        };
+        let witness = self.outbound.get(cause.flow).map(|(_, proxy)| format!("Seen by {proxy}."));
+        finding.details.splice(..0, witness);
         let is_old = seen.last_call_age.is_some_and(|age| age > REPAIR_AGE);
         // Allow the trace to disprove failures that are mixed with successes, because they may come
         // from a caller that retried until its destination had started.
@@ -282,8 +240,7 @@ impl Evidence {
             let is_unknown = finding.is_broken() && !has_successes;
             finding.set_status(if is_unknown { Status::Unknown } else { Status::Warning });
             finding.commands.clear();
-            finding.details = Vec::from_iter(self.last_error(cause));
-            finding.details.push("That hop passes the checks of this trace now.".to_owned());
+            finding.details = vec!["That hop passes the checks of this trace now.".to_owned()];
         }
         if finding.is_broken() && self.has_recovered() {
             finding.set_status(Status::Unknown);
@@ -319,91 +276,6 @@ impl Evidence {
         };
         earlier.iter().any(|finding| finding.code == hop)
     }
-
-    fn last_error(&self, cause: Cause) -> Option<String> {
-        let (flow, proxy) = self.outbound.get(cause.flow)?;
-        let error = flow.last_error.as_ref().filter(|error| error.reason == cause.reason)?;
-        let part = |prefix: &str, text: &str| match text {
-            "" => String::new(),
-            text => format!("{prefix}{text}"),
-        };
-        let endpoint = part(", with endpoint ", &error.endpoint);
-        Some(format!("Seen by {proxy}{endpoint}{}.", part(": ", &error.detail)))
-    }
-
-    fn without_failure(&self, request: &CallRequest, seen: &Assessment) -> Finding {
-        let pair = format!("from {} to {}", request.source_target(), request.destination);
-        let mut finding = if seen.state == FlowState::Idle {
-            Finding::new(Code::TrafficIdle, format!("no recent calls {pair} were seen"))
-        } else {
-            let latency = seen.latency.map(|it| Duration::from_micros(it.p95.into()));
-            let latency = latency.map(|it| format!(", p95 {it:.1?}")).unwrap_or_default();
-            Finding::new(Code::Traffic, format!("{} ({:.1}/s{latency})", seen.summary(), seen.rate))
-        };
-        if let Some(reason) = seen.recent.main_reason() {
-            let failed = seen.recent.failed();
-            let calls = seen.recent.calls;
-            finding = finding
-                .detail(format!("{failed} of the last minute's {calls} calls failed ({reason})."));
-        }
-        let listener = self
-            .listener
-            .iter()
-            .filter(|_| !seen.is_now() && self.exchange.is_none() && self.unrouted.is_empty());
-        finding.details.extend(listener.map(|address| {
-            format!("If the source is calling now, its calls hang or miss the proxy at {address}.")
-        }));
-        finding
-    }
-
-    /// Reports that most requests get a 4xx status. Applications also send those in normal use, so
-    /// this is a warning, or inconclusive if a route rewrites the requests.
-    fn client_errors(&self, seen: &Assessment) -> Option<Finding> {
-        let summary = seen.has_mostly_client_errors().then(|| seen.summary())?;
-        let details = self.settings.find(REWRITE_KEYS);
-        let (status, advice) = if details.is_empty() {
-            (
-                Status::Warning,
-                "The mesh delivers them. Check their paths and credentials, and that \
-                the destination's port is that of the right application.",
-            )
-        } else {
-            (Status::Unknown, REWRITE_ADVICE)
-        };
-        Some(
-            Finding {
-                details,
-                ..Finding::new(Code::TrafficClientErrors, summary).with_status(status)
-            }
-            .detail(advice),
-        )
-    }
-
-    fn unreported(&self) -> Option<Finding> {
-        let summary = format!("{} does not report its calls", self.unreported.first()?);
-        Some(Finding::new(Code::TrafficUnreported, summary).detail(
-            "Calls may fail unnoticed. Unless its config sets report_traffic = false, upgrade the \
-             agents and restart the proxy. Test a request with -path.",
-        ))
-    }
-
-    fn unrouted(&self, routed: &Assessment) -> Option<Finding> {
-        let seen = assess(self.unrouted.iter().map(|flow| (Hop::Source, flow)));
-        let cause = seen.cause.filter(|_| seen.state == FlowState::Failing)?;
-        // Any client can send a gateway calls that match no route, so report them only if no routed
-        // call is current or more recent.
-        if routed.is_now() || routed.last_call_age.is_some_and(|it| Some(it) < seen.last_call_age) {
-            return None;
-        }
-        let summary = format!("calls to the gateway reach no service: {}", cause.describe());
-        let finding = Finding::new(Code::TrafficFailing, summary).with_status(Status::Unknown);
-        Some(reasons::explain(finding, cause.reason, &self.settings))
-    }
-}
-
-/// Returns `true` if `cause` is only a symptom, at the source's proxy, of a failure at a later hop.
-fn is_effect(cause: Cause) -> bool {
-    cause.hop == Hop::Source && matches!(cause.reason, Reason::ErrorResponse | Reason::Reset)
 }
 
 /// Replaces a mesh gateway's failure to reach a sidecar with the finding about a sidecar's
@@ -416,9 +288,4 @@ fn confirm_bind_address(findings: &mut Vec<Finding>) {
         let cause = findings.remove(position).with_status(Status::Broken);
         findings.push(cause.detail(format!("Effect: {}.", effect.summary)));
     }
-}
-
-fn count_failures(seen: &Assessment) -> Option<String> {
-    let failed = seen.latest.failed();
-    (failed > 0).then(|| format!("{failed} of the latest {} calls failed.", seen.latest.calls))
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use mesh::{
     BindAddress, HostPort,
-    plan::{Forwarding, Listener, Plan, Protocol, ProxyKind, Route},
+    plan::{Forwarding, Listener, Plan, ProxyKind, Route},
 };
 use model::{CheckServiceNode, ServiceKind, Str};
 
@@ -101,26 +101,10 @@ impl GatewayFacts<'_> {
                 "A request without a valid one gets status 403. Tokens and keys are not checked.",
             ));
         }
-        let failures = self.failures();
-        if !failures.is_empty() {
-            let summary =
-                format!("gateway {source} refuses some calls, which may be for {destination}");
-            conditions.push(with_lines(Finding::new(Code::GatewayPartial, summary), failures));
-        }
         let finding =
             Finding::new(Code::Upstream, format!("gateway {source} routes to {destination}"));
         let finding = with_lines(finding, ways);
-        // Report the protocol as TCP, so that `protocol_conflict` finds none: a gateway cannot
-        // override the protocol of a backend.
-        Some(Found {
-            finding,
-            conditions,
-            branches,
-            listener: None,
-            protocol: Protocol::Tcp,
-            entrance,
-            upstream: None,
-        })
+        Some(Found { finding, conditions, branches, listener: None, entrance, upstream: None })
     }
 
     /// Reports that [`Self::find`] found no route to the destination. `is_complete` is set if ACLs

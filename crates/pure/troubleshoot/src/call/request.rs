@@ -4,11 +4,10 @@ use std::{fmt, str::FromStr, time::Duration};
 
 use mesh::HostPort;
 
-use super::{
-    reasons::{REWRITE_ADVICE, REWRITE_KEYS},
-    settings::Settings,
+use crate::{
+    pairs::settings::{REWRITE_KEYS, Settings},
+    report::{Code, Finding},
 };
-use crate::report::{Code, Finding};
 
 /// Maximum wait for the response's headers. It exceeds a route's default timeout.
 pub const TIMEOUT: Duration = Duration::from_secs(16);
@@ -66,12 +65,7 @@ impl Exchange {
             Ok(..400) => Finding::new(Code::Request, summary),
             Ok(400..500) => {
                 let details = settings.find(REWRITE_KEYS);
-                let advice = if details.is_empty() {
-                    "Check that the application serves this path to a GET without credentials."
-                } else {
-                    REWRITE_ADVICE
-                };
-                Finding { details, ..Finding::new(Code::RequestRefused, summary) }.detail(advice)
+                Finding { details, ..Finding::new(Code::RequestRefused, summary) }.with_remedy()
             }
             Ok(_) | Err(_) => Finding::new(Code::RequestFailed, summary)
                 .detail("No proxy has reported a failure. See the application's log."),

@@ -152,7 +152,9 @@ pub fn only_target<'t>(
     let summary = format!("the discovery chain of {destination} was not followed");
     let names = Vec::from_iter(names).join(", ");
     Err(Box::new(
-        Finding::new(Code::RouteUnchecked, summary).detail(format!("It leads to {names}.")),
+        Finding::new(Code::RouteUnchecked, summary)
+            .detail(format!("It leads to {names}."))
+            .with_remedy(),
     ))
 }
 

@@ -1,10 +1,10 @@
 //! The hop from the source's sidecar to the upstream that leads to the destination.
 
-use std::{net::IpAddr, time::Duration};
+use std::net::IpAddr;
 
 use mesh::{
     Sidecar, UpstreamSpec,
-    plan::{ChainMatch, Direction, Discovery, FilterChain, Forwarding, Listener, Plan, Protocol},
+    plan::{ChainMatch, Direction, Discovery, FilterChain, Forwarding, Listener, Plan},
 };
 use model::{
     CheckServiceNode, Str, Tenancy,
@@ -31,8 +31,6 @@ use crate::{
 
 /// Maximum number of upstreams that a finding lists.
 const MAX_LISTED: usize = 10;
-/// A request timeout below this is a warning, because a new connection may take as long.
-const SHORT_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug)]
 pub struct UpstreamFacts<'f> {
@@ -53,7 +51,6 @@ pub struct Found {
     pub branches: Vec<Branch>,
     /// The address of the upstream's listener; `None` for a transparent proxy.
     pub listener: Option<String>,
-    pub protocol: Protocol,
     /// The address and host at which the application calls the destination. `None` for a
     /// transparent proxy.
     pub entrance: Option<Entrance>,
@@ -63,18 +60,6 @@ pub struct Found {
 }
 
 impl Found {
-    /// Reports an upstream that uses another HTTP protocol than the destination's `own`. Proxies
-    /// differ in the combinations that they can convert.
-    pub fn protocol_conflict(&self, destination: &Target, own: Protocol) -> Option<Finding> {
-        (own.is_http() && self.protocol.is_http() && own != self.protocol).then(|| {
-            let [used, own] = [self.protocol, own].map(|it| format!("{it:?}").to_ascii_lowercase());
-            let summary =
-                format!("the upstream uses {used}, but the protocol of {destination} is {own}");
-            Finding::new(Code::UpstreamProtocol, summary)
-                .detail("If requests get status 503, remove protocol from the upstream's config.")
-        })
-    }
-
     /// Reports the upstream as broken if the proxy has rejected its listener. A rejection names its
     /// resource only in the proxy's own message.
     pub fn rejection(&self, status: &ProxyStatus) -> Option<Finding> {
@@ -178,7 +163,7 @@ impl<'f> UpstreamFacts<'f> {
             Some(upstream) => format!("through upstream {upstream} on {}", upstream.listen),
             None => "through its transparent proxy".to_owned(),
         };
-        let mut finding = match &outbound_chain.chain.forwarding {
+        let finding = match &outbound_chain.chain.forwarding {
             Forwarding::Closed { reason } => Finding::new(
                 Code::UpstreamClosed,
                 format!("the sidecar of {source} refuses calls to {destination}: {reason}"),
@@ -198,25 +183,8 @@ impl<'f> UpstreamFacts<'f> {
         let listener = outbound_chain.upstream.as_ref().map(|upstream| upstream.listen.to_string());
         let upstream = outbound_chain.upstream.as_ref().map(target_of);
         let entrance = Entrance::new(outbound_chain.listener, outbound_chain.chain, "*");
-        let protocol = entrance.protocol;
         let entrance = upstream.is_some().then_some(entrance);
-        let Forwarding::Http(http) = &outbound_chain.chain.forwarding else {
-            return Found { finding, conditions, branches, listener, protocol, entrance, upstream };
-        };
-        let routes = http.virtual_hosts.iter().flat_map(|host| &host.routes);
-        let timeout = routes.filter_map(|route| route.timeout).filter(|it| !it.is_zero()).min();
-        finding
-            .details
-            .extend(timeout.map(|it| format!("Its shortest request timeout is {it:?}.")));
-        if finding.status == Status::Ok && timeout.is_some_and(|it| it < SHORT_TIMEOUT) {
-            finding.code = Code::UpstreamShortTimeout;
-            finding.set_status(Status::Warning);
-            finding = finding.detail(
-                "Slower requests get status 504. Raise RequestTimeout in the service-resolver or \
-                 service-router.",
-            );
-        }
-        Found { finding, conditions, branches, listener, protocol, entrance, upstream }
+        Found { finding, conditions, branches, listener, entrance, upstream }
     }
 
     /// Explains that [`Self::find`] found nothing.
@@ -233,10 +201,7 @@ impl<'f> UpstreamFacts<'f> {
         }
         if listed.iter().any(|target| target.is_same(destination)) && !is_transparent {
             let summary = format!("upstream {destination} of {sidecar} has no listener");
-            return Verdict::Final(Finding::new(Code::UpstreamNoListener, summary).detail(
-                "Set a local_bind_port that no other upstream has. Only Envoy in transparent mode \
-                 needs none.",
-            ));
+            return Verdict::Final(Finding::new(Code::UpstreamNoListener, summary).with_remedy());
         }
         let mut namesakes = listed.iter().filter(|it| it.service.name.matches(name));
         let namesake = namesakes.find(|it| !it.is_same(destination));
@@ -281,15 +246,9 @@ impl<'f> UpstreamFacts<'f> {
         let mut discoveries = self.plan.clusters.values().map(|cluster| &cluster.discovery);
         let passes_through = discoveries.any(|it| *it == Discovery::OriginalDestination);
         if passes_through && self.virtual_ip.is_none() && destination.is_local() {
-            return Verdict::Final(Finding::new(Code::UpstreamOutsideMesh, summary).detail(
-                "The destination has no sidecar, so calls to its own address bypass the mesh. \
-                 Trace them with -dns.",
-            ));
+            return Verdict::Final(Finding::new(Code::UpstreamOutsideMesh, summary).with_remedy());
         }
-        let finding = Finding::new(Code::UpstreamNoRoute, summary).detail(
-            "It has routes to imported services, and to local services that have a sidecar and \
-             that an intention allows it to call.",
-        );
+        let finding = Finding::new(Code::UpstreamNoRoute, summary).with_remedy();
         Verdict::Symptom { finding, may_be_denial: true }
     }
 

@@ -1,6 +1,6 @@
 //! The agent that makes a trace's connections, and the nodes whose network it cannot test.
 
-use model::{Node, mesh::traffic::CURRENT_AGE};
+use model::Node;
 use syntax::shell::quoted;
 
 use super::trail::CallRequest;
@@ -72,9 +72,8 @@ impl Vantage<'_> {
             "The connections were made from node {}, which a firewall may treat differently.",
             self.node
         ));
-        finding.details.extend((!request.uses_dns).then(|| {
-            format!("Make the call there, and repeat this trace here within {CURRENT_AGE:?}.")
-        }));
+        let advice = "Repeat this trace while the source makes calls there.";
+        finding.details.extend((!request.uses_dns).then(|| advice.to_owned()));
         let finding = finding.detail(format!(
             "To test without a call, run the command below on node {first}. With ACLs, it needs \
              the source's token."

@@ -33,6 +33,13 @@ pub(super) fn read(
     access
 }
 
+/// Returns `true` if no intention allows any call. The default policy is taken to deny, so the
+/// result is meaningful only for calls that a proxy has denied.
+pub(crate) fn is_forbidden(reader: &Reader<'_>, source: &Caller, destination: &Service) -> bool {
+    let store = Reader::new(reader.store());
+    !evaluate(&store, source, destination, DefaultPolicy::Explicit(false)).verdict.admits()
+}
+
 fn evaluate(
     reader: &Reader<'_>,
     source: &Caller,

@@ -126,6 +126,7 @@ impl Facts {
             targets: self.targets.iter().take(MAX_TARGETS).map(target).collect(),
             is_routed: self.is_routed,
             has_more_targets: self.has_more_targets || self.targets.len() > MAX_TARGETS,
+            has_rewrite: self.has_rewrite,
             observations: self.observations.restricted(),
             reachability: self.reachability.restricted(),
             hints: Vec::new(),

@@ -5,13 +5,13 @@ use std::time::Duration;
 use model::{
     QualifiedName, Tenancy,
     intention::{Caller, Service},
-    mesh::traffic::{CURRENT_AGE, Direction, Flow, FlowEnd, FlowState},
+    mesh::traffic::{Direction, Flow, FlowEnd, Reason},
 };
 use state::{Reader, query::LeaderView};
 
 use super::{
     clues::Clue,
-    facts::{Facts, Fault, Target},
+    facts::{Facts, Target},
     observations::{Observation, Observations},
     proxies::{PathKind, Proxies, Proxy},
     reachability::{GatewayDials, Reachability},
@@ -38,6 +38,16 @@ impl Facts {
     /// Returns `true` if the source's calls pass through mesh gateways of the destination.
     pub const fn has_gateways(&self) -> bool {
         self.gateways.in_service > 0
+    }
+
+    /// Returns `true` if the discovery chain that the mesh gateways apply rewrites paths.
+    pub const fn has_rewrite(&self) -> bool {
+        self.has_rewrite
+    }
+
+    /// Returns `true` if the intentions deny every call of the source to one of the targets.
+    pub(crate) fn forbids_source(&self) -> bool {
+        self.targets.iter().any(|target| target.access.is_some() && !target.admits_source())
     }
 
     /// Returns the facts with `elapsed` added to the age of each call and error.
@@ -84,7 +94,7 @@ impl Facts {
             all.extend(observer.read(gateway, destination, true, is_admitted).0);
         }
         let mut is_complete = may_read(reader, &source);
-        for (target, proxies) in self.targets.iter_mut().zip(&proxies.targets) {
+        for (target, proxies) in self.targets.iter().zip(&proxies.targets) {
             is_complete &= !target.paths.is_hidden;
             let Some(QualifiedName { namespace, name }) = target.name.clone() else { continue };
             let service =
@@ -94,9 +104,6 @@ impl Facts {
                 let (seen, is_reporting) =
                     observer.read(proxy, &service, target.is_destination, is_admitted);
                 is_complete &= is_reporting || !proxy.is_in_service;
-                if seen.iter().any(|it| is_delivering(&it.flow)) {
-                    clear_inconclusive_fault(target, proxy);
-                }
                 all.extend(seen);
             }
         }
@@ -132,7 +139,9 @@ impl Observer<'_, '_> {
             };
             let is_to_service = match &flow.key.destination {
                 Some(destination) => destination.matches(&end),
-                None => proxy.kind == PathKind::Sidecar,
+                None => {
+                    proxy.kind == PathKind::Sidecar || flow.latest.failed_for(Reason::FileLimit) > 0
+                }
             };
             flow.key.direction == Direction::Inbound && is_wanted && is_to_service
         });
@@ -148,26 +157,5 @@ impl Observer<'_, '_> {
             flow,
         });
         (observations.collect(), !traffic.is_truncated)
-    }
-}
-
-fn is_delivering(flow: &Flow) -> bool {
-    flow.state() == FlowState::Succeeding && flow.last_call_age <= CURRENT_AGE / 4
-}
-
-/// Clears the inconclusive faults of `proxy`, which mean only that the store cannot show whether it
-/// delivers calls.
-fn clear_inconclusive_fault(target: &mut Target, proxy: &Proxy) {
-    for path in &mut target.paths.listed {
-        let is_same = path.internal.as_ref().is_some_and(|it| it.proxy_id == proxy.row.service.id)
-            && (path.node == proxy.row.node.node || path.kind == PathKind::TerminatingGateway);
-        if is_same
-            && matches!(
-                path.fault,
-                Some(Fault::NoCheck | Fault::OtherAddress | Fault::BoundToLoopback)
-            )
-        {
-            path.fault = None;
-        }
     }
 }

@@ -5,7 +5,10 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use model::{NodeName, PeerName, QualifiedName, Str};
+use model::{
+    NodeName, PeerName, QualifiedName, Str,
+    mesh::traffic::{Flow, Reason},
+};
 use serde::{Deserialize, Serialize};
 
 pub(super) use super::proxies::PathKind;
@@ -37,6 +40,8 @@ pub struct Facts {
     pub(super) is_routed: bool,
     /// `true` if the chain has further targets, which were not diagnosed.
     pub(super) has_more_targets: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_rewrite: bool,
     /// Advice about a missing export. Never sent to a peer.
     pub(super) hints: Vec<String>,
     /// The source's recent calls, as the gateways and the destination's proxies saw them.
@@ -140,6 +145,8 @@ pub(super) enum Fault {
     Extension,
     /// A terminating gateway's token lacks `service:write` on the linked service.
     NotServed,
+    /// The application fails the sidecar's plaintext requests, and answers a TLS handshake.
+    ExpectsTls,
     /// A fault that only a later version knows.
     #[serde(other)]
     Other,
@@ -219,7 +226,7 @@ impl Fault {
 
 impl Verdict {
     /// Returns `true` if some calls reach the application.
-    const fn admits(self) -> bool {
+    pub(super) const fn admits(self) -> bool {
         matches!(self, Self::Allowed | Self::AllowedByDefault | Self::PerRequest)
     }
 }
@@ -286,6 +293,24 @@ impl Facts {
                 let address = SocketAddr::new(host.address, refused.port());
                 internal.evidence.push(format!("{address} accepted one."));
             }
+        }
+    }
+
+    /// Returns `true` if a sidecar's requests fail as they would at an application that expects
+    /// TLS. Some servers answer plaintext with status 400.
+    pub fn may_expect_tls(&self) -> bool {
+        let sidecars = self.observations.listed.iter().filter(|it| it.kind == PathKind::Sidecar);
+        sidecars.map(|it| &it.flow).filter(|flow| flow.is_http).any(|Flow { latest, .. }| {
+            matches!(latest.main_reason(), Some(Reason::Reset | Reason::Protocol))
+                || latest.client_errors >= latest.calls.max(1)
+        })
+    }
+
+    /// Records that one of [`Self::applications_on`] answered a TLS handshake.
+    pub fn record_tls(&mut self, host: &Host, address: SocketAddr) {
+        let paths = self.targets.iter_mut().flat_map(|target| &mut target.paths.listed);
+        for path in paths.filter(|path| path.application_on(host) == Some(address)) {
+            path.fault = Some(Fault::ExpectsTls);
         }
     }
 

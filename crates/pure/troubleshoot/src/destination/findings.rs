@@ -63,10 +63,7 @@ impl View<'_> {
         }
         if facts.targets.is_empty() {
             let summary = format!("the discovery chain of {name} leads to no local service");
-            findings.push(Finding::new(Code::DestinationChain, summary).detail(
-                "A mesh gateway forwards only to its own partition. Correct the service's \
-                 resolver, splitter or router, or export it from where it runs.",
-            ));
+            findings.push(Finding::new(Code::DestinationChain, summary).with_remedy());
         }
         findings.extend(facts.targets.iter().flat_map(|target| self.target(target, &name)));
         // Report reachability after the proxies, because a known fault of a proxy explains why a
@@ -189,16 +186,11 @@ impl View<'_> {
     fn absence(self, target: &Target, label: &str) -> Finding {
         if target.is_empty_subset {
             let summary = format!("calls go to a subset of {label} that has no instance");
-            return Finding::new(Code::DestinationEmptySubset, summary).detail(
-                "Correct the subset's filter in the service-resolver, or the tags and metadata of \
-                 the instances and their sidecars.",
-            );
+            return Finding::new(Code::DestinationEmptySubset, summary).with_remedy();
         }
         if target.is_registered {
-            return Finding::new(Code::SidecarMissing, format!("{label} has no sidecar")).detail(
-                "It is outside the mesh. Add `connect { sidecar_service {} }` to its registration \
-                 and start the proxy, or link it to a terminating gateway.",
-            );
+            return Finding::new(Code::SidecarMissing, format!("{label} has no sidecar"))
+                .with_remedy();
         }
         let code = Code::DestinationUnregistered;
         let summary = format!("no instance of {label} is registered");

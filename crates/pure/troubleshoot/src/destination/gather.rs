@@ -13,7 +13,7 @@ use model::{
     catalog::{SIDECAR_SUFFIX, selectors::InstanceFilter},
     config_entry::{Entries, EntryKind, Subset, TerminatingGateway},
     intention::{Caller, Service},
-    mesh::discovery_chain::{Chain, ChainNode, ChainResolver, ChainTarget, protocol},
+    mesh::discovery_chain::{Chain, ChainNode, ChainResolver, ChainTarget},
 };
 use peering::used_resolvers;
 use serde::{Deserialize, Serialize};
@@ -133,6 +133,7 @@ impl DestinationQuery {
             targets: Vec::new(),
             is_routed: false,
             has_more_targets: false,
+            has_rewrite: false,
             observations: Observations::default(),
             reachability: Reachability::default(),
             hints: Vec::new(),
@@ -174,7 +175,11 @@ impl DestinationQuery {
         if let Some(chain) = export_chain(reader, partition, &name, &self.datacenter) {
             let start = chain.nodes.get(&chain.start_node);
             let resolvers = used_resolvers(&chain);
-            facts.is_routed = matches!(start, Some(ChainNode::Router { .. }));
+            if let Some(ChainNode::Router { routes, .. }) = start {
+                let mut destinations = routes.iter().flat_map(|it| &it.definition.destination);
+                facts.has_rewrite = destinations.any(|it| !it.prefix_rewrite.is_empty());
+                facts.is_routed = true;
+            }
             facts.has_more_targets = resolvers.len() > MAX_TARGETS;
             let targets = resolvers.into_iter().take(MAX_TARGETS);
             let targets = targets.map(|it| self.chain_target(reader, leader, &chain, it));
@@ -295,7 +300,6 @@ impl DestinationQuery {
             return (target, Vec::new());
         }
         let defaults = reader.service_defaults(&service.tenancy, &service.name);
-        let is_http = protocol(defaults, reader.proxy_defaults(self.partition())).is_http_like();
         let only_passing = subset.only_passing;
         let is_selected = selector(subset);
         let filters = Filters::read(reader, &service);
@@ -306,7 +310,6 @@ impl DestinationQuery {
             servers,
             leader,
             only_passing,
-            is_http,
             extensions: &filters,
         };
         let applications = Applications::new(&instances);

@@ -77,6 +77,7 @@ impl Observation {
             flow.latest = other.latest;
         }
         flow.recent.add(&other.recent);
+        flow.coverage = flow.coverage.intersection(other.coverage);
         flow.period = flow.period.max(other.period);
         flow.last_call_age = flow.last_call_age.min(other.last_call_age);
         self.clues.extend(clues);
@@ -125,6 +126,9 @@ impl Observation {
                 last_call_age: flow.last_call_age,
                 latency: flow.latency.filter(|_| is_own),
                 last_error: flow.last_error.as_ref().filter(|_| is_own).map(error),
+                failed_dials: Vec::new(),
+                slowdown: flow.slowdown.filter(|_| is_own),
+                coverage: flow.coverage,
             },
         }
     }

@@ -181,10 +181,7 @@ impl Reachability {
         };
         let frozen = |code: Code, proxy: String| {
             let summary = format!("{proxy} accepts connections, but does not serve them");
-            Finding::new(code, summary).detail(
-                "It is frozen, overloaded or out of file descriptors, or another program has its \
-                 port. See its log, or restart it.",
-            )
+            Finding::new(code, summary).with_remedy()
         };
         if let Some(node) = &self.frozen_gateway {
             return Some(frozen(

@@ -343,18 +343,6 @@ fn dials_application_only_on_its_own_machine() {
 }
 
 #[test]
-fn http_application_that_is_checked_at_another_address_is_unknown() {
-    let mut east = East::healthy();
-    east.use_http();
-    for (address, status) in [("127.0.0.1", Status::Ok), ("10.9.0.1", Status::Unknown)] {
-        let mut alive = check("alive", "api-1", "passing");
-        alive["Output"] = json!(format!("TCP connect {address}:8080: Success"));
-        east.application(&[alive]);
-        assert_eq!(Status::of(&east.peer_view()), status);
-    }
-}
-
-#[test]
 fn denied_peer_causes_no_dial() {
     let mut east = East::healthy();
     let host = Host { node: "n1".into(), address: Ipv4Addr::new(10, 9, 0, 1).into() };

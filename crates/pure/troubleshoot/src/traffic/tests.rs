@@ -12,18 +12,12 @@ pub(crate) fn flow(failed: u64, reason: Reason, status: u16) -> Flow {
     let end = |name| Some(FlowEnd::new(&PeerName::local(), "default", "default", name));
     let mut counts = Counts { calls: 100, ..Counts::default() };
     counts.failures.extend((failed > 0).then_some((reason, failed)));
+    let key =
+        FlowKey { direction: Direction::Outbound, source: end("web"), destination: end("api") };
     Flow {
-        key: FlowKey {
-            direction: Direction::Outbound,
-            source: end("web"),
-            destination: end("api"),
-        },
-        is_http: true,
         recent: counts.clone(),
         period: Duration::from_secs(10),
         latest: counts,
-        last_call_age: Duration::ZERO,
-        latency: None,
         last_error: (failed > 0).then(|| LastError {
             reason,
             age: Duration::ZERO,
@@ -31,6 +25,7 @@ pub(crate) fn flow(failed: u64, reason: Reason, status: u16) -> Flow {
             endpoint: "10.0.0.2:21000".into(),
             detail: "its own words".into(),
         }),
+        ..Flow::new(key, true)
     }
 }
 
@@ -50,7 +45,7 @@ fn verdict(source: &Flow, destination: &Flow) -> (Status, Option<(Hop, Reason)>)
 #[test]
 fn destination_shows_who_sent_an_error_response() {
     for (failed, reason, code, status) in [
-        (100, Reason::Denied, 403, Status::Broken),
+        (100, Reason::KeySet, 403, Status::Broken),
         (20, Reason::RequestTimeout, 504, Status::Broken),
         (20, Reason::Application, 500, Status::Warning),
         (100, Reason::Application, 500, Status::Broken),
@@ -114,4 +109,112 @@ fn one_caller_that_is_cut_off_is_broken_and_a_few_cancellations_are_not() {
     flows.push(flow(100, Reason::ConnectTimeout, 503));
     assert_eq!(assess(flows.iter().map(|it| (Hop::Source, it))).status(), Status::Broken);
     assert_eq!(verdict(&flow(20, Reason::Canceled, 0), &healthy()).0, Status::Warning);
+}
+
+/// Returns the flow with the 500 successes that preceded its latest calls, and as many of its
+/// failures again.
+fn after_successes(mut flow: Flow) -> Flow {
+    flow.recent.add(&flow.latest.clone());
+    flow.recent.calls += 500;
+    flow
+}
+
+fn denials(count: u64, prepare: fn(Flow) -> Flow, context: Context) -> Assessment {
+    let source = prepare(flow(count, Reason::ErrorResponse, 403));
+    let destination = prepare(flow(count, Reason::Denied, 403));
+    assess_with([(Hop::Source, &source), (Hop::Destination, &destination)], &context)
+}
+
+#[test]
+fn denial_is_a_fault_only_if_it_stops_a_pair_that_should_succeed() {
+    let unknown = Context::default();
+    let working = Context { should_succeed: true, ..unknown };
+    assert!(denials(100, |it| it, unknown).is_denied_on_purpose());
+    assert_eq!(denials(100, |it| it, unknown).status(), Status::Ok);
+    assert_eq!(denials(100, |it| it, working).status(), Status::Broken);
+    assert_eq!(denials(100, after_successes, unknown).status(), Status::Broken);
+    let traced = Context { is_traced: true, ..unknown };
+    assert_eq!(denials(100, |it| it, traced).status(), Status::Broken);
+
+    let half = denials(50, after_successes, working);
+    assert_eq!((half.status(), half.is_succeeding_now()), (Status::Ok, true));
+    assert_eq!(half.recent.failed_for(Reason::Denied), 100);
+    let forbidden = Context { is_forbidden: true, ..working };
+    assert_eq!(denials(50, |it| it, forbidden).status(), Status::Broken);
+
+    let burst = |mut flow: Flow| {
+        flow.recent.calls += 500;
+        flow
+    };
+    assert_eq!(denials(100, burst, working).status(), Status::Ok);
+}
+
+#[test]
+fn deliberate_denials_hide_no_other_failure() {
+    let mut destination = flow(50, Reason::Denied, 403);
+    destination.latest.failures.insert(Reason::RequestTimeout, 30);
+    assert_eq!(
+        verdict(&flow(80, Reason::ErrorResponse, 403), &destination),
+        (Status::Broken, Some((Hop::Destination, Reason::RequestTimeout)))
+    );
+}
+
+#[test]
+fn only_client_errors_after_successes_are_a_failure() {
+    let mut missing = healthy();
+    missing.latest.client_errors = 100;
+    missing.recent.client_errors = 100;
+    let status = |flow: &Flow| assess([(Hop::Source, flow)]).status();
+    assert_eq!(status(&missing), Status::Warning);
+    assert_eq!(status(&after_successes(missing.clone())), Status::Broken);
+    missing.latest = Counts { calls: 1, client_errors: 1, ..Counts::default() };
+    missing.recent = missing.latest.clone();
+    assert_eq!(status(&missing), Status::Ok);
+}
+
+#[test]
+fn unrouted_requests_count_by_their_share() {
+    let calls = |count, flow: Flow| {
+        let failures = flow.latest.failures.keys().map(|reason| (*reason, count)).collect();
+        let counts = Counts { calls: count, failures, ..Counts::default() };
+        Flow { recent: counts.clone(), latest: counts, ..flow }
+    };
+    for (unrouted, age, routed, expected) in [
+        (1, 0, 0, Status::Ok),
+        (10, 0, 100, Status::Ok),
+        (50, 0, 100, Status::Warning),
+        (100, 0, 0, Status::Broken),
+        // The request of a trace is no repair, but clients' requests are.
+        (100, 6, 1, Status::Broken),
+        (100, 6, 2, Status::Ok),
+    ] {
+        let strays = aged(calls(unrouted, flow(1, Reason::NoRoute, 404)), age);
+        let seen = assess([(Hop::Source, &strays)]).among([calls(routed, healthy())].iter());
+        assert_eq!(seen.status(), expected, "{unrouted} of {routed}, {age} s ago");
+    }
+}
+
+#[test]
+fn stall_at_one_instance_is_not_hidden_by_the_source() {
+    let stalled = flow(100, Reason::Unanswered, 0);
+    let expected = (Status::Broken, Some((Hop::Destination, Reason::Unanswered)));
+    assert_eq!(verdict(&healthy(), &stalled), expected);
+    assert_eq!(verdict(&flow(100, Reason::Stalled, 200), &stalled), expected);
+}
+
+#[test]
+fn failed_dials_and_slow_responses_are_warnings() {
+    let dial =
+        FailedDial { endpoint: "10.0.0.3:1".into(), reason: Reason::ConnectTimeout, count: 2 };
+    let slowdown = Some(Slowdown { usual: 10_000, current: 2_500_000 });
+    for (flow, summary) in [
+        (
+            Flow { failed_dials: vec![dial], ..healthy() },
+            "dials to 10.0.0.3:1 (connect-timeout) fail",
+        ),
+        (Flow { slowdown, ..healthy() }, "responses take 2.5s instead of 10.0ms"),
+    ] {
+        let seen = assess([(Hop::Source, &healthy()), (Hop::Source, &flow)]);
+        assert_eq!((seen.status(), &*seen.summary()), (Status::Warning, summary));
+    }
 }

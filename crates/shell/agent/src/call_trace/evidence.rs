@@ -5,19 +5,21 @@ use std::{collections::BTreeSet, time::Duration};
 use model::{
     Scope, ServiceKind, Tenancy,
     agent::ScopedId,
-    mesh::traffic::{Direction, Flow, FlowEnd},
+    mesh::traffic::{Direction, Flow, FlowEnd, Reason},
 };
-use state::query::{ConfigEntryGet, ConfigEntryList, InstancesOfKind};
+use state::query::{ConfigEntryList, InstancesOfKind};
 use tokio::time::{Instant, sleep, sleep_until};
 use troubleshoot::{
     call::{
         Target,
         evidence::{Evidence, is_not_forwarded, is_unexplained},
         request,
-        settings::Settings,
         source::MAX_SIDECARS,
     },
+    pairs::{Settings, TrafficQuery},
     proxies::ProxyStatusQuery,
+    report::Status,
+    traffic::is_prediction,
 };
 
 use super::tracer::Tracer;
@@ -26,6 +28,8 @@ use super::tracer::Tracer;
 const REPORT_DELAY: Duration = Duration::from_millis(1_300);
 /// Maximum number of times that the destination is asked again for the reason of a failure.
 const MAX_RETRIES: usize = 2;
+/// Number of retries after which the latest calls no longer include any from before the trace.
+const DENIAL_RETRIES: usize = 3;
 
 /// Completes the trace that began at `started` with the calls that the proxies have observed.
 pub(super) async fn conclude(tracer: &mut Tracer<'_>, started: Instant) {
@@ -43,15 +47,19 @@ pub(super) async fn conclude(tracer: &mut Tracer<'_>, started: Instant) {
     if (was_closed || !tracer.trail.is_broken()) && !tracer.path.proxies.is_empty() {
         // Without a recent call, wait for the proxies' next report, because the operator may have
         // made the first call just before the trace.
-        if evidence.assess().last_call_age.is_none_or(|age| age > REPORT_DELAY) {
+        // For the same reason, only that report may overrule a prediction.
+        let has_prediction = tracer.trail.findings().iter().any(is_prediction);
+        if has_prediction || evidence.assess().last_call_age.is_none_or(|age| age > REPORT_DELAY) {
             sleep_until(started + REPORT_DELAY).await;
             evidence = gather(tracer).await;
         }
-        for _ in 0..MAX_RETRIES {
-            let is_open = was_closed
-                && evidence.assess().cause.is_none()
-                && evidence.explain_probe().is_none();
-            if !is_open && !evidence.awaits_reason() {
+        for retry in 0..DENIAL_RETRIES {
+            let seen = evidence.assess();
+            let is_open = was_closed && seen.cause.is_none() && evidence.explain_probe().is_none();
+            let lacks_reason = retry < MAX_RETRIES && (is_open || evidence.awaits_reason());
+            // Denials among successes may be the first of a rule that now denies every call.
+            let is_mixed = has_prediction && seen.denial.is_some() && seen.is_now();
+            if !lacks_reason && !is_mixed {
                 break;
             }
             sleep(REPORT_DELAY).await;
@@ -62,8 +70,25 @@ pub(super) async fn conclude(tracer: &mut Tracer<'_>, started: Instant) {
         }
     }
     evidence.settings = settings(tracer).await;
+    if evidence.assess().has_mostly_client_errors() {
+        evidence.should_succeed = is_broken_by_history(tracer).await;
+    }
+    tracer.trail.revise(|findings| evidence.conclude(findings));
+}
+
+/// Returns `true` if the pair is broken for the servers, which also know its last hour.
+async fn is_broken_by_history(tracer: &mut Tracer<'_>) -> bool {
     let request = tracer.request;
-    tracer.trail.revise(|findings| evidence.conclude(request, findings));
+    let query = TrafficQuery {
+        partition: request.destination.service.tenancy.partition.clone(),
+        datacenter: tracer.agent.startup_config().node.datacenter.as_str().into(),
+        source: request.source_target().flow_end().to_string().into(),
+        destination: request.destination.flow_end().to_string().into(),
+        only_failing: true,
+        ..TrafficQuery::default()
+    };
+    let list = tracer.try_read(&query).await.unwrap_or_default();
+    list.pairs.iter().any(|pair| pair.status == Status::Broken)
 }
 
 async fn gather(tracer: &mut Tracer<'_>) -> Evidence {
@@ -96,19 +121,20 @@ async fn gather(tracer: &mut Tracer<'_>) -> Evidence {
         let local = is_own.then(|| tracer.agent.proxy_configs().traffic(&scoped)).flatten();
         let report = reports.iter().find(|it| it.node == row.node.node && it.id == *id);
         let Some(traffic) = local.or_else(|| report?.traffic.clone()) else {
+            if evidence.unreported.is_empty() {
+                let gap = report.and_then(|it| it.current()?.report_gap);
+                evidence.report_gap = gap.map(|gap| gap.to_string());
+            }
             evidence.unreported.push(name);
             continue;
         };
         let earlier = evidence.outbound.len();
         for flow in traffic.flows.into_iter().filter(|it| it.key.direction == Direction::Outbound) {
-            match &flow.key.destination {
-                Some(end) if ends.iter().any(|it| it.matches(end)) => {
-                    evidence.outbound.push((flow, name.clone()));
-                }
-                None if row.service.kind != ServiceKind::ConnectProxy => {
-                    evidence.unrouted.push(flow)
-                }
-                _ => {}
+            if row.service.kind != ServiceKind::ConnectProxy {
+                evidence.at_gateway.push(flow.clone());
+            }
+            if leads_to(&flow, &ends) {
+                evidence.outbound.push((flow, name.clone()));
             }
         }
         if traffic.is_truncated && evidence.outbound.len() == earlier {
@@ -143,21 +169,22 @@ fn leads_to(flow: &Flow, ends: &[FlowEnd]) -> bool {
     flow.key.destination.as_ref().is_some_and(|to| ends.iter().any(|it| it.matches(to)))
 }
 
-async fn local_gateway_flows(tracer: &mut Tracer<'_>) -> Vec<(Flow, String)> {
+async fn local_gateway_flows(tracer: &mut Tracer<'_>) -> Vec<Flow> {
     let ends: Vec<FlowEnd> = tracer.path.behind_gateways.iter().map(Target::flow_end).collect();
     let Some(partition) = ends.first().map(|end| &end.partition) else { return Vec::new() };
     let query = InstancesOfKind { scope: Scope::local(partition), kind: ServiceKind::MeshGateway };
     let gateways = tracer.try_read(&query).await.unwrap_or_default();
     let names: BTreeSet<_> = gateways.iter().map(|it| it.service.service.clone()).collect();
-    let is_relevant = |flow: &Flow| is_not_forwarded(flow) && leads_to(flow, &ends);
+    let is_relevant = |flow: &Flow| {
+        let affects_all = flow.latest.failed_for(Reason::FileLimit) > 0;
+        is_not_forwarded(flow) && (affects_all || leads_to(flow, &ends))
+    };
     let mut found = Vec::new();
     for name in names {
         let query =
             ProxyStatusQuery { tenancy: Tenancy::of_partition(partition), service: Some(name) };
         for report in tracer.try_read(&query).await.unwrap_or_default() {
-            let gateway = format!("{} on node {}", report.id, report.node);
-            let flows = report.traffic.into_iter().flat_map(|it| it.flows).filter(is_relevant);
-            found.extend(flows.map(|flow| (flow, gateway.clone())));
+            found.extend(report.traffic.into_iter().flat_map(|it| it.flows).filter(is_relevant));
         }
     }
     found
@@ -168,19 +195,10 @@ async fn settings(tracer: &mut Tracer<'_>) -> Settings {
     let source = &request.source;
     let mut targets = tracer.path.upstreams.clone();
     targets.extend(tracer.destinations.keys().chain([&request.destination]).cloned());
-    let partition = Tenancy::of_partition(&source.tenancy.partition);
-    let mut keys = Vec::new();
-    for Target { service, .. } in targets.iter().filter(|it| it.is_local()) {
-        let kinds = ["service-router", "service-resolver", "service-defaults"];
-        keys.extend(kinds.map(|kind| (&service.tenancy, kind, &*service.name)));
-    }
-    let kinds = ["service-defaults", "ingress-gateway", "api-gateway"];
-    keys.extend(kinds.map(|kind| (&source.tenancy, kind, &*source.name)));
-    keys.extend([(&partition, "proxy-defaults", "global"), (&partition, "mesh", "mesh")]);
+    let local = targets.iter().filter(|it| it.is_local()).map(|it| &it.service);
+    let queries = Settings::queries(source, local);
     let mut entries = Vec::new();
-    for (tenancy, kind, name) in keys {
-        let query =
-            ConfigEntryGet { tenancy: tenancy.clone(), kind: kind.into(), name: name.into() };
+    for query in queries {
         entries.extend(tracer.try_read(&query).await.ok().flatten());
     }
     let proxies: Vec<_> = tracer.path.proxies.iter().map(|row| row.service.clone()).collect();

@@ -15,7 +15,7 @@ use model::connect::SpiffeId;
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tokio_rustls::TlsConnector;
 use troubleshoot::call::{
@@ -60,7 +60,21 @@ async fn dial(address: &HostPort, handshake: Option<&Handshake>) -> Option<Outco
         (Ok(Err(error)), _) if error.kind() == io::ErrorKind::Unsupported => return None,
         (Ok(Err(error)), _) => Outcome::Unreachable(error.to_string()),
         (Ok(Ok(_)), None) => Outcome::Connected,
-        (Ok(Ok(socket)), Some(handshake)) => shake_hands(socket, handshake).await,
+        (Ok(Ok(socket)), Some(handshake)) => {
+            // If the handshake is late, test whether packets without data pass.
+            let mut responds = false;
+            let test = async {
+                sleep(TIMEOUT / 3).await;
+                responds =
+                    Box::pin(liveness(Some(address.clone()), true)).await == Liveness::Responds;
+                std::future::pending::<Outcome>().await
+            };
+            let outcome = tokio::select! {
+                outcome = Box::pin(shake_hands(socket, handshake)) => outcome,
+                outcome = test => outcome,
+            };
+            if responds && outcome == Outcome::NoHandshake { Outcome::Stalled } else { outcome }
+        }
     })
 }
 

@@ -5,7 +5,7 @@ use std::{net::IpAddr, sync::Arc};
 use futures_util::future::join_all;
 use mesh::{
     HostPort,
-    plan::{Plan, Protocol, ProxyKind},
+    plan::{Plan, ProxyKind},
     planner::{Implementation, PlanError, PlanQuery, ProxyRef},
 };
 use model::{
@@ -44,8 +44,6 @@ use super::{
 struct Routing {
     /// Empty for an imported destination.
     targets: Vec<Target>,
-    /// The destination's protocol, without the override of any upstream.
-    protocol: Option<Protocol>,
     chain_error: Option<String>,
     virtual_ip: Option<IpAddr>,
 }
@@ -170,9 +168,6 @@ async fn trace_sidecar(
     };
     tracer.trail.push(found.finding.clone())?;
     tracer.trail.extend(found.conditions.iter().cloned())?;
-    tracer
-        .trail
-        .extend(routing.protocol.and_then(|own| found.protocol_conflict(destination, own)))?;
     // Describe a gateway's route only if it has one branch, because the shares of several branches
     // depend on the gateway's routes.
     if !is_gateway || found.branches.len() == 1 {
@@ -311,10 +306,7 @@ async fn routing(tracer: &mut Tracer<'_>) -> Routing {
     };
     // The plan reports a chain that the token may not read.
     match tracer.try_read(&chain).await {
-        Ok(Ok(chain)) => {
-            routing.targets.extend(chain.targets.values().map(Target::of_chain));
-            routing.protocol = Some(Protocol::from(&chain.protocol));
-        }
+        Ok(Ok(chain)) => routing.targets.extend(chain.targets.values().map(Target::of_chain)),
         Ok(Err(error)) => routing.chain_error = Some(error.to_string()),
         Err(_) => {}
     }

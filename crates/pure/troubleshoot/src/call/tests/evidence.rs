@@ -9,23 +9,25 @@ use model::{
 use proptest::proptest;
 use serde_json::json;
 
-use super::cluster::{codes, request};
+use super::cluster::codes;
 use crate::{
-    call::{evidence::Evidence, listener, request::RequestPath, settings::Settings},
+    call::{evidence::Evidence, listener, request::RequestPath},
+    pairs::Settings,
     report::{Code, Finding, Status},
     traffic::tests::{aged, flow, healthy},
 };
 
 fn conclude(flow: Flow, earlier: Finding) -> Vec<Finding> {
     let evidence = Evidence { outbound: vec![(flow, "web-1".into())], ..Evidence::default() };
-    evidence.conclude(&request(), vec![earlier])
+    evidence.conclude(vec![earlier])
 }
 
 #[test]
 fn unforeseen_failure_is_broken_and_replaces_guesses() {
     let found = conclude(flow(100, Reason::Other, 503), Finding::new(Code::GatewayNotRelayed, ""));
     assert_eq!((codes(&found), Status::of(&found)), (vec!["traffic.failing"], Status::Broken));
-    assert_eq!(found[0].details[0], "Seen by web-1, with endpoint 10.0.0.2:21000: its own words.");
+    assert_eq!(found[0].details[0], "Seen by web-1.");
+    assert_eq!(found[0].details[2], "Last error: status 503, 10.0.0.2:21000, its own words");
 }
 
 #[test]
@@ -61,20 +63,44 @@ fn failure_that_a_probe_disproves_fades_with_its_age() {
 fn disproved_failure_leaves_an_unchecked_hop_unknown() {
     let outbound = vec![(flow(50, Reason::NoHealthyEndpoint, 503), String::new())];
     let hops = vec![Finding::new(Code::Reach, ""), Finding::new(Code::IntentionL7, "")];
-    let found = Evidence { outbound, ..Evidence::default() }.conclude(&request(), hops);
+    let found = Evidence { outbound, ..Evidence::default() }.conclude(hops);
     assert_eq!(Status::of(&found), Status::Unknown);
+}
+
+#[test]
+fn current_successes_overrule_a_rule_that_may_deny() {
+    for (flow, status) in [
+        (healthy(), Status::Ok),
+        (aged(healthy(), 21), Status::Unknown),
+        (flow(50, Reason::ErrorResponse, 403), Status::Ok),
+        (aged(flow(50, Reason::ErrorResponse, 403), 5), Status::Unknown),
+    ] {
+        assert_eq!(Status::of(&conclude(flow, Finding::new(Code::IntentionL7, ""))), status);
+    }
+}
+
+#[test]
+fn one_routed_request_leaves_the_unrouted_ones_broken() {
+    let mut unrouted = flow(100, Reason::NoRoute, 404);
+    unrouted.key.destination = None;
+    let mut probe = healthy();
+    probe.latest.calls = 1;
+    let outbound = vec![(probe.clone(), String::new())];
+    let evidence = Evidence { outbound, at_gateway: vec![unrouted, probe], ..Evidence::default() };
+    assert_eq!(codes(&evidence.conclude(vec![])), ["traffic", "traffic.no-route"]);
 }
 
 #[test]
 fn report_of_the_local_gateway_replaces_the_guesses_about_a_probe() {
     let mut blocked = Flow { is_http: false, ..flow(100, Reason::ConnectTimeout, 0) };
     blocked.key.source = None;
+    blocked.key.destination.as_mut().unwrap().peer = "east".into();
     for outbound in [vec![], vec![(flow(100, Reason::ConnectTimeout, 503), String::new())]] {
-        let local_gateways = vec![(blocked.clone(), "gw".into())];
+        let local_gateways = vec![blocked.clone()];
         let evidence = Evidence { outbound, local_gateways, ..Evidence::default() };
-        let found = evidence.conclude(&request(), vec![Finding::new(Code::ReachNoHandshake, "")]);
+        let found = evidence.conclude(vec![Finding::new(Code::ReachNoHandshake, "")]);
         assert_eq!(codes(&found), ["local-gateway.cannot-reach"]);
-        assert!(found[0].summary.ends_with("at 10.0.0.2:21000 times out"), "{found:?}");
+        assert!(found[0].summary.ends_with("timeout for the peer at 10.0.0.2:21000"), "{found:?}");
     }
 }
 
@@ -82,35 +108,35 @@ fn report_of_the_local_gateway_replaces_the_guesses_about_a_probe() {
 fn refused_connection_confirms_a_suspect_bind_address() {
     let suspect = Finding::new(Code::SidecarBindAddress, "");
     let hops = vec![suspect, Finding::new(Code::GatewayCannotReach, "")];
-    let found = Evidence::default().conclude(&request(), hops);
+    let found = Evidence::default().conclude(hops);
     assert_eq!((codes(&found), Status::of(&found)), (vec!["sidecar.bind-address"], Status::Broken));
 }
 
 #[test]
 fn proxy_that_does_not_report_is_not_idle() {
     let silent = Evidence { unreported: vec!["web-1".into()], ..Evidence::default() };
-    assert_eq!(codes(&silent.conclude(&request(), vec![])), ["traffic.unreported"]);
-    assert_eq!(codes(&Evidence::default().conclude(&request(), vec![])), ["traffic.idle"]);
+    assert_eq!(codes(&silent.conclude(vec![])), ["traffic.unreported"]);
+    assert_eq!(codes(&Evidence::default().conclude(vec![])), ["traffic.idle"]);
 }
 
 #[test]
 fn hidden_calls_are_not_idle() {
     let hidden = Evidence { may_be_filtered: true, ..Evidence::default() };
-    assert_eq!(hidden.conclude(&request(), vec![]), []);
+    assert_eq!(hidden.conclude(vec![]), []);
 }
 
 #[test]
 fn only_current_successes_of_every_remote_proxy_test_its_network() {
     for (second, code) in [
-        (Some(aged(healthy(), 20)), "reach"),
-        (Some(aged(healthy(), 21)), "reach.other-node"),
+        (Some(aged(healthy(), 5)), "reach"),
+        (Some(aged(healthy(), 6)), "reach.other-node"),
         (Some(flow(5, Reason::ConnectTimeout, 503)), "reach.other-node"),
         (None, "reach.other-node"),
     ] {
         let remote = vec!["web-1".to_owned(), "web-2".to_owned()];
         let outbound = std::iter::once(healthy()).chain(second).zip(remote.clone()).collect();
         let evidence = Evidence { outbound, remote, ..Evidence::default() };
-        let found = evidence.conclude(&request(), vec![Finding::new(Code::ReachOtherNode, "")]);
+        let found = evidence.conclude(vec![Finding::new(Code::ReachOtherNode, "")]);
         assert_eq!(found[0].code, code);
     }
 }

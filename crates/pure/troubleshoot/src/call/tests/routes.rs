@@ -1,6 +1,5 @@
 //! Upstreams, discovery chains and their endpoints.
 
-use mesh::plan::Protocol;
 use model::mesh::proxy_status::{ConfigState, ProxyStatus};
 use serde_json::json;
 
@@ -136,22 +135,6 @@ fn follows_each_split_and_names_its_share() {
 }
 
 #[test]
-fn shows_the_request_timeout_and_reports_an_overridden_protocol() {
-    let upstream =
-        json!({"DestinationName": "api", "LocalBindPort": 9191, "Config": {"protocol": "grpc"}});
-    let mut cluster = Cluster::with_upstreams(&json!([upstream]));
-    cluster.write(&json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}));
-    cluster.write(&json!({"Kind": "service-resolver", "Name": "api", "RequestTimeout": "5ms"}));
-    let api = [target("", "api")];
-    let found = found(&cluster, &api);
-    assert_eq!(found.finding.details[0], "Its shortest request timeout is 5ms.");
-    assert_eq!(found.finding.status, Status::Warning);
-    let conflict = found.protocol_conflict(&api[0], Protocol::Http).unwrap();
-    assert_eq!(conflict.summary, "the upstream uses grpc, but the protocol of api is http");
-    assert_eq!(found.protocol_conflict(&api[0], Protocol::Grpc), None);
-}
-
-#[test]
 fn lists_failover_targets_in_order() {
     let mut cluster = calling_api();
     cluster.write(&json!({"Kind": "service-resolver", "Name": "api", "Failover": {
@@ -214,21 +197,6 @@ fn rejection_counts_only_for_the_upstreams_own_port() {
     };
     assert!(rejection("127.0.0.1:9191").unwrap().is_broken());
     assert_eq!(rejection("127.0.0.1:91910"), None);
-}
-
-#[test]
-fn shows_limits_and_warns_of_low_ones() {
-    let limits = |limits| {
-        let config = json!({"limits": limits});
-        let upstream = json!({"DestinationName": "api", "LocalBindPort": 9191, "Config": config});
-        let found = found(&Cluster::with_upstreams(&json!([upstream])), &[target("", "api")]);
-        endpoints::limits(&found.branches[0].members[0])
-    };
-    let low = limits(json!({"max_connections": 1})).unwrap();
-    assert_eq!(low.summary, "calls to api are limited: max_connections = 1");
-    assert_eq!(low.status, Status::Warning);
-    assert_eq!(limits(json!({"max_connections": 10})).unwrap().status, Status::Ok);
-    assert_eq!(limits(json!({})), None);
 }
 
 #[test]

@@ -9,7 +9,10 @@ use model::mesh::traffic::{
 };
 
 use super::*;
-use crate::{pairs::TrafficQuery, proxies::ProxyStatusQuery};
+use crate::{
+    pairs::{Settings, TrafficQuery, explain},
+    proxies::ProxyStatusQuery,
+};
 
 /// Returns a flow of 4,321 failed calls. An end is `[PEER/]NAME`, or empty if it is unknown.
 fn flow(direction: Direction, source: &str, destination: &str, reason: Reason) -> Flow {
@@ -19,14 +22,11 @@ fn flow(direction: Direction, source: &str, destination: &str, reason: Reason) -
     };
     let counts = Counts { calls: 4_321, failures: [(reason, 4_321)].into(), ..Counts::default() };
     let age = Duration::ZERO;
+    let key = FlowKey { direction, source: end(source), destination: end(destination) };
     Flow {
-        key: FlowKey { direction, source: end(source), destination: end(destination) },
-        is_http: true,
         recent: counts.clone(),
         period: Duration::from_secs(60),
         latest: counts,
-        last_call_age: age,
-        latency: None,
         last_error: Some(LastError {
             reason,
             age,
@@ -34,6 +34,7 @@ fn flow(direction: Direction, source: &str, destination: &str, reason: Reason) -
             endpoint: "10.9.7.7:80".into(),
             detail: "via 10.9.7.8".into(),
         }),
+        ..Flow::new(key, true)
     }
 }
 
@@ -51,6 +52,17 @@ impl East {
         self.2 = vec![("envoy-7", flow(Inbound, "west/web", "api", reason))];
         let facts = Facts::from_reply(self.reply().as_bytes()).unwrap();
         facts.explain(&subject("", "east"), 0, reason).unwrap()
+    }
+
+    fn only_finding(&self) -> Option<Finding> {
+        let query = TrafficQuery {
+            partition: "default".into(),
+            datacenter: "dc1".into(),
+            ..TrafficQuery::default()
+        };
+        let [pair] = query.run(&Reader::new(&self.0), self).pairs.try_into().unwrap();
+        assert_eq!(pair.status, Status::of(&pair.finding));
+        pair.finding
     }
 
     fn pairs(&self, reader: &Reader<'_>) -> Vec<String> {
@@ -251,6 +263,78 @@ fn stopped_proxy_is_not_idle() {
         east.1 = Some(ProxyStatus { connected, ..ProxyStatus::default() });
         assert_eq!(query.run(&Reader::new(&east.0), &east).proxies_not_reporting, silent);
     }
+}
+
+#[test]
+fn pair_has_the_cause_that_a_trace_finds() {
+    let mut east = East::healthy();
+    east.write(&json!({"Kind": "service-defaults", "Name": "api", "LocalRequestTimeoutMs": 5}));
+    east.2 = vec![("envoy-7", flow(Inbound, "web", "api", Reason::RequestTimeout))];
+    assert!(east.only_finding().unwrap().summary.contains("LocalRequestTimeoutMs = 5"));
+
+    east.intentions(&json!([{"Name": "web", "Action": "deny"}]));
+    east.2 = vec![("envoy-7", flow(Inbound, "web", "api", Reason::Denied))];
+    assert_eq!(east.only_finding(), None);
+    east.2[0].1.recent.calls += 1;
+    let finding = east.only_finding().unwrap();
+    assert_eq!(finding.commands, ["consul intention create -replace web api"]);
+}
+
+#[test]
+fn pair_is_unknown_once_its_reporter_has_failed() {
+    let mut east = East::healthy();
+    let mut calls = flow(Outbound, "api", "db", Reason::Other);
+    calls.latest.failures.clear();
+    east.2 = vec![("envoy-7", calls)];
+    assert_eq!(east.only_finding(), None);
+    east.application(&[check("serfHealth", "", "critical")]);
+    let finding = east.only_finding().unwrap();
+    assert_eq!((finding.code.as_str(), finding.status), ("traffic.stale", Status::Unknown));
+}
+
+#[test]
+fn importer_learns_of_a_rewrite() {
+    let mut east = East::healthy();
+    east.use_http();
+    east.gateway("passing");
+    let route =
+        json!({"Match": {"HTTP": {"PathPrefix": "/"}}, "Destination": {"PrefixRewrite": "/v9"}});
+    east.write(&json!({"Kind": "service-router", "Name": "api", "Routes": [route]}));
+    assert!(!east.reply().contains("v9"));
+    let mut calls = crate::traffic::tests::healthy();
+    calls.latest.client_errors = 100;
+    let facts = Facts::from_reply(east.reply().as_bytes()).unwrap();
+    let seen = crate::traffic::assess([(crate::traffic::Hop::Source, &calls)]);
+    let finding = explain(&seen, &[(subject("", "east"), facts)], &Settings::default());
+    assert_eq!(finding.details[0], "The service-router of api in east rewrites paths.");
+    assert_eq!(finding.actor, "east");
+}
+
+#[test]
+fn names_the_only_instance_that_fails() {
+    let mut east = East::healthy();
+    east.add_sidecar("second", "api", 21_001);
+    let failing = flow(Inbound, "web", "api", Reason::Application);
+    let mut working = failing.clone();
+    working.latest.failures.clear();
+    for (second, is_alone) in [(working, true), (failing.clone(), false)] {
+        east.2 = vec![("envoy-7", failing.clone()), ("second", second)];
+        let details = east.only_finding().unwrap().details.concat();
+        assert_eq!(details.contains("Other instances succeed"), is_alone, "{details}");
+    }
+}
+
+#[test]
+fn tests_an_application_for_tls_only_if_its_requests_fail() {
+    let mut east = East::healthy();
+    assert!(!east.facts("").may_expect_tls());
+    east.2 = vec![("envoy-7", flow(Inbound, "web", "api", Reason::Reset))];
+    let mut facts = east.facts("");
+    assert!(facts.may_expect_tls());
+    let host = Host { node: "n1".into(), address: [10, 9, 0, 1].into() };
+    let address = facts.applications_on(&host)[0];
+    facts.record_tls(&host, address);
+    assert_eq!(last(&facts.findings(&subject("", ""))).code, "application.tls");
 }
 
 proptest! {

@@ -9,8 +9,9 @@ use crate::client::{Response, flag_or_env};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::output::columns;
-use crate::output::findings::format_local_findings;
+use crate::output::findings::format_findings;
 use crate::output::go_json::Layout;
+use crate::output::terminal::escape_line;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, Subcommand};
 
@@ -98,17 +99,21 @@ impl Traffic {
             } else {
                 "No matching calls were reported in the last minute.".to_owned()
             };
-            let findings = (!problems.is_empty()).then(|| format_local_findings(&problems));
-            Report::text([table].into_iter().chain(findings).collect::<Vec<_>>().join("\n\n"))
+            let findings = (!problems.is_empty()).then(|| format_findings(&problems));
+            let gaps = list.pairs.iter().filter_map(|it| it.blind_spots.as_deref());
+            let gaps = gaps.max_by_key(|text| text.len());
+            let gaps = gaps
+                .map(|text| format!("{} This applies to some or all pairs.", escape_line(text)));
+            Report::text(
+                [table].into_iter().chain(findings).chain(gaps).collect::<Vec<_>>().join("\n\n"),
+            )
         };
         Ok(report.exit(Status::of(&problems).exit_code()))
     }
 
     fn describe(&self, pair: &PairTraffic) -> Finding {
         let names = [&pair.source, &pair.destination].map(|it| it.as_deref().unwrap_or(UNKNOWN));
-        let finding =
-            Finding::new(Code::Traffic, format!("{}: {}", names.join(" to "), pair.summary))
-                .with_status(pair.status);
+        let finding = pair.to_finding();
         if pair.source.is_none() || pair.destination.is_none() {
             return finding;
         }
@@ -119,7 +124,7 @@ impl Traffic {
             .map(|it| format!(" -partition {}", quoted(it)))
             .unwrap_or_default();
         finding.detail(format!(
-            "For the cause and the fix: consul troubleshoot call{partition} {}",
+            "To test each hop: consul troubleshoot call{partition} {}",
             quote_arguments(&names)
         ))
     }

@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
-use model::{ConfigEntry, NodeService, ServiceName};
+use model::{ConfigEntry, NodeService, ServiceName, Tenancy, intention::Service};
 use serde_json::{Value, json};
+use state::query::ConfigEntryGet;
 
+pub(crate) const TLS_KEYS: &[&str] = &["TLSMinVersion", "TLSMaxVersion", "CipherSuites"];
+pub(crate) const REWRITE_KEYS: &[&str] = &["PrefixRewrite", "URLRewrite", "Host", "Remove"];
 /// Maximum number of settings that a finding lists.
 const MAX_LISTED: usize = 6;
 
@@ -16,13 +19,39 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Keeps the parts of `entries` and `proxies` that apply to calls for one of `destinations`.
+    /// Returns the queries for the entries that configure calls to the local `destinations`, apart
+    /// from the routes of an API gateway.
+    pub fn queries<'s>(
+        source: &Service,
+        destinations: impl Iterator<Item = &'s Service>,
+    ) -> Vec<ConfigEntryGet> {
+        let get = |tenancy: &Tenancy, kind: &str, name: &str| ConfigEntryGet {
+            tenancy: tenancy.clone(),
+            kind: kind.into(),
+            name: name.into(),
+        };
+        let mut queries = Vec::new();
+        for Service { name, tenancy } in destinations {
+            let kinds = ["service-router", "service-resolver", "service-defaults"];
+            queries.extend(kinds.map(|kind| get(tenancy, kind, name)));
+        }
+        let kinds = ["service-defaults", "ingress-gateway", "api-gateway"];
+        queries.extend(kinds.map(|kind| get(&source.tenancy, kind, &source.name)));
+        let partition = Tenancy::of_partition(&source.tenancy.partition);
+        queries.push(get(&partition, "proxy-defaults", "global"));
+        queries.push(get(&partition, "mesh", "mesh"));
+        queries
+    }
+
+    /// Keeps the parts of `entries` and `proxies` that apply to calls for one of `destinations`, or
+    /// for any service if there are none.
     pub fn new(
         entries: &[Arc<ConfigEntry>],
         proxies: &[Arc<NodeService>],
         destinations: &[&ServiceName],
     ) -> Self {
-        let is_destination = |name: &str| destinations.iter().any(|it| it.matches(name));
+        let is_destination =
+            |name: &str| destinations.is_empty() || destinations.iter().any(|it| it.matches(name));
         let mut documents = Vec::new();
         for proxy in proxies {
             let upstreams = proxy.proxy.upstreams.iter();
@@ -32,6 +61,11 @@ impl Settings {
             }
         }
         for mut entry in entries.iter().filter_map(|it| serde_json::to_value(&**it).ok()) {
+            let is_own =
+                |it: &Value| proxies.iter().any(|own| own.service.matches(text(it, "Name")));
+            if entry["Parents"].as_array().is_some_and(|parents| !parents.iter().any(is_own)) {
+                continue;
+            }
             let name = format!("{}/{}", text(&entry, "Kind"), text(&entry, "Name"));
             let name = if name == "mesh/" { "The mesh entry".to_owned() } else { name };
             // `UpstreamConfig` applies to a service's outbound calls, and the other fields to its
@@ -50,7 +84,7 @@ impl Settings {
     }
 
     /// Describes each value of the fields `keys`, in either of Consul's spellings.
-    pub(super) fn find(&self, keys: &[&str]) -> Vec<String> {
+    pub(crate) fn find(&self, keys: &[&str]) -> Vec<String> {
         let mut lines = Vec::new();
         for (name, document) in &self.documents {
             let mut found = Vec::new();

@@ -1,0 +1,186 @@
+//! The verdict on one pair, with everything that the servers know about it.
+
+use mesh::DefaultPolicy;
+use model::{
+    Scope, ServiceKind,
+    mesh::traffic::{Flow, FlowState, Reason},
+};
+use state::{
+    Reader, ServiceQuery,
+    query::{ConfigEntryList, KeyListPolicy, LeaderView, Query},
+};
+
+use super::{Pair, PairFlows, finding::explain, settings::Settings};
+use crate::{
+    destination::{DestinationQuery, Facts, Subject, cached_peer_facts, is_forbidden},
+    report::{Finding, Status},
+    traffic::{Assessment, Cause, Context, Hop, assess, assess_with},
+};
+
+#[derive(Debug)]
+pub struct Verdict<'f> {
+    pub pair: Pair,
+    pub assessment: Assessment,
+    /// `true` if a peer's report could change the assessment, and has not arrived.
+    pub lacks_peer_reply: bool,
+    at_peer: Option<(Subject, Facts)>,
+    all: &'f PairFlows,
+}
+
+impl PairFlows {
+    pub fn verdict(
+        &self,
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+        pair: &Pair,
+    ) -> Verdict<'_> {
+        let assessment = match pair {
+            (None, _) => self.assess_unknown_source(pair),
+            (Some(_), None) => {
+                let own = self.flows.iter().filter(|(it, _)| it.0 == pair.0 && it.1.is_some());
+                let routed = own.flat_map(|(_, flows)| flows).filter(|it| it.0 == Hop::Source);
+                assess(self.of(pair)).among(routed.map(|(_, flow)| flow))
+            }
+            (Some(_), Some(_)) => assess(self.of(pair)),
+        };
+        let mut verdict = Verdict {
+            pair: pair.clone(),
+            assessment,
+            lacks_peer_reply: false,
+            at_peer: None,
+            all: self,
+        };
+        verdict.add_context(reader, leader);
+        // Other proxies' successes say nothing about the calls of a source that has gone silent.
+        if let Some((node, hop, flow)) = self.stale.get(pair) {
+            let found = &mut verdict.assessment;
+            if found.state == FlowState::Idle {
+                *found = Assessment { stale_node: Some(node.clone()), ..assess([(*hop, flow)]) };
+            } else if *hop == Hop::Source && found.status() != Status::Broken {
+                found.stale_node = Some(node.clone());
+            }
+        }
+        verdict
+    }
+}
+
+impl Verdict<'_> {
+    /// Assesses the calls again, with the peer's report, the history and the intentions.
+    fn add_context(&mut self, reader: &Reader<'_>, leader: &dyn LeaderView) {
+        let Self { all, pair, assessment: own, .. } = &*self;
+        let (Some(source), Some(destination)) = pair else { return };
+        // A TCP proxy does not see every failure at later hops.
+        if own.is_http && own.status() == Status::Ok && own.denial.is_none() {
+            return;
+        }
+        let subject = all.peer_target(destination).map(|target| Subject::between(source, target));
+        let facts = subject.as_ref().and_then(|it| cached_peer_facts(reader, leader, it));
+        let is_forbidden_here = |(_, flow): (Hop, &Flow)| {
+            let denied = flow.key.destination.iter().filter(|_| is_denied(flow));
+            let mut calls = denied.map(|target| Subject::between(source, target));
+            calls.any(|call| is_forbidden(reader, &call.source, &call.destination))
+        };
+        let mut context = Context::read(leader, source, destination);
+        context.should_succeed |= all.targets.get(destination).is_some_and(|it| it.has_failed_over);
+        context.is_forbidden = all.of(pair).any(is_forbidden_here)
+            || facts.as_ref().is_some_and(Facts::forbids_source);
+        let flows = all.of(pair).chain(facts.iter().flat_map(Facts::flows));
+        self.assessment = assess_with(flows, &context);
+        self.lacks_peer_reply = subject.is_some() && facts.is_none();
+        self.at_peer = subject.zip(facts);
+    }
+
+    pub fn status(&self) -> Status {
+        // Connections of an unknown source that fail at once may be a port scan.
+        let reason = self.assessment.cause.filter(|_| self.pair.0.is_none()).map(|it| it.reason);
+        match self.assessment.status() {
+            Status::Broken if matches!(reason, Some(Reason::CallerTls | Reason::NoRoute)) => {
+                Status::Unknown
+            }
+            status => status,
+        }
+    }
+
+    /// Returns the cause and the remedy that a trace would find without dialing.
+    pub fn finding(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Finding {
+        let seen = &self.assessment;
+        if self.status() == Status::Ok {
+            return explain(seen, &[], &Settings::default());
+        }
+        let destinations = self.destinations(reader, leader);
+        let mut hops = destinations.iter().flat_map(|(subject, facts)| facts.findings(subject));
+        if self.status() == Status::Broken
+            && let Some(mut broken) = hops.find(Finding::is_broken)
+        {
+            broken.details.splice(..0, seen.count_failures());
+            return broken;
+        }
+        let mut finding = explain(seen, &destinations, &self.settings(reader));
+        let hop = seen.cause.map_or(Hop::Source, |cause| cause.hop);
+        let witness = self.all.witnesses.get(&(self.pair.clone(), hop));
+        finding.details.splice(..0, witness.map(|proxy| format!("Seen by {proxy}.")));
+        finding.with_status(self.status())
+    }
+
+    fn destinations(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Vec<(Subject, Facts)> {
+        let mut found = Vec::from_iter(self.at_peer.clone());
+        let (Some(source), Some(destination)) = &self.pair else { return found };
+        // The facts about a peer's call include the discovery chain.
+        let mut targets = Vec::from_iter(self.all.targets(destination));
+        if targets.is_empty() || !source.peer.is_local() {
+            targets = vec![destination];
+        }
+        let is_denial = |cause: Cause| cause.reason == Reason::Denied;
+        let denies =
+            leader.denies_calls_by_default() || self.assessment.cause.is_some_and(is_denial);
+        for target in targets.into_iter().filter(|it| it.peer.is_local()) {
+            let subject = Subject::between(source, target);
+            let query = DestinationQuery {
+                source: subject.source.clone(),
+                destination: subject.destination.clone(),
+                datacenter: self.all.datacenter.clone(),
+                default: DefaultPolicy::Explicit(!denies),
+            };
+            let required = query.required_permissions(KeyListPolicy::Disabled);
+            if reader.missing_permission(&required).is_none() {
+                found.push((subject, query.run(reader, leader)));
+            }
+        }
+        found
+    }
+
+    fn settings(&self, reader: &Reader<'_>) -> Settings {
+        let Some(caller) = &self.pair.0 else { return Settings::default() };
+        let source = Subject::between(caller, caller).destination;
+        let called = self.pair.1.iter().map(|end| Subject::between(caller, end));
+        let called: Vec<Subject> = called.collect();
+        let local = called.iter().filter(|it| it.peer.is_local()).map(|it| &it.destination);
+        let mut queries = Settings::queries(&source, local);
+        let mut proxies = Vec::new();
+        if caller.peer.is_local() {
+            for connect in [true, false] {
+                let rows = reader.query(&ServiceQuery {
+                    scope: Scope::local(&caller.partition),
+                    namespace: caller.service.namespace.clone(),
+                    name: caller.service.name.clone(),
+                    connect,
+                    tags: Vec::new(),
+                });
+                proxies.extend(rows.into_iter().take(1).map(|row| row.service));
+            }
+        } else {
+            queries.retain(|it| matches!(&*it.kind, "service-router" | "service-resolver"));
+        }
+        let mut entries: Vec<_> = queries.iter().filter_map(|it| reader.query(it)).collect();
+        if proxies.iter().any(|proxy| proxy.kind == ServiceKind::ApiGateway) {
+            let query = ConfigEntryList { tenancy: source.tenancy, kind: "http-route".into() };
+            entries.extend(reader.query(&query));
+        }
+        let names: Vec<_> = called.iter().map(|it| &it.destination.name).collect();
+        Settings::new(&entries, &proxies, &names)
+    }
+}
+
+fn is_denied(flow: &Flow) -> bool {
+    flow.latest.failed_for(Reason::Denied) > 0
+}

@@ -1,0 +1,211 @@
+//! The reason for which a pair's calls fail: its hop, its wording and its code.
+
+use model::mesh::traffic::{LastError, Reason};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    clock,
+    report::{Code, Finding},
+};
+
+/// The position of a proxy on the path of a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Hop {
+    /// The caller's sidecar, or an ingress or API gateway.
+    Source,
+    /// A mesh gateway.
+    Gateway,
+    /// The destination's sidecar, or a terminating gateway.
+    Destination,
+}
+
+/// The most frequent reason for which the latest calls failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Cause {
+    pub hop: Hop,
+    pub reason: Reason,
+    /// Position, among the assessed flows, of the one with most such failures.
+    pub flow: usize,
+    /// The status that the caller last got for a failed request.
+    pub http_status: Option<u16>,
+}
+
+impl Hop {
+    /// Returns the words for the hop's proxy, and for what it calls.
+    pub(crate) const fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Source => ("the source's proxy", "the next proxy"),
+            Self::Gateway => ("the mesh gateway", "the next proxy"),
+            Self::Destination => ("the destination's proxy", "the application"),
+        }
+    }
+
+    /// Reports that `proxy` fails its calls to `next` for `reason`, without a remedy.
+    pub(crate) fn failure(
+        self,
+        reason: Reason,
+        (proxy, next): (&str, &str),
+        error: Option<&LastError>,
+    ) -> Finding {
+        let mut finding = Finding::new(self.code(reason), describe(reason, proxy, next));
+        if let Some(error) = error.filter(|error| error.reason == reason) {
+            let status = error.http_status.map(|status| format!("status {status}"));
+            let texts = [&error.endpoint, &error.detail].into_iter().filter(|it| !it.is_empty());
+            let parts: Vec<_> = status.into_iter().chain(texts.map(ToString::to_string)).collect();
+            let line = (!parts.is_empty()).then(|| format!("Last error: {}", parts.join(", ")));
+            finding.details.extend(line);
+            if let Some(advice) = clock::advice(&error.detail) {
+                finding.summary += ", because of a clock or a certificate's dates";
+                finding.details.push(advice.to_owned());
+            }
+        }
+        finding
+    }
+
+    fn code(self, reason: Reason) -> Code {
+        let (at_source, later) = match reason {
+            Reason::NoRoute => (Code::TrafficNoRoute, Code::InboundNoRoute),
+            Reason::NoHealthyEndpoint => (Code::TrafficNoEndpoint, Code::InboundNoEndpoint),
+            Reason::ConnectFailed | Reason::ConnectTimeout => {
+                (Code::TrafficConnect, Code::InboundConnect)
+            }
+            Reason::Tls => (Code::TrafficTls, Code::InboundTls),
+            Reason::CallerTls => (Code::TrafficTls, Code::InboundCallerTls),
+            Reason::Reset => (Code::TrafficFailing, Code::InboundReset),
+            Reason::Protocol => (Code::TrafficProtocol, Code::InboundProtocol),
+            Reason::InvalidRequest => (Code::TrafficProtocol, Code::InboundInvalidRequest),
+            Reason::RequestTimeout => (Code::TrafficRequestTimeout, Code::InboundTimeout),
+            Reason::IdleTimeout => (Code::TrafficIdleTimeout, Code::InboundTimeout),
+            Reason::Canceled => (Code::TrafficCanceled, Code::InboundSlow),
+            Reason::ConnectionLimit | Reason::UpstreamLimit => {
+                (Code::TrafficLimit, Code::InboundLimit)
+            }
+            Reason::RateLimited => (Code::TrafficLimit, Code::InboundRateLimit),
+            Reason::Denied => (Code::TrafficRejected, Code::InboundDenied),
+            Reason::JwtRejected => (Code::TrafficRejected, Code::InboundJwt),
+            Reason::Extension => (Code::TrafficExtension, Code::InboundExtension),
+            Reason::Application => (Code::TrafficApplication, Code::InboundApplication),
+            Reason::Stalled => (Code::TrafficStalled, Code::InboundStalled),
+            Reason::Unanswered => (Code::TrafficUnanswered, Code::InboundStalled),
+            Reason::ErrorResponse | Reason::Other => (Code::TrafficFailing, Code::InboundFailed),
+            Reason::FileLimit => return Code::TrafficFileLimit,
+            Reason::KeySet => return Code::TrafficKeySet,
+            Reason::AuthorizationServer => return Code::TrafficAuthorizationServer,
+            Reason::Wasm => return Code::TrafficWasm,
+        };
+        if self == Self::Source { at_source } else { later }
+    }
+}
+
+fn describe(reason: Reason, proxy: &str, next: &str) -> String {
+    match reason {
+        Reason::NoRoute => format!("{proxy} has no matching route"),
+        Reason::NoHealthyEndpoint => format!("{proxy} has no healthy endpoint"),
+        Reason::ConnectFailed => format!("{proxy} cannot connect to {next}"),
+        Reason::ConnectTimeout => format!("{proxy} reaches its connect timeout for {next}"),
+        Reason::Tls => format!("the TLS handshake of {proxy} with {next} fails"),
+        Reason::CallerTls => format!("callers fail their TLS handshake with {proxy}"),
+        Reason::Reset => format!("{next} closes the connections from {proxy}"),
+        Reason::Protocol => format!("{next} does not speak the protocol that {proxy} uses"),
+        Reason::InvalidRequest => format!("{proxy} rejects the requests' protocol or size"),
+        Reason::RequestTimeout => format!("{proxy} reaches its request timeout"),
+        Reason::IdleTimeout => format!("{proxy} reaches its idle timeout"),
+        Reason::Canceled => format!("callers give up while {proxy} waits for {next}"),
+        Reason::ConnectionLimit => format!("{proxy} is at its limit of inbound connections"),
+        Reason::UpstreamLimit => format!("{proxy} is at its limit of concurrent calls to {next}"),
+        Reason::RateLimited => format!("{proxy} is at its rate limit"),
+        Reason::Denied => format!("{proxy} denies the calls by its intentions"),
+        Reason::JwtRejected => format!("{proxy} finds no valid JWT"),
+        Reason::Extension => format!("an Envoy extension of {proxy} rejects the calls"),
+        Reason::ErrorResponse => format!("{proxy} receives an error response"),
+        Reason::Application => format!("the application itself responds to {proxy} with errors"),
+        Reason::Stalled => format!("{next} begins its responses to {proxy}, but does not end them"),
+        Reason::Unanswered => format!("{next} does not answer {proxy} on open connections"),
+        Reason::FileLimit => format!("{proxy} has run out of file descriptors"),
+        Reason::KeySet => format!("{proxy} cannot fetch the key set of a JWT provider"),
+        Reason::AuthorizationServer => format!("the ext-authz server of {proxy} fails"),
+        Reason::Wasm => format!("the Wasm plugin of {proxy} does not load or run"),
+        Reason::Other => format!("{proxy} reports an error"),
+    }
+}
+
+/// Returns `true` if the calls fail by waiting for the next hop.
+pub(crate) const fn is_wait(reason: Reason) -> bool {
+    matches!(reason, Reason::Canceled | Reason::Stalled | Reason::Unanswered)
+}
+
+impl Cause {
+    /// Returns `true` for a status such as 401, which a healthy application also sends.
+    pub(super) fn may_be_ordinary(self) -> bool {
+        self.reason == Reason::ErrorResponse && matches!(self.http_status, Some(400..500))
+    }
+
+    /// Returns `true` if a rule may have rejected the calls on purpose.
+    pub fn is_denial(self) -> bool {
+        match self.reason {
+            Reason::Denied | Reason::JwtRejected => true,
+            Reason::Extension => matches!(self.http_status, None | Some(401 | 403)),
+            Reason::ErrorResponse => matches!(self.http_status, Some(401 | 403)),
+            _ => false,
+        }
+    }
+
+    /// Returns `true` if this is what the source's proxy sees of a failure at any later hop.
+    pub(crate) fn is_effect(self) -> bool {
+        use Reason::{ErrorResponse, Reset, Stalled, Unanswered};
+        self.hop == Hop::Source
+            && matches!(self.reason, ErrorResponse | Reset | Stalled | Unanswered)
+    }
+
+    pub fn describe(self) -> String {
+        let (proxy, next) = self.hop.names();
+        let text = describe(self.reason, proxy, next);
+        match self.http_status {
+            Some(status) => format!("{text} (status {status})"),
+            None => text,
+        }
+    }
+
+    /// Returns `true` if a failure for `reason` at a later hop can have this effect.
+    pub(super) fn may_follow_from(self, reason: Reason) -> bool {
+        use Reason::{CallerTls, ConnectFailed, ConnectTimeout, ConnectionLimit, Denied};
+        match self.reason {
+            // A caller that waits has not been rejected.
+            Reason::Canceled | Reason::Stalled | Reason::Unanswered => {
+                is_wait(reason)
+                    || matches!(
+                        reason,
+                        ConnectTimeout
+                            | Reason::RequestTimeout
+                            | Reason::IdleTimeout
+                            | Reason::Protocol
+                            | Reason::FileLimit
+                            | Reason::Other
+                    )
+            }
+            Reason::ErrorResponse | Reason::Application => reason != Reason::Canceled,
+            Reason::Reset | Reason::Protocol | Reason::Other => {
+                !matches!(reason, Reason::Canceled | Reason::Application)
+            }
+            // Envoy dials the next hop of a TCP service before the caller's handshake ends, so a
+            // failure there can look like a failed handshake or connection.
+            Reason::Tls | ConnectFailed => matches!(
+                reason,
+                CallerTls
+                    | ConnectionLimit
+                    | Denied
+                    | ConnectFailed
+                    | ConnectTimeout
+                    | Reason::Tls
+                    | Reason::NoRoute
+                    | Reason::NoHealthyEndpoint
+                    | Reason::FileLimit
+            ),
+            ConnectTimeout => {
+                matches!(reason, ConnectTimeout | ConnectionLimit | Reason::FileLimit)
+            }
+            _ => false,
+        }
+    }
+}
