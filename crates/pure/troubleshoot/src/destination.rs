@@ -28,6 +28,7 @@ mod proxies;
 mod reachability;
 mod wording;
 
+pub(crate) use access::is_forbidden;
 pub(crate) use delivery::delivery_findings;
 pub use disclosure::Inquiry;
 pub use export_dials::ExportDials;

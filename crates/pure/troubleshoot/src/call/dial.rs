@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use mesh::HostPort;
-use syntax::shell::quoted;
 
 use super::{target::Target, trail::Verdict, vantage::Vantage};
 use crate::{
@@ -39,6 +38,8 @@ pub enum Outcome {
     TimedOut,
     /// The server closed the connection or stayed silent, without presenting a certificate.
     NoHandshake,
+    /// The server reacts to a connection without data, but the handshake times out.
+    Stalled,
     /// The server does not speak TLS, or no common version of it.
     InvalidHandshake(String),
     /// The server's certificate failed verification.
@@ -52,6 +53,10 @@ pub enum Outcome {
 impl Outcome {
     const fn is_after_handshake(&self) -> bool {
         matches!(self, Self::Closed | Self::NotRelayed(_))
+    }
+
+    const fn lacks_handshake(&self) -> bool {
+        matches!(self, Self::NoHandshake | Self::Stalled)
     }
 
     const fn is_success(&self) -> bool {
@@ -75,7 +80,7 @@ pub struct Dials<'d> {
 impl Dials<'_> {
     /// Returns a gateway that accepted a connection and did not pass it on.
     pub fn stuck_gateway(&self) -> Option<&HostPort> {
-        let stuck = self.outcomes.iter().find(|(_, outcome)| *outcome == Outcome::NoHandshake);
+        let stuck = self.outcomes.iter().find(|(_, outcome)| outcome.lacks_handshake());
         stuck
             .filter(|it| self.is_local_gateway && !self.may_differ_for_caller(&it.0, &it.1))
             .map(|it| &it.0)
@@ -103,7 +108,7 @@ impl Dials<'_> {
                  between their nodes, and the local gateway's log.",
                 "",
             )
-        } else if self.outcomes.iter().any(|(_, outcome)| *outcome == Outcome::NoHandshake) {
+        } else if self.outcomes.iter().any(|(_, outcome)| outcome.lacks_handshake()) {
             (
                 format!("it fails behind the peer's gateway at {addresses}"),
                 "Both gateways respond. Restart the destination's proxy if it is frozen. Otherwise \
@@ -226,14 +231,18 @@ impl Dials<'_> {
             )
             .detail("Another program may have the port. Stop it, or register another port.")
             .actor(owner),
-            Outcome::NoHandshake => {
+            Outcome::NoHandshake | Outcome::Stalled => {
+                let advice = if *outcome == Outcome::Stalled {
+                    "It reacts to small packets, so the path drops large ones. Lower the MTU, or \
+                     allow ICMP between the nodes."
+                } else {
+                    "The process on that port is frozen, or out of file descriptors if its log \
+                     says so. Restart it, in the latter case with a higher limit (LimitNOFILE)."
+                };
                 let summary =
                     format!("{at} accepts connections from node {from}, but no handshake");
                 let mut finding =
-                    Finding::new(Code::ReachNoHandshake, summary).actor(owner).detail(
-                        "The process on that port is frozen, or out of file descriptors if its log \
-                     says so. Restart it, in the latter case with a higher limit (LimitNOFILE).",
-                    );
+                    Finding::new(Code::ReachNoHandshake, summary).actor(owner).detail(advice);
                 if !target.is_local() {
                     finding =
                         finding.detail("A gateway also does this if it cannot reach the next hop.");
@@ -273,13 +282,7 @@ impl Dials<'_> {
     fn not_relayed(&self, result: &str) -> Finding {
         let summary =
             format!("`OPTIONS /` through the mesh gateway of {} got {result}", self.target);
-        Finding::new(Code::GatewayNotRelayed, summary)
-            .detail(
-                "The gateway cannot reach the sidecar, or the sidecar or the application is frozen \
-                 or fails. Open the sidecar's port to the gateway, and see the logs of all three.",
-            )
-            .detail("Check also that the application speaks the protocol in its service-defaults.")
-            .actor(&*self.target.peer)
+        Finding::new(Code::GatewayNotRelayed, summary).with_remedy().actor(&*self.target.peer)
     }
 
     fn untrusted(&self, address: &HostPort, reason: &str) -> Finding {
@@ -299,31 +302,15 @@ impl Dials<'_> {
 
     fn closed(&self, address: &HostPort) -> Finding {
         let summary = format!("{} closes the connection after the handshake", self.target);
-        let (source, legend) = if self.target.is_local() {
-            ("SOURCE", ", where SOURCE is the calling service")
-        } else {
-            (
-                "peer:PEER/SOURCE",
-                ", where PEER is its name for this cluster and SOURCE the calling service",
-            )
-        };
         Finding::new(Code::DestinationClosed, summary)
             .detail(format!("Node {} dialed {address}.", self.vantage.node))
-            .detail("An intention denies the call, or the application is down or closes at once.")
-            .detail(format!(
-                "In its cluster, run `consul intention check {source} {}`{legend}, and check \
-                 that the application listens on the sidecar's local_service_port.",
-                quoted(&self.target.service.name)
-            ))
+            .with_remedy()
             .actor(&*self.target.peer)
     }
 
     fn loopback(&self, address: &HostPort) -> Finding {
         let summary = format!("{} is exported with the loopback address {address}", self.target);
-        Finding::new(Code::ImportLoopback, summary)
-            .detail("A caller that dials this address reaches its own machine.")
-            .detail("Register the service with a routable address, or export it through a gateway.")
-            .actor(&*self.target.peer)
+        Finding::new(Code::ImportLoopback, summary).with_remedy().actor(&*self.target.peer)
     }
 
     fn is_imported_loopback(&self, address: &HostPort) -> bool {

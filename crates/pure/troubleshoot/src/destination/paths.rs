@@ -31,8 +31,6 @@ pub(super) struct Rows<'r> {
     pub(super) servers: Option<&'r ServerMachines>,
     pub(super) leader: &'r dyn LeaderView,
     pub(super) only_passing: bool,
-    /// `true` for HTTP, with which a sidecar accepts connections without dialing its application.
-    pub(super) is_http: bool,
     /// The Envoy extensions that config entries give to the service behind the proxy.
     pub(super) extensions: &'r Filters,
 }
@@ -67,7 +65,6 @@ impl<'r> Rows<'r> {
             servers: None,
             leader,
             only_passing: false,
-            is_http: false,
             extensions: Filters::NONE,
         }
     }
@@ -266,10 +263,6 @@ impl<'r> Rows<'r> {
             let evidence =
                 format!("local_service_port is {port}, and the instance's port is {registered}.");
             return Some((Fault::OtherAddress, self.proxy, evidence));
-        }
-        if self.is_http && self.is_checked_only_at_node_address() {
-            let evidence = "Its checks use the node's address, and the sidecar uses loopback.";
-            return Some((Fault::OtherAddress, self.proxy, evidence.to_owned()));
         }
         let has_check =
             |row: &CheckServiceNode| row.checks.iter().any(|check| !check.service_id.is_empty());

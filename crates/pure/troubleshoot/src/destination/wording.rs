@@ -10,7 +10,7 @@ use syntax::shell::quoted;
 
 use super::facts::{Fault, Path, PathKind};
 use crate::{
-    extensions, maintenance,
+    maintenance,
     proxies::cause::{Cause, token_commands},
     report::{Code, Finding, Status},
 };
@@ -85,7 +85,7 @@ pub(super) fn describe_fault(path: &Path, fault: Fault, owner: Owner<'_>) -> Fin
     finding.details.extend(path.internal.iter().flat_map(|it| it.evidence.iter().cloned()));
     match path.cause.filter(|_| fault != Fault::ListenerClosed) {
         Some(cause) => add_remedy(&mut finding, path, cause, owner),
-        None => finding.details.push(advice),
+        None => finding.details.push(advice.unwrap_or_else(|| finding.code.advice())),
     }
     finding.commands.extend(maintenance_command(path, fault, owner.namespace));
     finding
@@ -127,9 +127,8 @@ fn describe_down(path: &Path, proxy: &str, service: &str) -> (Code, String) {
     }
 }
 
-/// Returns the code, the summary and the advice.
-fn describe(path: &Path, fault: Fault, service: &str) -> (Code, String, String) {
-    let hop = path.kind;
+/// Returns the code, the summary and any advice that is more exact than the remedy of the code.
+fn describe(path: &Path, fault: Fault, service: &str) -> (Code, String, Option<String>) {
     let kind = path.kind.label();
     let (node, on_node) = match &*path.node {
         // Name both candidates, because a peer's reply does not say whether the service's node or
@@ -147,6 +146,11 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (Code, String, String) 
     let application = format!("the application of {service}{on_node}");
     let is_agentless = path.internal.as_ref().is_some_and(|it| it.is_agentless);
     let control = if is_agentless { "the servers" } else { "its agent" };
+    let of_proxy = |sidecar, gateway, text: &str| {
+        (path.kind.select(sidecar, gateway), format!("{proxy}{on_node} {text}"))
+    };
+    let config = |text| of_proxy(Code::SidecarConfig, Code::GatewayConfig, text);
+    let only = |code: Code, text| of_proxy(code.clone(), code, text);
     let (code, summary) = match fault {
         Fault::NodeMaintenance => (
             Code::NodeMaintenance,
@@ -155,41 +159,30 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (Code, String, String) 
         Fault::NodeDown => {
             (Code::NodeDown, format!("{proxy} gets no calls, because a check of {node} fails"))
         }
-        Fault::ProxyMaintenance => (
-            hop.select(Code::SidecarMaintenance, Code::GatewayMaintenance),
-            format!("{proxy}{on_node} is in maintenance"),
-        ),
-        Fault::ListenerClosed => {
-            (Code::ListenerClosed, format!("{proxy}{on_node} closes every connection"))
+        Fault::ProxyMaintenance => {
+            of_proxy(Code::SidecarMaintenance, Code::GatewayMaintenance, "is in maintenance")
         }
-        Fault::ProxyConfig => (
-            hop.select(Code::SidecarConfig, Code::GatewayConfig),
-            format!("{proxy}{on_node} has no working configuration"),
-        ),
-        Fault::ConfigWarning => (
-            hop.select(Code::SidecarConfig, Code::GatewayConfig),
-            format!("{proxy}{on_node} serves only a part of its configuration"),
-        ),
+        Fault::ListenerClosed => only(Code::ListenerClosed, "closes every connection"),
+        Fault::ProxyConfig => config("has no working configuration"),
+        Fault::ConfigWarning => config("serves only a part of its configuration"),
         Fault::ProxyDown => describe_down(path, &format!("{proxy}{on_node}"), service),
-        Fault::Withdrawn => (
-            hop.select(Code::SidecarConfig, Code::GatewayConfig),
-            format!("{proxy}{on_node} is out of service, because its token was rejected"),
-        ),
-        Fault::Unresponsive => (
-            hop.select(Code::SidecarUnresponsive, Code::GatewayUnresponsive),
-            format!("{proxy}{on_node} gets calls, but does not respond to {control}"),
-        ),
-        Fault::Disconnected => (
-            hop.select(Code::SidecarDisconnected, Code::GatewayDisconnected),
-            format!("{proxy}{on_node} gets calls, but is disconnected from {control}"),
-        ),
-        Fault::BoundToLoopback => (
-            hop.select(Code::SidecarBindAddress, Code::GatewayBindAddress),
-            format!("{proxy}{on_node} listens on loopback, but is registered elsewhere"),
-        ),
-        Fault::Loopback => (
-            hop.select(Code::SidecarLoopback, Code::GatewayLoopback),
-            format!("{proxy}{on_node} is exported with a loopback address"),
+        Fault::Withdrawn => config("is out of service, because its token was rejected"),
+        Fault::Unresponsive => {
+            let text = format!("gets calls, but does not respond to {control}");
+            of_proxy(Code::SidecarUnresponsive, Code::GatewayUnresponsive, &text)
+        }
+        Fault::Disconnected => {
+            let text = format!("gets calls, but is disconnected from {control}");
+            of_proxy(Code::SidecarDisconnected, Code::GatewayDisconnected, &text)
+        }
+        Fault::BoundToLoopback => {
+            let text = "listens on loopback, but is registered elsewhere";
+            of_proxy(Code::SidecarBindAddress, Code::GatewayBindAddress, text)
+        }
+        Fault::Loopback => of_proxy(
+            Code::SidecarLoopback,
+            Code::GatewayLoopback,
+            "is exported with a loopback address",
         ),
         Fault::Maintenance => {
             (Code::ApplicationMaintenance, format!("{service}{on_node} is in maintenance"))
@@ -199,96 +192,54 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (Code, String, String) 
         }
         Fault::Refused => (Code::ApplicationRefused, format!("{application} is not listening")),
         Fault::NodeAddressOnly => (Code::ApplicationRefused, format!("{application} {AT_NODE}")),
-        Fault::NotServed => (
-            Code::GatewayConfig,
-            format!("the token of {proxy}{on_node} lacks service:write on that service"),
-        ),
-        Fault::WrongPort => (
-            Code::ApplicationPort,
-            format!("{proxy}{on_node} forwards to a closed port that is not the instance's"),
-        ),
-        Fault::NoCheck => (
+        Fault::ExpectsTls => (Code::ApplicationTls, format!("{application} expects TLS")),
+        Fault::NotServed => config("has a token that lacks service:write on that service"),
+        Fault::WrongPort => {
+            only(Code::ApplicationPort, "forwards to a closed port that is not the instance's")
+        }
+        Fault::NoCheck => {
+            (Code::ApplicationUnchecked, format!("{application} has no health check"))
+        }
+        Fault::OtherAddress => only(
             Code::ApplicationUnchecked,
-            format!("the state of {application} is unknown: it has no health check"),
+            "forwards to an address that no check is known to cover",
         ),
-        Fault::OtherAddress => (
-            Code::ApplicationUnchecked,
-            format!("{proxy}{on_node} forwards to an address that no check is known to cover"),
-        ),
-        Fault::LeafExpired => (
-            Code::SidecarLeafExpired,
-            format!("{proxy}{on_node} gets calls, but its leaf certificate has expired"),
-        ),
-        Fault::Unreported => (
-            hop.select(Code::SidecarUnreported, Code::GatewayUnreported),
-            format!("{proxy}{on_node} gets calls, but no server reports a stream from it"),
-        ),
-        Fault::Extension => (
-            Code::ExtensionInbound,
-            format!("{proxy} runs an Envoy extension that can refuse calls"),
-        ),
-        Fault::Other => (
-            Code::DestinationUnchecked,
-            format!("{proxy}{on_node} has a problem that this version does not know"),
-        ),
+        Fault::LeafExpired => {
+            only(Code::SidecarLeafExpired, "gets calls, but its leaf certificate has expired")
+        }
+        Fault::Unreported => {
+            let text = "gets calls, but no server reports a stream from it";
+            of_proxy(Code::SidecarUnreported, Code::GatewayUnreported, text)
+        }
+        Fault::Extension => {
+            only(Code::ExtensionInbound, "runs an Envoy extension that can refuse calls")
+        }
+        Fault::Other => {
+            only(Code::DestinationUnchecked, "has a problem that this version does not know")
+        }
     };
     (code, summary, advise(fault, &node, is_agentless))
 }
 
-fn advise(fault: Fault, node: &str, is_agentless: bool) -> String {
+fn advise(fault: Fault, node: &str, is_agentless: bool) -> Option<String> {
     let advice = match fault {
         Fault::NodeMaintenance | Fault::ProxyMaintenance | Fault::Maintenance => {
-            return format!("When the work is done, end it through the agent of {node}.");
+            return Some(format!("When the work is done, end it through the agent of {node}."));
         }
-        Fault::NodeDown => {
-            "Start the node's agent if it has stopped, or fix the cause of the failing check."
+        Fault::ProxyDown if is_agentless => {
+            "Start its consul-dataplane, or see why its pod is not ready."
         }
-        Fault::ListenerClosed => {
-            "A protective setting, such as an Envoy extension, cannot be enforced. Remove it, or \
-             correct it."
-        }
+        Fault::ProxyDown => "Start it with `consul connect envoy` or `consul connect proxy`.",
         Fault::ProxyConfig => {
             "Its token was rejected, or it rejected its configuration. Fix that and restart it."
         }
-        Fault::ConfigWarning => {
-            "The call may need the missing part. `consul troubleshoot proxies` names it."
-        }
-        Fault::ProxyDown => {
-            if is_agentless {
-                "Start its consul-dataplane, or see why its pod is not ready."
-            } else {
-                "Start it with `consul connect envoy` or `consul connect proxy`."
-            }
-        }
         Fault::Withdrawn => "Register it again with a valid token, and restart it.",
-        Fault::Unresponsive => "It may be frozen or overloaded. See its log, or restart it.",
-        Fault::Disconnected => {
-            "It runs without updates, or it has stopped. Restart it, and check that no other \
-             program has its port."
-        }
-        Fault::BoundToLoopback => {
-            "Remove bind_address from the proxy's config, and register the service again."
-        }
-        Fault::Loopback => {
-            "A caller on another machine dials itself. Register an address that it can reach, or \
-             none to use the node's."
-        }
-        Fault::ApplicationDown => "Start the application, or fix the cause of the failing check.",
-        Fault::Refused => "Start the application, or correct the sidecar's local_service_address.",
         Fault::NodeAddressOnly => AT_NODE_ADVICE,
         Fault::NotServed => "Add that rule to the policy of the gateway's token.",
         Fault::WrongPort => "Correct local_service_port, and register the service again.",
-        Fault::NoCheck => "Add a health check.",
-        Fault::OtherAddress => {
-            "Check that the application listens at local_service_address and local_service_port. A \
-             trace on that node dials it."
-        }
-        Fault::LeafExpired => "Run `consul doctor` to see whether the CA can sign.",
-        Fault::Unreported => "It may run without updates. See the log of its consul-dataplane.",
-        Fault::Extension => extensions::ADVICE,
-        Fault::Other => "Upgrade this cluster, or diagnose the call in the destination's cluster.",
+        _ => return None,
     };
-    advice.to_owned()
+    Some(advice.to_owned())
 }
 
 fn maintenance_command(path: &Path, fault: Fault, namespace: &str) -> Option<String> {

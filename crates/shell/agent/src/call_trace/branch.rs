@@ -104,7 +104,6 @@ pub(super) async fn trace(
         let instances = tracer.instances(target, true).await?;
         tracer.check_stale_health(&instances)?;
         tracer.trail.extend(endpoints::locality(member, found))?;
-        tracer.trail.extend(endpoints::limits(member))?;
         for verdict in Box::pin(dial(tracer, origin, member, target, found)).await? {
             tracer.conclude(target, verdict.with_context(&context)).await?;
         }

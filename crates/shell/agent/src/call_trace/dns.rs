@@ -16,8 +16,8 @@ use troubleshoot::{
         listener::dial_address,
         lookup::{self, Answer, Lookup},
         request::not_sent,
-        settings::Settings,
     },
+    pairs::Settings,
     report::{Code, Finding, Group, Status},
 };
 
@@ -75,7 +75,15 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
         Some(_) => tracer.trail.push(not_sent("it needs service:write on the source"))?,
         None => {}
     }
-    tracer.trail.extend(untested)
+    // A query from this machine passes no firewall that drops the packets of other hosts.
+    let mut listeners = tracer.agent.startup_config().listeners.dns.iter();
+    let public = listeners.find(|it| !it.ip().is_loopback()).filter(|_| sources.is_empty());
+    tracer.trail.extend(untested.or_else(|| {
+        let summary = format!("the DNS port {} was not tested from other hosts", public?.port());
+        let advice =
+            format!("{source} is not registered. If it runs elsewhere, send a query there.");
+        Some(Finding::new(Code::ReachOtherNode, summary).detail(advice))
+    }))
 }
 
 /// Checks the DNS lookup of the destination's virtual IP. A failed lookup is only a warning,

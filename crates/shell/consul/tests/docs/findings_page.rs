@@ -153,6 +153,12 @@ destination's sidecar or gateway failed the calls.
 
 {Incomplete traces}
 
+### No longer reported
+
+Earlier releases predicted these faults. The observed calls now show them.
+
+{No longer reported}
+
 ### One upstream
 
 `consul troubleshoot proxy` also reports these:

@@ -32,6 +32,7 @@ fn each_failure_has_its_own_code_and_names_the_dialing_node() {
         (Outcome::Unreachable("refused".into()), "reach.failed"),
         (Outcome::TimedOut, "reach.timeout"),
         (Outcome::NoHandshake, "reach.no-handshake"),
+        (Outcome::Stalled, "reach.no-handshake"),
         (Outcome::InvalidHandshake("corrupt".into()), "certificate.not-tls"),
         (Outcome::Untrusted("UnknownIssuer".into()), "certificate.untrusted"),
         (Outcome::Alert("UnknownCA".into()), "certificate.rejected"),
@@ -44,6 +45,13 @@ fn each_failure_has_its_own_code_and_names_the_dialing_node() {
         let text = format!("{} {}", finding.summary, finding.details.concat());
         assert!(text.contains("node-1") && text.contains("1 of the 2 endpoints"), "{text}");
     }
+}
+
+#[test]
+fn proxy_that_reacts_to_small_packets_is_not_frozen() {
+    let advice =
+        findings(&dials(&target("", "api"), "10.0.0.2", &[Outcome::Stalled]))[0].details.concat();
+    assert!(advice.contains("MTU") && !advice.contains("frozen"), "{advice}");
 }
 
 #[test]

@@ -66,9 +66,6 @@ macro_rules! calls {
             UpstreamUnreachable "upstream.unreachable" Broken, "The proxy listens on the upstream's address, but connections to it fail.", "Remove the firewall rule on that node.";
             UpstreamNoSocket "upstream.no-socket" Unknown, "The upstream's socket does not exist.", "Restart the sidecar, unless it has a file system of its own.";
             UpstreamSharedPort "upstream.shared-port" Unknown, "Another process listens on the upstream's port, and gets some of the calls.", "Stop it, or give the upstream another `local_bind_port`.";
-            UpstreamProtocol "upstream.protocol" Unknown, "The upstream's protocol is not the destination's.", "If requests get status 503, remove `protocol` from the upstream's `config`.";
-            UpstreamShortTimeout "upstream.short-timeout" Warning, "A request timeout is under 100 ms.", "Raise `RequestTimeout` in the resolver or router.";
-            UpstreamLowLimit "upstream.low-limit" Warning, "A limit of the upstream is under 10.", "Raise the upstream's `Limits`.";
             UpstreamTransparent "upstream.transparent" Unknown, "A transparent proxy has a route to the destination, but the redirection cannot be checked.", "Check the rules of `consul connect redirect-traffic` on that node.";
             UpstreamNoRoute "upstream.no-route" Broken, "A transparent proxy has no route to the destination.", "Import the service, or give it a sidecar and an intention that allows the call.";
             UpstreamOutsideMesh "upstream.outside-mesh" Unknown, "The destination has no sidecar, so a transparent proxy's calls bypass the mesh.", "Trace them with `-dns`.";
@@ -97,7 +94,7 @@ macro_rules! calls {
         "Peering and network" {
             ExportMissing "export.missing" Broken, "The service is not exported to this cluster.", "Run the printed `consul services export` in the peer.";
             ImportMissing "import.missing" Broken | Warning, "The service, or its sidecar, is not imported.", "In the peer, register and export it, and run its sidecar. A peer that runs Consul also needs a mesh gateway.";
-            ImportLoopback "import.loopback" Broken | Warning, "The service is exported with a loopback address, so the caller dials its own machine. The proxy logs `UnknownIssuer`.", remedies::ROUTABLE_ADDRESS;
+            ImportLoopback "import.loopback" Broken | Warning, "The service is exported with a loopback address, so the caller dials its own machine. The proxy logs `UnknownIssuer`.", "A caller that dials this address reaches its own machine. Register the service with a routable address, or export it through a gateway.";
             PeeringMissing "peering.missing" Broken, "There is no peer with that name.", "Create the peering, or correct the name.";
             PeeringDegraded "peering.degraded" Warning, "The peering does not deliver every update, so imported addresses and health may be outdated.", remedies::REPAIR_PEERING;
             PeeringStale "peering.stale" Warning, "The peering is down, so imported addresses and health may be outdated.", remedies::REPAIR_PEERING;
@@ -109,12 +106,12 @@ macro_rules! calls {
             PeeringThrottled "peering.throttled" Warning, "An import quota delays updates.", remedies::RAISE_QUOTA;
             PeeringHidden "peering.hidden" Unknown, "ACLs hide the peering.", remedies::GRANT;
             LocalGatewayUnhealthy "local-gateway.unhealthy" Broken, "No mesh gateway is healthy in this cluster.", remedies::START_GATEWAY;
-            LocalGatewayCannotReach "local-gateway.cannot-reach" Broken | Warning | Unknown, "The local mesh gateway cannot connect to the peer.", "Allow TCP from the gateway to the address that the peer exports.";
+            LocalGatewayCannotReach "local-gateway.cannot-reach" Broken | Warning | Unknown, "The local mesh gateway cannot connect to the peer.", "Allow TCP from the gateway's node to that address. If the address is wrong, the peer must correct the `-wan-address` of its gateway.";
             LocalGatewayNotForwarded "local-gateway.not-forwarded" Broken | Warning | Unknown, "The local mesh gateway does not forward the calls.", "Give its token `service:read` on all services and `node:read` on all nodes.";
             ReachTimeout "reach.timeout" Broken | Unknown, "The port of the destination's sidecar or gateway does not respond.", remedies::OPEN_PORT;
             ReachFailed "reach.failed" Broken | Unknown, "The port of the destination's sidecar or gateway is unreachable.", remedies::OPEN_PORT;
             ReachNoHandshake "reach.no-handshake" Broken, "A proxy on the way is frozen, or a gateway cannot reach the next hop.", "See the logs of the destination's proxies: one is frozen, another program has its port, a gateway cannot reach the sidecar, or the application is down.";
-            GatewayNotRelayed "gateway.not-relayed" Unknown, "A gateway did not relay the trace's request.", remedies::RESTART_OR_OPEN;
+            GatewayNotRelayed "gateway.not-relayed" Unknown, "A gateway did not relay the trace's request.", "Open the sidecar's port to the gateway, and see the logs of both and of the application. Check that it speaks the protocol in its service-defaults.";
             ReachOtherNode "reach.other-node" Unknown, "The source also runs on another machine, whose network the agent cannot test.", "Make a call and repeat the trace, or [run it on that node](../diagnosis/calls.md#trace-a-caller-that-runs-on-other-nodes).";
             ReachSkipped "reach.skipped" Unknown, "Some endpoints were not dialed.", "Make a call, or run `consul troubleshoot call` on a caller's machine.";
             CertificateUntrusted "certificate.untrusted" Broken, "The endpoint's certificate is rejected, as when another sidecar has the registered port.", remedies::FIX_PORT;

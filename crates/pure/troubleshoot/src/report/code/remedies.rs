@@ -8,7 +8,6 @@ pub(super) const ALIGN_SETTINGS: &str = "Give all agents the same settings.";
 pub(super) const APPLICATION_LOG: &str = "See the application's log.";
 pub(super) const AWAIT_EXPIRY: &str =
     "Wait until the certificates expire, or act as the finding says.";
-pub(super) const CHECK_ROUTES: &str = "Check routers, subsets and health.";
 pub(super) const DATAPLANE_LOG: &str = "See the log of its `consul-dataplane`.";
 pub(super) const END_MAINTENANCE: &str = "Run the printed `consul maint -disable` on that node.";
 pub(super) const EXTENSION_LOGS: &str = "See the logs of Envoy and of the extension's server.";
@@ -17,8 +16,6 @@ pub(super) const FIX_CHAIN: &str = "Correct the resolver, splitter or router.";
 pub(super) const FIX_CHECKS: &str = "Fix the failing checks.";
 pub(super) const FIX_ENTRIES: &str = "Correct the listed entries.";
 pub(super) const FIX_PORT: &str = "Correct the sidecar's address or port.";
-pub(super) const FIX_PROTOCOL: &str =
-    "Compare `Protocol` with what the application and the caller speak.";
 pub(super) const FIX_PROXY: &str =
     "Replace its token, or correct the setting that `consul troubleshoot proxies` names.";
 pub(super) const FIX_SETTING: &str = "Correct or remove the setting.";
@@ -34,7 +31,6 @@ pub(super) const MAKE_CALL: &str = "Make a call, and repeat the trace.";
 pub(super) const NEW_TOKEN: &str =
     "Run the printed commands, and restart the proxy with the new token.";
 pub(super) const OPEN_PORT: &str = "[Open the port](../mesh/sidecars.md#run-the-proxy-under-systemd), or register a reachable address as the `wan` tagged address.";
-pub(super) const PROXY_LOG: &str = "See the proxy's log.";
 pub(super) const RAISE_QUOTA: &str =
     "Run the command that `consul peering doctor` prints in the importing cluster.";
 pub(super) const REGISTER: &str = "Register an instance, or correct the name.";
@@ -45,8 +41,9 @@ pub(super) const RENEW_LEAF: &str =
 pub(super) const REPAIR_PEERING: &str =
     "See [peerings](../diagnosis/troubleshooting.md#a-peering-is-down-or-an-import-is-missing).";
 pub(super) const REPLACE_CERTIFICATE: &str = "Replace the certificate, or rotate the CA.";
-pub(super) const RESTART_OR_OPEN: &str =
-    "Restart the proxy, or open the sidecar's port to the gateway.";
+pub(super) const RESTART_DISCONNECTED: &str = "It runs without updates, or it has stopped. Restart it, and check that no other program has its port.";
+pub(super) const RESTART_FROZEN: &str =
+    "It may be frozen or overloaded. See its log, or restart it.";
 pub(super) const RESTART_PROXY: &str = "Read the proxy's log, and restart it.";
 pub(super) const REVIEW: &str = "Review the listed items before you migrate.";
 pub(super) const ROUTABLE_ADDRESS: &str = "Register a routable address, or none to use the node's. A caller on another machine dials itself.";
@@ -56,8 +53,6 @@ pub(super) const SEND_JWT: &str =
 pub(super) const SERVER_LOG: &str = "See that server's log, and check its disk and network.";
 pub(super) const SET_AGENT_TOKEN: &str =
     "Create a token, and pass it to `consul acl set-agent-token`.";
-pub(super) const START_APPLICATION: &str =
-    "Start the application, or correct `local_service_port`.";
 pub(super) const START_GATEWAY: &str = "Start a gateway, or replace its token.";
 pub(super) const TRACE_TARGET: &str = "Run `consul troubleshoot call` for that target.";
 pub(super) const UPGRADE_CONSUL: &str = "Upgrade Consul first.";

@@ -133,7 +133,10 @@ fn format_trace(trace: &CallReport) -> String {
             )
         }
     };
-    format!("{}\n\n{}", format_findings(findings), escape_line(&verdict))
+    // Print the cause first. The sort is stable, so the other hops keep the order of the path.
+    let mut findings = findings.clone();
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.status.severity()));
+    format!("{}\n\n{}", format_findings(&findings), escape_line(&verdict))
 }
 
 #[cfg(test)]
@@ -141,6 +144,15 @@ mod tests {
     use troubleshoot::report::Finding;
 
     use super::*;
+
+    #[test]
+    fn prints_the_cause_first() {
+        let hops = [(Code::Source, "a"), (Code::TraceStale, "b"), (Code::ExportMissing, "c")];
+        let findings = hops.map(|(code, summary)| Finding::new(code, summary)).into();
+        let text = format_trace(&CallReport { findings, ..CallReport::default() });
+        let summaries = text.lines().filter(|line| !line.starts_with(' ')).take(3);
+        assert_eq!(Vec::from_iter(summaries), ["BROKEN   c", "WARNING  b", "OK       a"]);
+    }
 
     #[test]
     fn claims_success_only_if_every_hop_was_checked() {
