@@ -199,8 +199,12 @@ impl PairFlows {
             })
             .collect();
         let others = self.flows.iter().filter(|(it, _)| it.0.is_some() && it.1 == pair.1);
-        assess(identified.iter().map(|(hop, flow)| (*hop, flow)))
-            .among(others.flat_map(|(_, flows)| flows).map(|(_, flow)| flow))
+        let others = others.flat_map(|(_, flows)| flows).map(|(_, flow)| flow);
+        let mut found = assess(identified.iter().map(|(hop, flow)| (*hop, flow)));
+        // A mesh gateway sees a denied TCP connection only as a reset. Its pair has the verdict.
+        found.is_harmless |= found.cause.is_some_and(|cause| cause.reason == Reason::Reset)
+            && others.clone().any(|flow| flow.latest.failed_for(Reason::Denied) > 0);
+        found.among(others)
     }
 }
 
