@@ -111,7 +111,10 @@ impl PairFlows {
                 let current = this.flows.entry(pair.clone()).or_default();
                 if !is_gone {
                     current.push((hop, flow));
-                } else if pair.0.is_some() && this.stale.get(&pair).is_none_or(|it| hop < it.1) {
+                } else if pair.0.is_some()
+                    && flow.state() != FlowState::Idle
+                    && this.stale.get(&pair).is_none_or(|it| hop < it.1)
+                {
                     this.stale.insert(pair, (proxy.node.node.clone(), hop, flow));
                 }
             }
@@ -393,14 +396,21 @@ impl Query for TrafficQuery {
         let selected = all.pairs().filter(|it| self.selects(it));
         let mut verdicts: Vec<_> = selected.map(|pair| all.verdict(reader, leader, pair)).collect();
         let without_reply = verdicts.iter().filter(|it| it.lacks_peer_reply).count();
-        let failing =
+        let known =
             verdicts.iter().filter(|it| it.pair.0.is_some() && it.assessment.cause.is_some());
-        let explained: BTreeSet<_> = failing.filter_map(|it| it.pair.1.clone()).collect();
+        let explained =
+            known.filter_map(|it| Some((it.pair.1.clone()?, it.status() != Status::Ok)));
+        let explained: BTreeSet<(FlowEnd, bool)> = explained.collect();
         verdicts.retain(|verdict| {
             let is_listed = match &verdict.pair {
                 (Some(_), _) => true,
                 // The failures of unknown sources are probably those that a known source reports.
-                (None, Some(destination)) => !explained.contains(destination),
+                // A deliberate denial explains only the connections that a gateway saw reset.
+                (None, Some(destination)) => {
+                    let is_reset = verdict.assessment.latest.main_reason() == Some(Reason::Reset);
+                    let has = |is_fault| explained.contains(&(destination.clone(), is_fault));
+                    !(has(true) || (is_reset && has(false)))
+                }
                 (None, None) => verdict.assessment.latest.failed_for(Reason::FileLimit) > 0,
             };
             is_listed
