@@ -232,22 +232,21 @@ impl Dials<'_> {
             .detail("Another program may have the port. Stop it, or register another port.")
             .actor(owner),
             Outcome::NoHandshake | Outcome::Stalled => {
-                let advice = if *outcome == Outcome::Stalled {
+                let advice = if *outcome == Outcome::NoHandshake {
+                    "The process on that port is frozen, or out of file descriptors if its log \
+                     says so. Restart it, in the latter case with a higher limit (LimitNOFILE)."
+                } else if target.is_local() && !self.is_local_gateway {
                     "It reacts to small packets, so the path drops large ones. Lower the MTU, or \
                      allow ICMP between the nodes."
                 } else {
-                    "The process on that port is frozen, or out of file descriptors if its log \
-                     says so. Restart it, in the latter case with a higher limit (LimitNOFILE)."
+                    "It reacts to small packets. If its next hop is reachable, lower the MTU."
                 };
                 let summary =
                     format!("{at} accepts connections from node {from}, but no handshake");
-                let mut finding =
-                    Finding::new(Code::ReachNoHandshake, summary).actor(owner).detail(advice);
-                if !target.is_local() {
-                    finding =
-                        finding.detail("A gateway also does this if it cannot reach the next hop.");
-                }
-                return Verdict::symptom(finding);
+                let mut finding = Finding::new(Code::ReachNoHandshake, summary).actor(owner);
+                let hint = "A gateway does this if it cannot reach the next hop: allow TCP to it.";
+                finding.details.extend((!target.is_local()).then(|| hint.to_owned()));
+                return Verdict::symptom(finding.detail(advice));
             }
             // The agent dials only with a certificate that is valid by its own clock.
             Outcome::Alert(alert) if DateError::of(alert).is_some() => {
