@@ -29,6 +29,8 @@ pub struct AgentReport {
     /// `true` if the agent's own settings deny the calls that match no intention.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub denies_calls_by_default: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup_age_seconds: Option<u64>,
     /// `None` on a client agent.
     pub raft: Option<RaftView>,
     /// The problems that the agent found in itself, as far as the caller may see them.
