@@ -25,7 +25,7 @@ pub struct Observation {
     pub destination: Option<FlowEnd>,
     pub is_http: bool,
     pub sample: Sample,
-    /// Time since a call succeeded, if one of the recent calls did.
+    /// Time since the last call, if a recent one neither failed nor got a 4xx status.
     pub success_age: Option<Duration>,
 }
 

@@ -7,7 +7,7 @@ use model::{
     acl::{Access, Names, Permission, Required, Resource},
     mesh::{
         history::{PairHistory, Sample},
-        traffic::FlowEnd,
+        traffic::{FlowEnd, FlowState},
     },
     tenancy::ALL_NAMESPACES,
 };
@@ -68,6 +68,8 @@ pub struct PairRow {
     pub is_http: bool,
     /// `None` for a pair that has only earlier calls.
     pub recent: Option<(Status, Sample)>,
+    /// `true` if the failures are no fault, such as deliberate denials. No total includes them.
+    pub is_harmless: bool,
     pub summary: String,
     /// The cause and the remedy, unless the pair is OK.
     pub finding: Option<Finding>,
@@ -163,6 +165,7 @@ impl PairRow {
             destination: pair.ends.1,
             is_http: pair.is_http,
             recent: Some((pair.status, sample)),
+            is_harmless: pair.status == Status::Ok && pair.state > FlowState::Succeeding,
             summary: pair.summary,
             finding: pair.finding,
             history: Vec::new(),
@@ -210,6 +213,7 @@ fn add_earlier(pairs: &mut Vec<PairRow>, histories: Vec<PairHistory>) {
         destination: history.destination,
         is_http: history.is_http,
         recent: None,
+        is_harmless: false,
         summary: String::new(),
         finding: None,
         history: history.samples,
@@ -220,7 +224,11 @@ fn add(total: &mut Option<Calls>, pair: &PairRow) {
     let Some((_, sample)) = pair.recent else { return };
     let empty = Calls { sample: Sample::default(), has_requests: false, has_connections: false };
     let total = total.get_or_insert(empty);
-    total.sample.add(sample);
+    total.sample.add(if pair.is_harmless {
+        Sample { failed_per_hour: 0, ..sample }
+    } else {
+        sample
+    });
     total.has_requests |= pair.is_http;
     total.has_connections |= !pair.is_http;
 }
@@ -237,6 +245,9 @@ fn by_service(pairs: &[PairRow]) -> Vec<(FlowEnd, ServiceCalls)> {
             match pair.recent?.0 {
                 Status::Broken => Some((Status::Broken, calls + " fail")),
                 Status::Warning => Some((Status::Warning, calls + " are degraded")),
+                Status::Unknown if other.is_some() => {
+                    Some((Status::Unknown, calls + " are in an unknown state"))
+                }
                 Status::Ok | Status::Unknown => None,
             }
         };

@@ -81,7 +81,8 @@ impl TrafficSection {
 pub(super) fn pair_figures(pair: &PairRow) -> Option<Figures> {
     let (_, sample) = pair.recent?;
     let calls = Calls { sample, has_requests: pair.is_http, has_connections: !pair.is_http };
-    Some(Figures::of_calls(calls))
+    let figures = Figures::of_calls(calls);
+    Some(Figures { has_errors: figures.has_errors && !pair.is_harmless, ..figures })
 }
 
 fn row(context: &RenderContext<'_>, pair: &PairRow) -> Row {
@@ -109,7 +110,7 @@ fn row(context: &RenderContext<'_>, pair: &PairRow) -> Row {
         figures: pair_figures(pair),
         rate: Chart::new("Rate", &series(|it| Some(it.calls_per_hour)), |it| rate(it, unit)),
         errors: Chart::new("Errors", &errors, |parts| share(parts.into(), ERROR_SCALE))
-            .alarming(has_errors),
+            .alarming(has_errors && !pair.is_harmless),
         latency: Chart::new("Latency", &series(|it| it.p95), duration),
         note: if pair.recent.is_some_and(is_remarkable) {
             pair.summary.clone()

@@ -3,7 +3,10 @@
 
 use model::mesh::{
     history::{PairHistory, STEPS, Sample},
-    traffic::{Direction::Outbound, FlowEnd, Reason},
+    traffic::{
+        Direction::{Inbound, Outbound},
+        FlowEnd, Reason,
+    },
 };
 
 use super::{
@@ -60,6 +63,15 @@ fn failing_pair_comes_first_with_its_last_hour() {
     }
     let earlier = call(&sample.html("fra1/services/admin"), "web → calls admin");
     assert!(earlier.starts_with("No recent calls peak 77 req/s"), "{earlier}");
+}
+
+#[test]
+fn deliberate_denials_are_no_errors_of_a_service() {
+    let mut sample = shop();
+    let denied = flow(Inbound, ["api", "admin"], &[(Reason::Denied, 100)]);
+    sample.flows.insert("admin-sidecar-proxy".to_owned(), vec![denied]);
+    let admin = row(&sample.html("fra1/services"), "admin");
+    assert!(admin.contains("10 req/s 0%") && !admin.contains("Calls from"), "{admin}");
 }
 
 #[test]

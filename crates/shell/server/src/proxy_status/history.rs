@@ -19,9 +19,9 @@ use parking_lot::Mutex;
 use raft::rt;
 use state::{
     Reader,
-    query::{LeaderView, PartitionList, Query, has_proxies},
+    query::{LeaderView, PartitionList, has_proxies},
 };
-use troubleshoot::pairs::{PairTraffic, TrafficQuery};
+use troubleshoot::pairs::{PairFlows, Verdict};
 
 use super::ProxyStatuses;
 
@@ -94,31 +94,29 @@ fn sample(statuses: &ProxyStatuses) {
     }
     let mut surveys = BTreeMap::new();
     for partition in store.query(&PartitionList) {
-        let query = TrafficQuery {
-            partition: partition.name.clone(),
-            datacenter: statuses.replica.options().datacenter.clone(),
-            ..TrafficQuery::default()
-        };
-        let list = Query::run(&query, &Reader::new(&store), &Reports(statuses));
-        let survey = Survey {
-            pairs: list.pairs.into_iter().filter_map(observation).collect(),
-            unreported: list.unreported,
-        };
-        surveys.insert(query.partition, survey);
+        let reader = Reader::new(&store);
+        let reports = Reports(statuses);
+        let datacenter = &statuses.replica.options().datacenter;
+        let all = PairFlows::read(&reader, &reports, &partition.name, datacenter);
+        let verdicts = all.pairs().map(|pair| all.verdict(&reader, &reports, pair));
+        let pairs = verdicts.filter_map(observation).collect();
+        surveys.insert(partition.name.clone(), Survey { pairs, unreported: all.unreported });
     }
     history.pairs.lock().record(&surveys, history.now());
 }
 
-/// Returns `None` for the calls of an unknown source.
-fn observation(pair: PairTraffic) -> Option<Observation> {
-    let failed = pair.failures.values().copied().fold(0, u64::saturating_add);
-    let p95 = pair.latency_microseconds.map(|latency| latency.p95);
-    let age = Duration::from_secs(pair.last_call_seconds);
+/// Returns `None` for a pair without a known source, or without current figures.
+fn observation(verdict: Verdict<'_>) -> Option<Observation> {
+    let Verdict { pair, assessment: found, .. } = verdict;
+    let age = found.last_call_age.filter(|_| found.stale_node.is_none())?;
+    let failed = found.recent.failed();
+    let has_success = failed.saturating_add(found.recent.client_errors) < found.recent.calls;
+    let p95 = found.latency.map(|latency| latency.p95);
     Some(Observation {
-        source: pair.ends.0?,
-        destination: pair.ends.1,
-        is_http: pair.is_http,
-        sample: Sample::new(pair.calls_per_second, pair.calls, failed, p95),
-        success_age: (failed < pair.calls).then_some(age),
+        source: pair.0?,
+        destination: pair.1,
+        is_http: found.is_http,
+        sample: Sample::new(found.rate, found.recent.calls, failed, p95),
+        success_age: has_success.then_some(age),
     })
 }
