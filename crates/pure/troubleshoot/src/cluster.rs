@@ -99,6 +99,9 @@ pub struct ServerSummary {
     /// Proconsul's version and commit; empty if the server did not respond.
     pub release: String,
     pub applied_index: Option<u64>,
+    /// Age of the newest scheduled backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup_age_seconds: Option<u64>,
 }
 
 /// Evaluates the cluster.

@@ -56,7 +56,7 @@ pub struct PairFlows {
     targets: BTreeMap<FlowEnd, Targets>,
     proxies: usize,
     /// The service of each proxy that reports none, or only some, of its calls.
-    pub(crate) unreported: Vec<FlowEnd>,
+    pub unreported: Vec<FlowEnd>,
 }
 
 #[derive(Debug, Default)]
@@ -284,9 +284,6 @@ pub struct TrafficList {
     pub proxies: usize,
     /// Number of the `proxies` that report none, or only some, of their calls.
     pub proxies_not_reporting: usize,
-    /// The service of each of those proxies. Only the server that ran the query has it.
-    #[serde(skip)]
-    pub unreported: Vec<FlowEnd>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -320,12 +317,9 @@ pub struct PairTraffic {
     /// A sentence about the faults that the pair's proxies would not report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blind_spots: Option<String>,
-    /// The case-folded ends. Only the server that ran the query has this field and the next.
+    /// The case-folded ends. Only the server that ran the query has them.
     #[serde(skip)]
     pub ends: Pair,
-    /// Number of the `calls` that got the application's own 4xx status.
-    #[serde(skip)]
-    pub client_errors: u64,
 }
 
 impl PairTraffic {
@@ -353,7 +347,6 @@ impl PairTraffic {
             finding,
             blind_spots: found.blind_spots(),
             ends: pair,
-            client_errors: found.recent.client_errors,
             failures: found.recent.failures,
         })
     }
@@ -435,7 +428,6 @@ impl Query for TrafficQuery {
             pairs_without_peer_reply: u32::try_from(without_reply).unwrap_or(u32::MAX),
             proxies: all.proxies,
             proxies_not_reporting: all.unreported.len(),
-            unreported: all.unreported.clone(),
         }
     }
 

@@ -212,6 +212,7 @@ fn summarize(probe: &Probe, role: &str) -> ServerSummary {
         status: report.map_or(Status::Unknown, |report| Status::of(&report.findings)),
         release: report.map(|report| report.release.clone()).unwrap_or_default(),
         applied_index: probe.raft().map(|raft| raft.applied_index),
+        backup_age_seconds: report.and_then(|report| report.backup_age_seconds),
     }
 }
 

@@ -172,7 +172,7 @@ fn call_row(call: &FailingCall) -> [String; 4] {
 }
 
 fn row(server: &ServerSummary) -> [String; 6] {
-    let ServerSummary { name, address, role, status, release, applied_index } = server;
+    let ServerSummary { name, address, role, status, release, applied_index, .. } = server;
     let index = applied_index.map_or_else(|| "-".to_owned(), |index| index.to_string());
     let release = if release.is_empty() { "-" } else { release.as_str() };
     [name.clone(), address.clone(), role.clone(), status.to_string(), index, release.to_owned()]

@@ -79,7 +79,7 @@ pub(crate) fn clock_ms() -> i64 {
 }
 
 pub(super) async fn report(agent: &Agent, caller: &Caller, lookup: TokenLookup) -> AgentReport {
-    let Inspection { status, mut findings, .. } = inspect(agent, caller, lookup).await;
+    let Inspection { status, backup_age, mut findings, .. } = inspect(agent, caller, lookup).await;
     // These findings scan the catalog, so they are not part of `inspect`, which also runs for the
     // gauges.
     if let Some(server) = agent.server().filter(|_| status.as_ref().is_some_and(is_leader)) {
@@ -91,6 +91,7 @@ pub(super) async fn report(agent: &Agent, caller: &Caller, lookup: TokenLookup) 
     AgentReport {
         node_id: agent.node_id().to_owned(),
         release: release(),
+        backup_age_seconds: backup_age.map(|age| age.as_secs()),
         clock_ms: clock_ms(),
         denies_calls_by_default: Some(agent.startup_config().denies_calls_by_default()),
         acl_settings: require_read(agent, caller, Resource::Agent)
