@@ -82,8 +82,8 @@ mod tests {
 
     #[test]
     fn one_refused_join_is_one_finding() {
-        let refusals = [("s1", 0, "c1"), ("s2", 3, "c1"), ("s3", 3, "c2")];
-        let found = refusals.map(|(node, age, text)| {
+        let rejections = [("s1", 0, "c1"), ("s2", 3, "c1"), ("s3", 3, "c2")];
+        let found = rejections.map(|(node, age, text)| {
             let messages = [(Duration::from_secs(age), text)];
             finding(Code::JoinRefused, format!("{node} refuses"), &messages).unwrap()
         });
