@@ -28,7 +28,8 @@ impl DateError {
 pub fn advice(error: &str) -> Option<&'static str> {
     Some(match DateError::of(error)? {
         DateError::NotYetValid => {
-            "The clock of the host that reports this is behind. Synchronize it with NTP."
+            "The clock of the host that reports this is behind, or that of the certificate's \
+             issuer is ahead. Synchronize them with NTP."
         }
         DateError::Rejected | DateError::Expired => {
             "Either a clock is wrong, or the certificate was not renewed. Compare `date -u` on both \

@@ -129,7 +129,9 @@ impl AdmissionErrors {
                 report.agent
             );
             let finding = Finding::new(Code::ClockSkew, summary).with_status(Status::Broken);
-            report.findings.insert(0, finding.with_remedy());
+            let other =
+                "If its date -u is right, the certificates come from a clock that is ahead.";
+            report.findings.insert(0, finding.with_remedy().detail(other));
         }
     }
 }

@@ -105,7 +105,7 @@ impl Registry {
                 path.listener_port = free.next().unwrap_or(0);
             }
             if path.listener_port == 0 && !std::mem::replace(&mut self.lacks_expose_ports, true) {
-                failures::raise!(warn, Failure::Startup, "", %check, "no port is left to expose the check, so it goes directly to the service; widen the range from ports.expose_min_port to ports.expose_max_port");
+                failures::raise!(warn, Failure::Startup, "exposed", %check, "no port is left to expose the check, so it goes directly to the service; widen the range from ports.expose_min_port to ports.expose_max_port");
             }
             path.listener_port != 0
         });

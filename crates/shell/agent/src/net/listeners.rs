@@ -152,7 +152,7 @@ fn bind_wan(config: &AgentConfig) -> Option<(AsyncUdpSocket, TcpListener)> {
          port, or to -1"
     );
     if config.settings.is_explicit("ports.serf_wan") {
-        failures::raise!(warn, Failure::Startup, "", "{text}")
+        failures::raise!(warn, Failure::Startup, "serf_wan", "{text}")
     } else {
         tracing::info!("{text}")
     }

@@ -170,6 +170,8 @@ fn render_absent_dialer(context: &ReportContext<'_>) -> Report {
     let gateways = reader.mesh_gateways(DEFAULT);
     if reader.peers_through_gateways() && !gateways.is_empty() && gateways.iter().all(is_down) {
         let nodes = join_names(gateways.iter().map(|gateway| gateway.node.node.as_str()));
+        // The caller may read the nodes of only the peering's own partition.
+        let nodes = if context.partition == DEFAULT { nodes } else { "its node".to_owned() };
         return Report::new(format!(
             "{peer} is not connected: the mesh gateway on {nodes} is down"
         ))
@@ -190,14 +192,22 @@ fn render_gateway_failure(address: &str, reason: &str, context: &ReportContext<'
     let summary = format!("{peer} cannot be reached through the local mesh gateway at {address}");
     let report = Report::new(summary).with_detail(format!("Error: {reason}."));
     let gateways = Reader::new(context.store).mesh_gateways(DEFAULT);
-    if gateways.iter().any(|it| has_address(it, address, false) && !is_down(it)) {
-        report
-            .with_detail(format!("The gateway passes its checks. The gateway or the servers of {peer} are down, or a firewall blocks them."))
-            .with_step(&format!("On {peer}:"), context.remote_command("doctor"), "names a gateway that is down")
-    } else {
-        let report = report.with_detail("The gateway is down.");
-        report.with_step("Here:", "consul troubleshoot proxies", "gives the cause")
-    }
+    let gateway = gateways.iter().find(|it| has_address(it, address, false));
+    let (detail, is_beyond) = match gateway {
+        Some(gateway) if is_down(gateway) => ("The gateway is down.".to_owned(), false),
+        Some(gateway) if gateway.checks.iter().any(|check| !check.service_id.is_empty()) => {
+            let rest = "are down, or a firewall blocks them";
+            (
+                format!(
+                    "The gateway passes its checks. The gateway or the servers of {peer} {rest}."
+                ),
+                true,
+            )
+        }
+        _ => (format!("The gateway is not running, or it cannot reach {peer}."), false),
+    };
+    let place = if is_beyond { format!("On {peer}:") } else { "Here:".to_owned() };
+    report.with_detail(detail).with_step(&place, "consul doctor", "names a gateway that is down")
 }
 
 fn render_proxy_failure(address: &str, proxy: &str, reason: &str) -> Report {
