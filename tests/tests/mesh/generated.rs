@@ -1,5 +1,5 @@
-//! Random changes to a working pair of clusters, after each of which the trace must agree with
-//! real calls.
+//! Random changes to a working pair of clusters, after each of which the trace and `doctor` must
+//! agree with real calls.
 //!
 //! A seed decides the layout of a [pair](pair::Pair) and its [changes](change::Change). Calls run
 //! all the time, and they alone decide which verdicts are [right](agreement). `cargo xtask changes`
@@ -9,6 +9,8 @@ mod agreement;
 mod application;
 mod caller;
 mod change;
+mod diagnosis;
+mod healthy;
 mod pair;
 mod tally;
 
@@ -19,8 +21,9 @@ use product_tests::random::Random;
 use product_tests::scratch::Scratch;
 use product_tests::{poll, print_notice};
 
-use agreement::{Observation, Outcome, TRACE_INTERVAL, Timing, Verdict};
-use change::{Generator, Step};
+use agreement::{Observation, Outcome, TRACE_INTERVAL, Timing};
+use change::{Change, Generator, Step};
+use diagnosis::Verdict;
 use pair::{Layout, Pair};
 use tally::Tally;
 
@@ -70,8 +73,11 @@ fn run_seed(seed: u64, changes: u64, timing: Timing, log: fn(&str)) -> Tally {
     let mut history = format!("seed {seed}: {layout:?}");
     log(&history);
     wait_until_working(&pair).unwrap_or_else(|error| panic!("seed {seed} never worked: {error}"));
-    for number in 1..=changes {
-        let step = apply_next(&mut generator, &mut pair, log);
+    // Few random sequences would stall a response, so each begins with that and its repair.
+    let mut fixed = [Step::Apply(Change::stall()), Step::Reverse(Change::stall())].into_iter();
+    for number in 1..=changes + 2 {
+        let step = fixed.next().inspect(|step| pair.apply(step).unwrap());
+        let step = step.unwrap_or_else(|| apply_next(&mut generator, &mut pair, log));
         let result = agreement::measure(&pair, timing);
         let line = format!("{seed}.{number} {step}: {result}");
         log(&line);
@@ -104,13 +110,14 @@ fn apply_next(generator: &mut Generator, pair: &mut Pair, log: fn(&str)) -> Step
     })
 }
 
-/// Rules out a pair that stays broken, and a trace that never says OK.
+/// Rules out a pair that stays broken, and a command that never says OK.
 fn wait_until_working(pair: &Pair) -> Result<(), String> {
     poll::until(WAIT_TIMEOUT, || {
         // Traces without a pause would take the cores from the proxies that are starting.
         pair.caller.wait_for_call_after(Instant::now() + TRACE_INTERVAL);
         let seen = Observation::take(pair);
-        let is_working = seen.outcome == Outcome::AllSucceed && seen.verdict == Verdict::Ok;
+        let is_working = seen.outcome == Outcome::AllSucceed
+            && [&seen.trace, &seen.doctor].iter().all(|it| it.verdict == Verdict::Ok);
         if is_working { Ok(()) } else { Err(seen.to_string()) }
     })
 }

@@ -1,12 +1,13 @@
-//! Compares the verdict of the trace with the outcome of the calls around it.
+//! Compares the verdicts of the trace and of `doctor` with the outcome of the calls around them.
 
 use std::fmt;
 use std::time::{Duration, Instant};
 
 use product_tests::poll;
-use serde_json::Value;
 
 use super::caller::Call;
+use super::change::Change;
+use super::diagnosis::{Diagnosis, Verdict};
 use super::pair::Pair;
 
 /// A trace is compared with the calls that end during it, or at most this long before it.
@@ -28,16 +29,6 @@ pub(super) enum Outcome {
     AllSucceed,
     SomeFail,
     AllFail,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Verdict {
-    Ok,
-    Warning,
-    Unknown,
-    Broken,
-    /// The command could not run, as when its agent is down.
-    Error,
 }
 
 impl Outcome {
@@ -68,53 +59,56 @@ impl Outcome {
     }
 }
 
-/// One trace, and the calls around it.
+/// One trace and one run of `doctor`, and the calls around them.
 pub(super) struct Observation {
     start: Instant,
     pub(super) outcome: Outcome,
     outcome_since: Instant,
     last_error: Option<String>,
-    pub(super) verdict: Verdict,
-    findings: Vec<Value>,
-    stderr: String,
+    pub(super) trace: Diagnosis,
+    pub(super) doctor: Diagnosis,
 }
 
 impl Observation {
     pub(super) fn take(pair: &Pair) -> Self {
         let start = Instant::now();
-        let output = pair.trace();
-        let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-        let verdict = match (output.status.code(), report["Status"].as_str()) {
-            (Some(0), Some("ok")) => Verdict::Ok,
-            (Some(0), Some("warning")) => Verdict::Warning,
-            (Some(1), Some("broken")) => Verdict::Broken,
-            (Some(2), None) => Verdict::Error,
-            (Some(3), Some("unknown")) => Verdict::Unknown,
-            _ => panic!("the exit code does not match the report: {output:?}"),
-        };
+        let (trace, doctor) = std::thread::scope(|scope| {
+            let doctor = scope.spawn(|| pair.doctor());
+            (pair.trace(), doctor.join().unwrap())
+        });
         let calls = pair.caller.wait_for_call_after(start);
         let (outcome, outcome_since) = Outcome::of(&calls, start - LOOKBACK);
-        Self {
-            start,
-            outcome,
-            outcome_since,
-            last_error: calls.into_iter().rev().find_map(|call| call.error),
-            verdict,
-            findings: report["Findings"].as_array().cloned().unwrap_or_default(),
-            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+        let last_error = calls.into_iter().rev().find_map(|call| call.error);
+        Self { start, outcome, outcome_since, last_error, trace, doctor }
+    }
+
+    fn agrees(&self, active: &[Change]) -> bool {
+        self.outcome.allows(self.trace.verdict) && self.is_doctor_right(active)
+    }
+
+    /// `doctor` also reports the faults that calls survive, such as a stopped server, and harmless
+    /// changes that have no effect.
+    fn is_doctor_right(&self, active: &[Change]) -> bool {
+        let Diagnosis { verdict, findings, .. } = &self.doctor;
+        if self.outcome != Outcome::AllSucceed {
+            self.outcome.allows(*verdict)
+        } else if active.is_empty() {
+            *verdict == Verdict::Ok
+        } else if active.iter().any(|change| change.is_harmful) {
+            let mut broken = findings.iter().filter(|finding| finding["Status"] == "broken");
+            !broken.any(|finding| finding["Code"].as_str().unwrap().starts_with("traffic."))
+        } else {
+            *verdict <= Verdict::Warning
         }
     }
 }
 
 impl fmt::Display for Observation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { outcome, last_error, verdict, stderr, .. } = self;
+        let Self { outcome, last_error, trace, doctor, .. } = self;
         let age = self.start - self.outcome_since;
         writeln!(f, "calls: {outcome:?} for {age:.1?}, last error {last_error:?}")?;
-        write!(f, "trace: {verdict:?} {stderr}")?;
-        self.findings.iter().try_for_each(|it| {
-            write!(f, "\n  {} {} {} {}", it["Status"], it["Code"], it["Summary"], it["Details"])
-        })
+        write!(f, "trace: {trace}\ndoctor: {doctor}")
     }
 }
 
@@ -130,10 +124,12 @@ pub(super) struct Agreement {
 
 impl fmt::Display for Agreement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Observation { outcome, verdict, findings, .. } = &self.last;
-        let problems = findings.iter().filter(|it| it["Status"] != "ok");
-        let codes: Vec<_> = problems.filter_map(|it| it["Code"].as_str()).collect();
-        write!(f, "{outcome:?}, {verdict:?} [{}], ", codes.join(" "))?;
+        let Observation { outcome, trace, doctor, .. } = &self.last;
+        write!(f, "{outcome:?}, ")?;
+        for (name, seen) in [("trace", trace), ("doctor", doctor)] {
+            let codes: Vec<_> = seen.problems().collect();
+            write!(f, "{name} {:?} [{}], ", seen.verdict, codes.join(" "))?;
+        }
         match self.delay {
             Some(delay) => write!(f, "agreed after {:.1} s", delay.as_secs_f64()),
             None => write!(f, "DISAGREED"),
@@ -153,7 +149,7 @@ pub(super) fn measure(pair: &Pair, timing: Timing) -> Agreement {
         due
     };
     let mut record = |seen: &Observation| {
-        let agrees = seen.outcome.allows(seen.verdict);
+        let agrees = seen.agrees(&pair.active);
         delay = agrees.then(|| delay.unwrap_or(seen.start - changed));
         delay
     };

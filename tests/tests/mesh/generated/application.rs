@@ -37,8 +37,12 @@ fn serve(stream: &mut TcpStream, request: &mut String, settings: &Value) -> bool
         // A status is no failure of a TCP service, whose sidecar adds no header.
         let is_http = request.to_lowercase().contains("x-forwarded-client-cert");
         let status = settings["Status"].as_u64().filter(|_| is_http).unwrap_or(200);
-        let response =
+        let mut response =
             format!("HTTP/1.1 {status} \r\ncontent-length: {}\r\n\r\n{BODY}", BODY.len());
+        if settings["State"] == "stalling" {
+            // A TCP proxy cannot know where a response ends, so it gets none.
+            response.truncate(if is_http { response.len() - 1 } else { 0 });
+        }
         request.clear();
         return stream.write_all(response.as_bytes()).is_ok();
     }

@@ -12,6 +12,12 @@ use super::application::BODY;
 
 const INTERVAL: Duration = Duration::from_millis(300);
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// Calls on one pooled connection. The limit lets a change that affects only new connections reach
+/// the calls within the deadline.
+const POOLED_CALLS: usize = 4;
+
+/// Idle connections, each with its number of calls.
+type Pool = Mutex<Vec<(TcpStream, usize)>>;
 
 #[derive(Clone)]
 pub(super) struct Call {
@@ -27,17 +33,19 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    pub(super) fn start(port: u16) -> Self {
+    pub(super) fn start(port: u16, is_pooled: bool) -> Self {
+        let max_calls = if is_pooled { POOLED_CALLS } else { 1 };
         let port = Arc::new(AtomicU16::new(port));
         let calls = Arc::<Mutex<Vec<Call>>>::default();
-        let shared = (Arc::clone(&port), Arc::clone(&calls));
+        let shared = (Arc::clone(&port), Arc::clone(&calls), Arc::<Pool>::default());
         let mut due = Instant::now();
         let traffic = Traffic::start(move || {
             if Instant::now() >= due {
                 due = Instant::now() + INTERVAL;
-                let (port, calls) = shared.clone();
+                let (port, calls, pool) = shared.clone();
                 std::thread::spawn(move || {
-                    let error = call(port.load(Ordering::Relaxed)).err().map(|e| e.to_string());
+                    let port = port.load(Ordering::Relaxed);
+                    let error = call(port, &pool, max_calls).err().map(|e| e.to_string());
                     calls.lock().unwrap().push(Call { end: Instant::now(), error });
                 });
             }
@@ -60,9 +68,21 @@ impl Caller {
     }
 }
 
-/// Sends one request on a new connection, which it closes if the response is late.
-fn call(port: u16) -> std::io::Result<()> {
-    let mut stream = TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), TIMEOUT)?;
+/// Sends one request, and closes the connection if the response is late or an error.
+fn call(port: u16, pool: &Pool, max_calls: usize) -> std::io::Result<()> {
+    let idle = pool.lock().unwrap().pop();
+    let (mut stream, calls) = match idle {
+        Some(idle) => idle,
+        None => (TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), TIMEOUT)?, 0),
+    };
+    exchange(&mut stream)?;
+    if calls + 1 < max_calls {
+        pool.lock().unwrap().push((stream, calls + 1));
+    }
+    Ok(())
+}
+
+fn exchange(stream: &mut TcpStream) -> std::io::Result<()> {
     stream.set_read_timeout(Some(TIMEOUT))?;
     let padding = "x".repeat(2048);
     let request = format!("GET /orders HTTP/1.1\r\nhost: api\r\nx-padding: {padding}\r\n\r\n");

@@ -5,7 +5,7 @@ use std::fmt;
 
 use product_tests::random::Random;
 use product_tests::{ports, project};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// A patch for the JSON document that describes one part of a pair.
 #[derive(Clone, PartialEq)]
@@ -13,11 +13,18 @@ pub(super) struct Change {
     /// `CLUSTER/KIND/NAME`.
     pub(super) target: String,
     pub(super) patch: Value,
-    /// Decides how soon the change is reversed, and never which verdict is right.
-    is_harmful: bool,
+    /// Decides how soon the change is reversed, and whether `doctor` may report a fault while the
+    /// calls succeed.
+    pub(super) is_harmful: bool,
 }
 
 impl Change {
+    /// Makes every response of the first instance stop in its body.
+    pub(super) fn stall() -> Self {
+        let patch = json!({"State": "stalling"});
+        Self { target: "east/application/api-1".to_owned(), patch, is_harmful: true }
+    }
+
     /// Returns `true` if no other change can be written while this one is in effect.
     fn blocks_writes(&self) -> bool {
         self.is_harmful && self.target.contains("/agent/")

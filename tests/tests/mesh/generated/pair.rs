@@ -5,7 +5,6 @@
 //! is the original with the active patches, so changes can be reversed in any order.
 
 use std::collections::BTreeMap;
-use std::process::Output;
 
 use product_tests::mesh::{
     self, ClusterSpec, MANAGEMENT_TOKEN, MeshCluster, Proxy, RunningProxy, Token, Traffic,
@@ -18,6 +17,7 @@ use serde_json::{Value, json};
 use super::application;
 use super::caller::Caller;
 use super::change::{Change, Step, merge};
+use super::diagnosis::{Diagnosis, Doctor};
 
 #[derive(Debug)]
 pub(super) struct Layout {
@@ -26,6 +26,7 @@ pub(super) struct Layout {
     proxies: [Proxy; 4],
     instances: u64,
     has_client_agents: bool,
+    is_pooled: bool,
 }
 
 impl Layout {
@@ -37,6 +38,7 @@ impl Layout {
             proxies: mix.map(|index: usize| Proxy::ALL[index]),
             instances: 1 + random.below(3) / 2,
             has_client_agents: random.below(2) == 0,
+            is_pooled: !seed.is_multiple_of(3),
         }
     }
 }
@@ -44,6 +46,7 @@ impl Layout {
 pub(super) struct Pair {
     pub(super) caller: Caller,
     pub(super) active: Vec<Change>,
+    doctor: Doctor,
     // These three are indexed by target.
     originals: BTreeMap<String, Value>,
     proxies: BTreeMap<String, RunningProxy>,
@@ -60,7 +63,8 @@ impl Pair {
         }));
         let port = ports::free_port();
         let mut pair = Self {
-            caller: Caller::start(port),
+            caller: Caller::start(port, layout.is_pooled),
+            doctor: Doctor::for_empty(&clusters["west"]),
             active: Vec::new(),
             originals: BTreeMap::new(),
             proxies: BTreeMap::new(),
@@ -120,9 +124,14 @@ impl Pair {
         self.add(&format!("{side}/proxy/{id}"), json!({"Envoy": kind == Proxy::Envoy}));
     }
 
-    pub(super) fn trace(&self) -> Output {
+    pub(super) fn trace(&self) -> Diagnosis {
         let line = ["troubleshoot", "call", "-format=json", "web", "peer:east/api"];
-        self.clusters["west"].agent().cli(&line).unwrap()
+        Diagnosis::parse(&self.clusters["west"].agent().cli(&line).unwrap())
+    }
+
+    /// Asks the caller's cluster, which is the one that suffers.
+    pub(super) fn doctor(&self) -> Diagnosis {
+        self.doctor.run(&self.clusters["west"])
     }
 
     /// Fails without any effect if the step changes nothing or is rejected.

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::agreement::{Agreement, Outcome, Verdict};
+use super::agreement::{Agreement, Observation, Outcome};
+use super::diagnosis::Verdict;
 
 #[derive(Default)]
 pub(super) struct Tally {
@@ -22,21 +23,26 @@ impl Tally {
         self.results.iter().filter(|(_, result)| predicate(result)).count()
     }
 
-    /// Fails if the calls hardly ever failed or succeeded, or if the trace avoided a verdict.
+    /// Fails if the calls hardly ever failed or succeeded, or if a command avoided a verdict.
     pub(super) fn check_significance(&self) -> Result<(), String> {
         for (outcome, verdicts) in [
             (Outcome::AllSucceed, &[Verdict::Ok, Verdict::Warning][..]),
             (Outcome::AllFail, &[Verdict::Broken]),
         ] {
             let total = self.count(|it| it.last.outcome == outcome);
-            let definite =
-                self.count(|it| it.last.outcome == outcome && verdicts.contains(&it.last.verdict));
+            let definite = self.count(|Agreement { last, .. }| {
+                let Observation { trace, doctor, .. } = last;
+                // `doctor` may report a fault that the calls survive.
+                let is_definite =
+                    outcome == Outcome::AllSucceed || verdicts.contains(&doctor.verdict);
+                last.outcome == outcome && verdicts.contains(&trace.verdict) && is_definite
+            });
             if total * 8 < self.results.len() {
                 return Err(format!("only {total} changes ended with {outcome:?}"));
             }
             if definite * 2 < total {
                 return Err(format!(
-                    "{outcome:?}: only {definite} of {total} traces were {verdicts:?}"
+                    "{outcome:?}: only {definite} of {total} verdicts were {verdicts:?}"
                 ));
             }
         }
@@ -48,12 +54,13 @@ impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let disagreements = self.count(|it| it.delay.is_none());
         writeln!(f, "{} changes, {disagreements} disagreements", self.results.len())?;
-        let mut table = BTreeMap::<Outcome, BTreeMap<Verdict, usize>>::new();
+        let mut table = BTreeMap::<Outcome, BTreeMap<(Verdict, Verdict), usize>>::new();
         for (_, Agreement { last, .. }) in &self.results {
-            *table.entry(last.outcome).or_default().entry(last.verdict).or_default() += 1;
+            let verdicts = (last.trace.verdict, last.doctor.verdict);
+            *table.entry(last.outcome).or_default().entry(verdicts).or_default() += 1;
         }
         for (outcome, verdicts) in table {
-            writeln!(f, "  {outcome:?}: {verdicts:?}")?;
+            writeln!(f, "  {outcome:?}, by (trace, doctor): {verdicts:?}")?;
         }
         let (late, timely): (Vec<_>, Vec<_>) =
             self.results.iter().partition(|(_, it)| it.is_extended);
