@@ -143,3 +143,25 @@ fn built_in_proxy_gives_the_reason_for_each_fault() {
 fn envoy_gives_the_reason_for_each_fault() {
     check_reasons("reasons-envoy", Proxy::Envoy);
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn built_in_gateway_reports_that_it_is_out_of_file_descriptors() {
+    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+
+    let scratch = Scratch::new("reasons-file-limit").unwrap();
+    let cluster = ClusterSpec::new("dc1").start(&scratch);
+    let gateway = cluster.start_gateway(&GatewaySpec::mesh(), Proxy::BuiltIn);
+    let path = "/v1/connect/proxy-status?service=mesh-gateway";
+    cluster.wait_for(path, |status| status[0]["Traffic"].is_object());
+    let pid = Pid::from_raw(gateway.process.id().cast_signed());
+    prlimit(pid, Resource::Nofile, Rlimit { current: Some(48), maximum: Some(48) }).unwrap();
+    let mut held = Vec::new();
+    mesh::wait("the report names the limit", || {
+        // Keep adding connections, because the gateway closes those without a handshake.
+        held.extend((0..4).flat_map(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, gateway.port))));
+        held.drain(..held.len().saturating_sub(100));
+        let traffic = cluster.get(path)[0]["Traffic"].to_string();
+        if traffic.contains("file-limit") { Ok(()) } else { Err(traffic) }
+    });
+}

@@ -94,10 +94,11 @@ impl Dialogue {
         let has_reacted = std::mem::take(&mut self.has_reacted);
         let since = match self.wait.take() {
             Some(wait) if wait.is_repeated() => {
-                // This is either a repair, or one-way data followed by a heartbeat.
+                // This is either a repair, or one-way data followed by a heartbeat. The flow
+                // learns the whole wait, so that its other connections expect as much.
                 self.streak = 0;
                 self.is_in_doubt = true;
-                return Some(now.saturating_sub(wait.sent_at)).filter(|it| *it >= PROMPT_TIME);
+                return Some(now.saturating_sub(wait.since)).filter(|it| *it >= PROMPT_TIME);
             }
             Some(wait) => wait.since,
             None if has_reacted => previous,
@@ -150,6 +151,7 @@ impl Dialogue {
         let waited = self.wait.map_or(Duration::ZERO, |wait| now.saturating_sub(wait.since));
         self.expects_response(baseline)
             && waited >= MIN_WAIT
+            && (self.streak >= MIN_STREAK || waited > baseline.longest(now))
             && (waited < MAX_ABANDONED_WAIT || self.is_stalled(baseline, now))
     }
 }

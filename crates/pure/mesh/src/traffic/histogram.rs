@@ -41,6 +41,11 @@ impl Histogram {
         self.0.iter().map(|(_, count)| u64::from(*count)).sum()
     }
 
+    /// Returns the highest latency in microseconds, or 0 if the histogram is empty.
+    pub(super) fn max(&self) -> u32 {
+        self.0.last().map_or(0, |(bucket, _)| midpoint(*bucket))
+    }
+
     pub(super) fn halve(&mut self) {
         self.0.retain_mut(|(_, count)| {
             *count /= 2;

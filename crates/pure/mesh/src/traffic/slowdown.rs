@@ -13,6 +13,8 @@ const MIN_PERIOD_RESPONSES: u64 = 3;
 const MIN_USUAL_RESPONSES: u64 = 5;
 /// Response time below which a flow is never slow, in microseconds.
 const MIN_SLOW_MICROS: u32 = 400_000;
+/// Response time from which a call may be a long poll, in microseconds.
+const LONG_POLL_MICROS: u32 = 4_000_000;
 /// Interval at which the usual times lose half of their weight.
 const HALF_LIFE: Duration = Duration::from_secs(300);
 /// Time after which a slowdown becomes the flow's usual speed.
@@ -82,11 +84,12 @@ impl ResponseTimes {
     }
 
     /// Returns the slowdown that a response time amounts to. The comparison with the 95th
-    /// percentile spares a flow that has always had some slow calls, such as long polls.
+    /// percentile spares a flow that has always had some slow calls.
     fn compare(&self, current: u32) -> Option<Slowdown> {
         let usual = self.usual.percentiles()?;
         let limit = MIN_SLOW_MICROS.max(usual.p50.saturating_mul(5));
-        let is_slow = current >= limit.max(usual.p95.saturating_mul(2));
+        let is_long_poll = current >= LONG_POLL_MICROS && current / 2 <= self.usual.max();
+        let is_slow = !is_long_poll && current >= limit.max(usual.p95.saturating_mul(2));
         (is_slow && self.usual.total() >= MIN_USUAL_RESPONSES)
             .then_some(Slowdown { usual: usual.p50, current })
     }

@@ -60,6 +60,24 @@ fn unanswered_data_fails_only_on_a_connection_of_requests_and_responses() {
 }
 
 #[test]
+fn new_connection_inherits_what_its_flow_has_learned_about_one_way_data() {
+    let publish = |baseline: &Baseline, start: u64| {
+        let mut dialogue = Dialogue::new(at(start));
+        dialogue.received(at(start));
+        dialogue.sent(40, at(start + 1_000));
+        dialogue.sent(40, at(start + 2_000));
+        let now = at(start + 20_000);
+        (dialogue, [dialogue.is_stalled(baseline, now), dialogue.is_abandoned(baseline, now)])
+    };
+    let mut baseline = prompt();
+    let (mut first, found) = publish(&baseline, 0);
+    assert_eq!(found, [true; 2]);
+    first.sent(2, at(60_000));
+    baseline.end(first.received(at(60_001)).unwrap(), at(60_001));
+    assert_eq!(publish(&baseline, 70_000).1, [false; 2]);
+}
+
+#[test]
 fn upload_waits_from_its_last_data() {
     let baseline = prompt();
     let mut dialogue = Dialogue::new(at(0));

@@ -127,6 +127,12 @@ fn flow_is_slow_only_in_comparison_with_its_own_past() {
     assert_eq!(changes(60, |_| timed(0, 2)), [(0, FlowState::Succeeding)]);
     let long_polls = changes(60, |second| timed(if second < 30 { 9 } else { 0 }, 1));
     assert_eq!(long_polls, [(0, FlowState::Succeeding)]);
+    let rare_long_polls = changes(60, |second| {
+        let mut batch = calls("db", if second < 30 { 900 } else { 0 }, None);
+        batch.add(1, Some(at(30)), None);
+        Some(batch)
+    });
+    assert_eq!(rare_long_polls, [(0, FlowState::Succeeding)]);
 }
 
 #[test]
