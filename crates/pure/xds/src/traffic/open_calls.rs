@@ -32,6 +32,8 @@ const SMALL_BODY_BYTES: u64 = 64 << 10;
 /// Size from which a body may be silent because the caller does not read it, in bytes. It is the
 /// size of Envoy's buffers.
 const BUFFER_BYTES: u64 = 1 << 20;
+/// Size up to which the caller's data after a response may only acknowledge it, in bytes.
+const ACKNOWLEDGEMENT_BYTES: u64 = 64;
 const MAX_ENDPOINT_BYTES: usize = 64;
 
 /// The open calls of one Envoy. Times are from one monotonic clock.
@@ -212,7 +214,7 @@ impl FlowCalls {
                 }
                 let call = self.calls.remove(&entry.id)?;
                 let Phase::Exchanging { dialogue, .. } = call.phase else { return None };
-                // Data that only the end's entry shows is ignored, because it may announce the close.
+                // Ignore data that only this entry shows, because it may announce the close.
                 let end = call.at.saturating_add(entry.duration.saturating_sub(call.duration));
                 let is_abandoned = entry.response_bytes == call.response_bytes
                     && dialogue.is_abandoned(&self.later, end.saturating_sub(DATA_AGE));
@@ -331,13 +333,18 @@ impl Call {
         };
         let had_sent = std::mem::replace(has_sent, sent > 0);
         let is_waiting = dialogue.waiting_since().is_some();
-        *is_answered = has_received && (sent > 0 || is_waiting);
+        let was_answered = std::mem::replace(is_answered, has_received && (sent > 0 || is_waiting));
         // If data has moved in both directions, its order is unknown. Assume that it was answered
         // at once, and that a connection which stays busy has several exchanges.
         let exchanges = match (sent > 0, has_received) {
             (true, true) if had_sent && !is_waiting => 3,
             (true, true) => 1,
+            (true, false) if was_answered && sent <= ACKNOWLEDGEMENT_BYTES => 0,
             (true, false) => {
+                // More data shows that the previous data was no acknowledgement.
+                if had_sent && !was_answered && !is_waiting {
+                    dialogue.sent(0, self.at);
+                }
                 dialogue.sent(sent, sent_at);
                 0
             }

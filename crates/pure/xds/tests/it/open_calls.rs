@@ -49,13 +49,14 @@ impl Agent {
 }
 
 /// Plays a connection with one sign for each period: `>` is data of the caller, `<` data of the
-/// server, `=` both, and `.` none. Returns a `!` for each period in which it is stalled.
+/// server, `=` both, `,` a few bytes of the caller, and `.` none. Returns a `!` for each period in
+/// which it is stalled.
 fn play(periods: &str) -> String {
     let mut agent = Agent::new(false);
     let mut sent = 0;
     let mut received = 0;
     let verdicts = periods.chars().map(|period| {
-        sent += u64::from(matches!(period, '>' | '=')) * 40;
+        sent += u64::from(matches!(period, '>' | '=')) * 100 + u64::from(period == ',');
         received += u64::from(matches!(period, '<' | '=')) * 40;
         let millis = (agent.seconds + 2) * 1_000;
         let reason = agent.reason(&[format!("o;;;;;;;h;;{millis};;{sent};{received};7")]);
@@ -67,6 +68,7 @@ fn play(periods: &str) -> String {
 #[test]
 fn unanswered_data_is_a_stall_until_it_is_answered() {
     assert_eq!(play("==>>>>>>>=="), ".......!!..");
+    assert_eq!(play("==,,,,,,,"), ".......!!");
     assert_eq!(play("===>......<"), "........!!.");
     assert_eq!(play("===<..>....."), "...........!");
 }
@@ -75,6 +77,7 @@ fn unanswered_data_is_a_stall_until_it_is_answered() {
 fn idle_pools_and_one_way_protocols_are_not_stalled() {
     for periods in [
         "====............",
+        "====,...........",
         ">>>>>>>>>>>>>>>>",
         "=>>>>>>>>>>>>>>>",
         "=>>>>>>>=>>>>>>>",
@@ -87,12 +90,12 @@ fn idle_pools_and_one_way_protocols_are_not_stalled() {
 
 #[test]
 fn caller_that_closes_an_unanswered_connection_has_failed() {
-    for (last_sent, reason) in [(160, Some(Reason::Unanswered)), (120, None)] {
+    for (last_sent, reason) in [(220, Some(Reason::Unanswered)), (120, None)] {
         let mut agent = Agent::new(false);
         for (millis, sent) in [(2_000, 40), (4_000, 80), (6_000, 120), (8_000, last_sent)] {
             agent.receive(&[format!("o;;;;;;;h;;{millis};;{sent};{};7", sent.min(120))]);
         }
-        assert_eq!(agent.reason(&["c;;;;;;;h;;9000;End;165;120;7".into()]), reason);
+        assert_eq!(agent.reason(&["c;;;;;;;h;;9000;End;225;120;7".into()]), reason);
     }
 }
 
