@@ -82,7 +82,7 @@ pub struct AdsStream {
     /// The last report, or `None` if an update has made it outdated.
     reported: Option<Report>,
     calls: Option<Box<Reports>>,
-    /// Whether Envoy reports its calls, and the reason if it cannot.
+    /// `true` if Envoy reports its calls, and the reason if it cannot.
     reporting: (bool, Option<ReportGap>),
     /// `true` if Envoy has been in sync, and only its reporting settings have changed since then.
     is_current: bool,
