@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
     PeerName, QualifiedName, Str,
+    intention::Service,
     mesh::traffic::{CURRENT_AGE, FlowEnd, FlowState},
     peering::{Finding, Peering},
     tenancy::DEFAULT,
@@ -118,21 +119,32 @@ pub(super) fn add_findings(
         let is_outgoing = !subject.peer.is_local();
         outgoing += usize::from(is_outgoing);
         involved.insert(source.clone());
-        let verdict = flows.verdict(reader, input.leader, &pair);
+        let mut verdict = flows.verdict(reader, input.leader, &pair);
+        // The doctor checks the token's read access only in the default namespace, so it gives
+        // neither causes nor addresses of other services.
+        let is_readable = [source, destination].iter().all(|it| &*it.service.namespace == DEFAULT);
+        let status = verdict.status();
+        verdict
+            .assessment
+            .failed_dials
+            .iter_mut()
+            .filter(|_| !is_readable)
+            .for_each(|dial| dial.endpoint = "an endpoint".into());
         let seen = &verdict.assessment;
         ages.extend(seen.last_call_age);
         // The last calls to a service that has since been removed need no action.
         let exists = if is_outgoing {
+            let name = qualified(&subject.destination);
             declared.contains(destination)
-                || input.store.has_imported(partition, &peering.name, &destination.service)
+                || input.store.has_imported(partition, &peering.name, &name)
         } else {
             in_mesh.contains(destination)
         };
         let is_removed = !exists && !seen.is_now();
         let is_current = seen.last_call_age.is_some_and(|age| age <= CURRENT_AGE);
-        if seen.status() != Status::Ok && !is_removed {
-            let cause = || verdict.finding(reader, input.leader);
-            failures.add((source, destination), seen.summary(), seen.status(), cause, found);
+        if status != Status::Ok && !is_removed {
+            let cause = || is_readable.then(|| verdict.finding(reader, input.leader));
+            failures.add((source, destination), seen.summary(), status, cause, found);
         } else if seen.state == FlowState::Succeeding && is_current {
             activity.working.extend((!is_outgoing).then(|| destination.service.clone()));
         } else if is_outgoing && !is_removed && !seen.is_denied_on_purpose() {
@@ -145,13 +157,9 @@ pub(super) fn add_findings(
                     found.add(finding, false, Report::of(&hop));
                 }
                 Some(hop) => {
-                    failures.add(
-                        (source, destination),
-                        hop.summary.clone(),
-                        hop.status,
-                        || hop,
-                        found,
-                    );
+                    let reason = format!("a trace finds {}", hop.code);
+                    let cause = || is_readable.then_some(hop);
+                    failures.add((source, destination), reason, Status::Broken, cause, found);
                 }
                 None => {}
             }
@@ -210,9 +218,7 @@ fn predict(
     may_ask: bool,
 ) -> Option<Hop> {
     let source = &subject.source.service;
-    let name =
-        QualifiedName { namespace: source.tenancy.namespace.clone(), name: source.name.clone() };
-    let sidecars = reader.sidecars(&source.tenancy.partition, &name);
+    let sidecars = reader.sidecars(&source.tenancy.partition, &qualified(source));
     let statuses =
         sidecars.iter().flat_map(|it| ProxyReport::of(it, leader).findings(leader.now()));
     // A rejected or closed listener may belong to another upstream.
@@ -229,6 +235,10 @@ fn predict(
     (!is_covered).then_some(hop)
 }
 
+fn qualified(Service { name, tenancy }: &Service) -> QualifiedName {
+    QualifiedName { namespace: tenancy.namespace.clone(), name: name.clone() }
+}
+
 #[derive(Default)]
 struct Failures {
     count: usize,
@@ -242,17 +252,14 @@ impl Failures {
         (source, destination): (&FlowEnd, &FlowEnd),
         reason: String,
         status: Status,
-        cause: impl FnOnce() -> Hop,
+        cause: impl FnOnce() -> Option<Hop>,
         found: &mut Findings<'_>,
     ) {
         self.count += 1;
         if self.count > MAX_FINDINGS {
             return;
         }
-        // Explain the failure only if both ends are in the default namespace, because the doctor
-        // checks the token's read access only there.
-        let cause =
-            [source, destination].iter().all(|it| &*it.service.namespace == DEFAULT).then(cause);
+        let cause = cause();
         let advice = cause.iter().flat_map(|cause| {
             let cluster = if cause.actor.is_empty() { "this cluster" } else { &cause.actor };
             [format!("In {cluster}, {}.", cause.summary)].into_iter().chain(cause.explanation())

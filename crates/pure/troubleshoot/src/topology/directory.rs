@@ -11,17 +11,18 @@ use model::{
     mesh::{discovery_chain::ChainTarget, traffic::FlowEnd},
 };
 use serde::{Deserialize, Serialize};
-use state::{Reader, ServiceQuery, query::LeaderView};
+use state::{Reader, ServiceQuery, query::LeaderView, references::gateway_certificates};
 
 use super::{
     proxies::{ProxyFault, ProxyRow},
     sidecars::{Sidecars, is_sidecar, mesh_endpoints_query},
 };
 use crate::{
+    certificates,
     extensions::Filters,
     health::{Availability, Health, gets_calls},
     pairs::folded,
-    report::Status,
+    report::{Finding, Status},
 };
 
 pub const WILDCARD: &str = "*";
@@ -371,6 +372,17 @@ fn read(
         party.outbound_extensions = proxies.clone().find_map(|it| filters.outbound(&it.service));
         let rows = proxies.map(|proxy| ProxyRow::new(reader, proxy, leader));
         party.proxy_fault = ProxyFault::of(rows.chain(withdrawn.cloned()));
+        if party.kind == ServiceKind::ApiGateway {
+            let served = gateway_certificates(reader, &own.tenancy, &own.name);
+            let mut dates = served.iter().filter_map(|it| certificates::finding(it, leader.now()));
+            let invalid = dates.find(Finding::is_broken);
+            let fault = invalid.map(|it| ProxyFault {
+                status: it.status,
+                summary: it.summary,
+                is_total: true,
+            });
+            party.proxy_fault = fault.or(party.proxy_fault);
+        }
     }
     let gateways =
         endpoints.iter().filter(|item| item.service.kind == ServiceKind::TerminatingGateway);

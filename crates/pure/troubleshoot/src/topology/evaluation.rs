@@ -22,6 +22,7 @@ use crate::{
 
 /// Labels of the reasons that state only a symptom, whose cause a hop of the trace names.
 const SYMPTOMS: [&str; 5] = ["Down", "Checks fail", "Calls fail", "Gateway down", "Gateway fault"];
+const PEER_DECIDES: &str = "Peer decides";
 const PROXY_FAULT: &str = "Proxy fault";
 
 /// The state of a call, worst first.
@@ -153,9 +154,10 @@ fn add_peer_reasons(call: &Call, reasons: &mut Vec<Reason>) {
 /// Lets the observed calls overrule the predictions in `reasons`.
 fn apply_recent_calls(call: &Call, reasons: &mut Vec<Reason>) {
     let Some(recent) = &call.recent else { return };
-    let is_summary = call.source.service.is_wildcard();
-    if recent.status == Status::Ok && recent.failed < recent.calls && !is_summary {
+    if recent.overrules_predictions && !call.source.service.is_wildcard() {
         reasons.retain(|it| it.state != Unknown || it.label == PROXY_FAULT);
+    } else if recent.state == FlowState::Succeeding {
+        reasons.retain(|it| it.label != PEER_DECIDES);
     }
     if recent.is_succeeding {
         // Calls succeed, so downgrade each predicted fault. It becomes unknown, not OK, because the
@@ -275,7 +277,7 @@ fn authorization(call: &Call, allows_by_default: bool) -> Option<Reason> {
         }
         (Verdict::Elsewhere, _) => {
             let text = format!("The intentions of {}{} decide.", to.peer, to.datacenter);
-            reason(Unknown, "Peer decides", text)
+            reason(Unknown, PEER_DECIDES, text)
         }
         (Verdict::Hidden, _) => unknown("The decision needs service:read on the destination."),
     })

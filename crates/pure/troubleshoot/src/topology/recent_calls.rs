@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     pairs::{Pair, PairFlows, folded},
-    report::{Finding, Status},
+    report::{Code, Finding, Status},
     traffic::{Assessment, Hop, assess},
 };
 
@@ -36,6 +36,9 @@ pub struct RecentCalls {
     /// `true` if calls currently succeed at this destination itself, even if the configuration
     /// predicts a failure.
     pub is_succeeding: bool,
+    /// `true` if current calls pass the rules that decide each request, such as a JWT requirement.
+    #[serde(default)]
+    pub overrules_predictions: bool,
     pub is_http: bool,
     pub calls: u64,
     pub failed: u64,
@@ -60,6 +63,7 @@ impl RecentCalls {
             status: assessment.status(),
             summary: assessment.summary(),
             is_succeeding: is_exact && assessment.is_succeeding_now(),
+            overrules_predictions: assessment.overrules(&Finding::new(Code::IntentionL7, "")),
             is_http: assessment.is_http,
             calls: assessment.recent.calls,
             failed: assessment.recent.failed(),
@@ -73,6 +77,7 @@ impl RecentCalls {
 /// The recent calls of a partition, read once per page.
 pub(super) struct FlowIndex<'l> {
     leader: &'l dyn LeaderView,
+    partition: Str,
     all: PairFlows,
     /// The pairs that have a flow from or to each service.
     pairs: BTreeMap<FlowEnd, BTreeSet<Pair>>,
@@ -96,7 +101,7 @@ impl<'l> FlowIndex<'l> {
             }
         }
         let unreported = all.unreported.iter().map(folded).collect();
-        Self { leader, all, pairs, unreported, causes: 0 }
+        Self { leader, partition: partition.into(), all, pairs, unreported, causes: 0 }
     }
 
     /// Returns the source and destination of the recent calls that `service` made or received.
@@ -136,7 +141,13 @@ impl<'l> FlowIndex<'l> {
                 && !(is_summary && flow.latest.main_reason() == Some(Reason::Denied))
         });
         let observer = if is_linked { &from } else { &end };
-        (assess(flows), observer.peer.is_local() && !self.unreported.contains(observer))
+        (assess(flows), self.is_reporting(observer))
+    }
+
+    fn is_reporting(&self, service: &FlowEnd) -> bool {
+        service.peer.is_local()
+            && service.partition == self.partition
+            && !self.unreported.contains(service)
     }
 
     /// Assesses the link's recent calls. Returns `None` if no proxy reports them, which is
@@ -156,7 +167,7 @@ impl<'l> FlowIndex<'l> {
         let sent = &verdict.assessment;
         let is_caller =
             from.peer.is_local() && !from.is_wildcard() && link.origin != Origin::Linked;
-        let source_reports = is_caller && !self.unreported.contains(&from.flow_end());
+        let source_reports = is_caller && self.is_reporting(&from.flow_end());
         // Ignore connections that the source's proxies did not report, because they are probably
         // the probes of traces and not real calls.
         if source_reports && !sent.is_http && sent.measured_at != Some(Hop::Source) {
