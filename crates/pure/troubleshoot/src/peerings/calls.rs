@@ -53,18 +53,13 @@ pub fn inquiries(
 ) -> Vec<Inquiry> {
     let reader = Reader::new(store);
     let flows = PairFlows::read(&reader, leader, &peering.partition, datacenter);
-    let all = crossings(&reader, &flows, peering, &upstreams(&reader, peering, datacenter));
+    let all = crossings(&flows, peering, &upstreams(&reader, peering, datacenter));
     let outgoing = all.iter().filter(|(_, subject)| !subject.peer.is_local());
     outgoing.take(MAX_INQUIRIES).map(|(_, subject)| Inquiry::about(subject, true)).collect()
 }
 
 /// Returns the pairs with recent calls or with an upstream, those with the worst state first.
-fn crossings(
-    reader: &Reader<'_>,
-    flows: &PairFlows,
-    peering: &Peering,
-    upstreams: &[Link],
-) -> Vec<(Pair, Subject)> {
+fn crossings(flows: &PairFlows, peering: &Peering, upstreams: &[Link]) -> Vec<(Pair, Subject)> {
     let Peering { partition, name: peer, .. } = peering;
     let mut all = BTreeMap::new();
     for link in upstreams {
@@ -114,7 +109,7 @@ pub(super) fn add_findings(
     let mut failures = Failures::default();
     let mut ages = Vec::new();
     let mut outgoing = 0;
-    for (pair, subject) in crossings(reader, &flows, peering, upstreams) {
+    for (pair, subject) in crossings(&flows, peering, upstreams) {
         let (Some(source), Some(destination)) = &pair else { continue };
         let is_outgoing = !subject.peer.is_local();
         outgoing += usize::from(is_outgoing);
