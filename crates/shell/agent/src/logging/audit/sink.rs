@@ -81,7 +81,7 @@ impl SinkWriter {
                     lost = self.dropped,
                     "audit log writes have resumed"
                 );
-                Failure::Audit.clear(self.name);
+                Failure::Audit.clear(&self.name);
                 self.dropped = 0;
             }
             return;
