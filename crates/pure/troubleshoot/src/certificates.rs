@@ -19,7 +19,7 @@ pub fn finding(certificate: &StoredCertificate, now: Timestamp) -> Option<Findin
     let (is_invalid, state) = if now > validity.not_after {
         (true, format!("expired on {}", validity.not_after))
     } else if now < validity.not_before {
-        (true, format!("is not valid before {}", validity.not_before))
+        (true, format!("is not valid before {}, and the clock shows {now}", validity.not_before))
     } else if validity.is_expiring(now, min_notice) {
         (false, format!("expires on {}", validity.not_after))
     } else {

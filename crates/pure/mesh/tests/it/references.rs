@@ -34,6 +34,7 @@ fn of_entry(kind: &str, name: &str, mut raw: Value) -> Vec<Reference> {
 fn populated() -> Cluster {
     let mut cluster = with_upstream(json!({"DestinationName": "db"}));
     cluster.register("node-1", &json!({"ID": "billing", "Service": "billing"}), "passing");
+    cluster.register("node-1", &json!({"ID": "web", "Service": "web"}), "passing");
     cluster.add_peer("east", "east.consul");
     for entry in [
         json!({"Kind": "sameness-group", "Name": "all", "Members": [{"Peer": "east"}]}),
@@ -100,7 +101,8 @@ fn other_entries_and_queries_name_what_is_missing() {
          names may contain only lowercase letters, digits and dashes | there is no sameness group \
          \"al\"; did you mean all? | no service \"x\" is registered"
     );
-    let sources = json!([{"Name": "outsider", "Action": "deny"}, {"Name": "biling", "Action": "allow"},
+    let sources = json!([{"Name": "outsider", "Action": "allow"}, {"Name": "weeb", "Action": "deny"},
+        {"Name": "web2", "Action": "allow"}, {"Name": "biling", "Action": "allow"},
         {"Name": "web", "Peer": "north", "Action": "allow"}]);
     assert_eq!(
         check("service-intentions", "later", json!({"Sources": sources})),
@@ -165,7 +167,7 @@ fn stored_references_are_bounded_and_filtered_by_acls() {
 }
 
 #[test]
-fn inline_certificate_is_served_once_a_gateway_names_it() {
+fn inline_certificate_is_served_once_a_registered_gateway_names_it() {
     // Only the structure up to the dates, which are the first days of 2020 and 2021.
     let certificate = "-----BEGIN CERTIFICATE-----\n\
         MCkwJwIBBzAAMAAwHhcNMjAwMTAxMDAwMDAwWhcNMjEwMTAxMDAwMDAwWg==\n-----END CERTIFICATE-----";
@@ -183,6 +185,9 @@ fn inline_certificate_is_served_once_a_gateway_names_it() {
     };
     cluster.write_config_entry(&json!({"Kind": "api-gateway", "Name": "edge",
         "Listeners": [listener("a", 1), listener("b", 2)]}));
+    assert_eq!(roles(&cluster)[0].0, CertificateRole::Spare);
+    let instance = json!({"ID": "edge", "Service": "edge", "Kind": "api-gateway"});
+    cluster.register("node-1", &instance, "passing");
     assert_eq!(roles(&cluster), [(CertificateRole::Served, "2021-01-01T00:00:00Z".to_owned())]);
 }
 

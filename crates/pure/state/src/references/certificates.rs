@@ -1,7 +1,7 @@
 //! The dates of the certificates that config entries, peerings and auth methods hold.
 
 use model::{
-    ConfigEntry, Tenancy,
+    ConfigEntry, Scope, Tenancy,
     acl::{Access::Read, Permission, Resource},
     certificate::Validity,
     config_entry::{ApiGateway, Entries, EntryKind, InlineCertificate, JwtIssuer},
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use syntax::decoder::is_spelling_of;
 
 use super::list::{referenced_tenancy, tenancy_of};
-use crate::{Key, Reader};
+use crate::{Key, Reader, keys::name_prefix};
 
 /// Maximum number of certificates in a result. Those that expire first are kept.
 const MAX_CERTIFICATES: usize = 1_000;
@@ -62,10 +62,13 @@ impl StoredCertificate {
         [Self { subject, role, validity: leaf }].into_iter().chain(issuer).collect()
     }
 
-    /// Describes a list of trusted certificates by the one that expires last, because such a list
-    /// keeps those of an earlier rotation.
+    /// Describes a list of trusted certificates by the time in which any of them is valid, because
+    /// such a list holds those of earlier and later rotations.
     fn of_bundle(subject: String, role: CertificateRole, pem: &str) -> Option<Self> {
-        let validity = Validity::of_pem(pem).max_by_key(|it| it.not_after)?;
+        let validity = Validity::of_pem(pem).reduce(|a, b| Validity {
+            not_before: a.not_before.min(b.not_before),
+            not_after: a.not_after.max(b.not_after),
+        })?;
         Some(Self { subject, role, validity })
     }
 }
@@ -107,8 +110,11 @@ pub(super) fn stored_certificates(
     let mut all: Vec<StoredCertificate> = Vec::new();
     let mut served: Vec<&InlineCertificate> = Vec::new();
     for entry in entries {
-        if let ConfigEntry::ApiGateway(gateway) = entry {
-            let tenancy = tenancy_of(entry);
+        let ConfigEntry::ApiGateway(gateway) = entry else { continue };
+        let tenancy = tenancy_of(entry);
+        let instances =
+            name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, &gateway.name);
+        if reader.has_rows(&reader.store.services_by_name, &instances) {
             served.extend(served_by(reader, &tenancy, gateway));
             all.extend(gateway_certificates(reader, &tenancy, &gateway.name));
         }
@@ -130,6 +136,10 @@ pub(super) fn stored_certificates(
     for (_, bundle) in reader.range(&reader.store.trust_bundles, prefix) {
         if !may_read(Resource::Peering, &Tenancy::of_partition(&bundle.partition)) {
             reader.mark_filtered(true);
+            continue;
+        }
+        let peering = reader.peering(&bundle.partition, &bundle.peer_name);
+        if !peering.is_some_and(|row| row.peering.state.is_live()) {
             continue;
         }
         let subject = format!("the CA root of the peer \"{}\"", sanitize_name(&bundle.peer_name));

@@ -18,7 +18,7 @@ use model::{
     tenancy::{ALL_NAMESPACES, DEFAULT},
 };
 use serde::{Deserialize, Serialize};
-use syntax::spelling::suggestion_suffix;
+use syntax::spelling::closest;
 
 use super::{
     certificates::{StoredCertificate, stored_certificates},
@@ -238,8 +238,8 @@ struct Checker<'r, 's> {
     /// The position in `missing` of each problem without its suggestion. `None` beyond the limit.
     positions: BTreeMap<String, Option<usize>>,
     totals: BTreeMap<MissingKind, usize>,
-    /// The suggestion for the problem that is being reported.
-    hint: String,
+    /// An existing name that resembles the one that is being reported.
+    similar: Option<Str>,
 }
 
 impl<'r, 's> Checker<'r, 's> {
@@ -250,12 +250,12 @@ impl<'r, 's> Checker<'r, 's> {
             missing: Vec::new(),
             positions: BTreeMap::new(),
             totals: BTreeMap::new(),
-            hint: String::new(),
+            similar: None,
         }
     }
 
     fn add(&mut self, reference: &Reference, referrers: &[Str]) {
-        self.hint.clear();
+        self.similar = None;
         let (kind, problem) = match self.check(reference) {
             Ok(()) => return,
             Err(Stop::Hidden) => return self.reader.mark_filtered(true),
@@ -265,7 +265,8 @@ impl<'r, 's> Checker<'r, 's> {
             let total = self.totals.entry(kind).or_default();
             *total += 1;
             (*total <= MAX_MISSING).then(|| {
-                let problem = format!("{problem}{}", self.hint);
+                let hint = self.similar.as_ref().map(|name| format!("; did you mean {name}?"));
+                let problem = format!("{problem}{}", hint.unwrap_or_default());
                 self.missing.push(Missing { kind, problem, referrers: Vec::new() });
                 self.missing.len() - 1
             })
@@ -310,8 +311,12 @@ impl<'r, 's> Checker<'r, 's> {
                 self.tenancy(tenancy)?;
                 let namespace = tenancy.namespace.clone();
                 let service = QualifiedName { namespace, name: name.clone() };
-                match self.service(&Scope::local(&tenancy.partition), &service) {
-                    Err(Stop::Missing(..)) if self.hint.is_empty() => Ok(()),
+                let checked = self.service(&Scope::local(&tenancy.partition), &service);
+                // A name that differs only in its digits is another version, not a misspelling.
+                let stem = |name: &str| name.replace(|it: char| it.is_ascii_digit(), "");
+                let is_misspelled = self.similar.as_ref().is_some_and(|it| stem(it) != stem(name));
+                match checked {
+                    Err(Stop::Missing(..)) if !is_misspelled => Ok(()),
                     checked => checked,
                 }
             }
@@ -336,7 +341,8 @@ impl<'r, 's> Checker<'r, 's> {
     ) -> Stop {
         if self.suggestions_left > 0 && !self.positions.contains_key(&problem) {
             self.suggestions_left -= 1;
-            self.hint = suggestion_suffix(name, names(self.reader).iter().map(|it| &**it));
+            let names = names(self.reader);
+            self.similar = closest(name, names.iter().map(|it| &**it)).map(Str::from);
         }
         Stop::Missing(kind, problem)
     }
@@ -379,11 +385,14 @@ impl<'r, 's> Checker<'r, 's> {
             return Ok(());
         }
         let problem = format!("there is no peering {}{}", quoted(peer), in_partition(partition));
-        let stop = self.absent(MissingKind::Peer, problem, peer, |reader| {
+        let mut stop = self.absent(MissingKind::Peer, problem, peer, |reader| {
             reader.peerings(partition).iter().map(|row| row.peering.name.clone().into()).collect()
         });
-        if self.hint.is_empty() && validate_name(peer).is_err() {
-            self.hint += "; peering names may contain only lowercase letters, digits and dashes";
+        if let Stop::Missing(_, problem) = &mut stop
+            && self.similar.is_none()
+            && validate_name(peer).is_err()
+        {
+            *problem += "; peering names may contain only lowercase letters, digits and dashes";
         }
         Err(stop)
     }

@@ -4,7 +4,7 @@ use model::{
     ConfigEntry, PeerName, PreparedQuery, QualifiedName, Scope, ServiceName, Str, Tenancy,
     catalog::Upstream,
     config_entry::{
-        ApiGateway, EntryKind, ExportedServices, HttpRouteRule, JwtIssuer, JwtRequirement,
+        Action, ApiGateway, EntryKind, ExportedServices, HttpRouteRule, JwtIssuer, JwtRequirement,
         ResourceReference, SamenessGroup, ServiceIntentions, ServiceResolver,
     },
     intention::Service,
@@ -303,7 +303,7 @@ impl List {
             self.shared_entry(SamenessGroup::KIND, &source.sameness_group);
             if !source.peer.is_local() {
                 self.member(&source.partition, &source.peer, false);
-            } else if source.sameness_group.is_empty() {
+            } else if source.sameness_group.is_empty() && source.action != Some(Action::Deny) {
                 self.optional(self.tenancy(&source.partition, &source.namespace), &source.name);
             }
         }

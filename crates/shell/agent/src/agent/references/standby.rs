@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use troubleshoot::{
     call::Target,
     destination::{DestinationQuery, Inquiry, Subject},
-    report::{Code, Finding},
+    report::{Code, Finding, Group},
 };
 
 use super::{merge, read};
@@ -117,7 +117,14 @@ async fn check(
     source: &Service,
 ) -> Option<Finding> {
     match fault(agent, caller, source, &target_of(standby)).await {
-        Some(cause) => Some(with_cause(warning(standby, &cause.summary), cause)),
+        Some(cause) => {
+            // A source that may not call the preferred target either is denied on purpose.
+            let is_denial = |hop: &Finding| hop.code.group() == Group::Intention;
+            let preferred = Target::local(&standby.destination);
+            let is_deliberate = is_denial(&cause)
+                && fault(agent, caller, source, &preferred).await.as_ref().is_some_and(is_denial);
+            (!is_deliberate).then(|| with_cause(warning(standby, &cause.summary), cause))
+        }
         None => standby.error.map(|error| warning(standby, &error.to_string())),
     }
 }
