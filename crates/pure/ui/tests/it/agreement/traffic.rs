@@ -7,19 +7,17 @@ use model::mesh::traffic::{
     Flow,
     Reason::{Application, ConnectFailed, ErrorResponse, Other, RequestTimeout},
 };
-use troubleshoot::call::{CallRequest, evidence::Evidence};
+use troubleshoot::call::evidence::Evidence;
 
 use super::*;
 use crate::sample_mesh::flow;
 
 fn traced(subject: Subject, facts: Facts, outbound: Option<Flow>) -> Status {
-    let target = Target { peer: subject.peer.clone(), service: subject.destination.clone() };
-    let request = CallRequest::new(subject.source.service.clone(), target);
     let findings = facts.findings(&subject);
     let outbound = outbound.into_iter().map(|flow| (flow, String::new())).collect();
     let evidence =
         Evidence { outbound, destinations: vec![(subject, facts)], ..Evidence::default() };
-    Status::of(&evidence.conclude(&request, findings))
+    Status::of(&evidence.conclude(findings))
 }
 
 /// Returns the verdicts of the trace and the topology in the cluster that makes the calls.
