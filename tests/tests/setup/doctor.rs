@@ -48,7 +48,8 @@ fn joined_host_reads_the_cause_of_failing_calls_but_no_log() {
         server.ok("consul intention create -allow web api");
         let web = client.start("consul connect run web -upstream api:9100");
         web.wait_ready();
-        let text = expect(&client, || (), 1, "api");
+        expect(&client, || (), 0, "WARNING  an upstream without recent calls would fail");
+        let text = expect(&client, || drop(client.get(9100, "/")), 1, "api");
         assert_contains(&text, &["Affects web -> api", "consul troubleshoot call web api"]);
 
         server.start("consul connect run api -port 9001 -protocol http").wait_ready();

@@ -6,7 +6,9 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
-use model::{CheckServiceNode, NodeService, mesh::proxy_status::ConfigState};
+use model::{
+    CheckServiceNode, NodeService, ServiceKind, agent::ScopedId, mesh::proxy_status::ConfigState,
+};
 use proxy_config::ProxyRegistry;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -36,12 +38,19 @@ pub(crate) fn findings(agent: &Agent) -> BoxFuture<'_, Vec<Finding>> {
         let proxies = ids.iter().take(MAX_PROXIES).filter_map(|id| registry.watch_proxy(id));
         let proxies: Vec<Arc<NodeService>> = proxies.map(|it| it.service).collect();
         let mut tests = Vec::new();
-        for proxy in &proxies {
+        for proxy in proxies.iter().filter(|proxy| !may_forward(agent, proxy)) {
             tests.push(test_liveness(agent, proxy));
         }
         let (frozen, blocked) = tokio::join!(join_all(tests), test_listeners(agent, &proxies));
         frozen.into_iter().flatten().chain(blocked).collect()
     })
+}
+
+/// Returns `true` if the proxy's own port may be a TCP listener that passes a test on as a call.
+fn may_forward(agent: &Agent, proxy: &NodeService) -> bool {
+    let id = ScopedId::new(&proxy.namespace, proxy.effective_id());
+    matches!(proxy.kind, ServiceKind::IngressGateway | ServiceKind::ApiGateway)
+        && agent.proxy_configs().upstreams(&id).is_none_or(|all| all.iter().any(|it| !it.is_http))
 }
 
 async fn test_liveness(agent: &Agent, proxy: &Arc<NodeService>) -> Option<Finding> {

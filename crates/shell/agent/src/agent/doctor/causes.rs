@@ -33,11 +33,19 @@ pub(super) struct Call {
     pub(super) finding: Finding,
     /// The figures of the failed calls. `None` if no proxy has reported a failure.
     pub(super) symptom: Option<String>,
+    /// `true` if the source is known to make no such calls, although it declares the upstream.
+    pub(super) is_unused: bool,
 }
 
 impl Call {
     pub(super) const fn predicted(source: FlowEnd, destination: FlowEnd, finding: Finding) -> Self {
-        Self { source: Some(source), destination: Some(destination), finding, symptom: None }
+        Self {
+            source: Some(source),
+            destination: Some(destination),
+            finding,
+            symptom: None,
+            is_unused: false,
+        }
     }
 
     pub(super) fn ends(&self) -> impl Iterator<Item = &FlowEnd> {
@@ -95,7 +103,9 @@ impl Cause {
     }
 
     fn add(&mut self, call: Call) {
-        self.finding.set_status(self.finding.status.worse(call.finding.status));
+        if !call.is_unused {
+            self.finding.set_status(self.finding.status.worse(call.finding.status));
+        }
         self.calls.push(call);
     }
 
@@ -122,6 +132,18 @@ impl Cause {
         // The verdict on observed calls is shared with the other commands, so it stays.
         for call in self.calls.iter_mut().filter(|call| call.symptom.is_none()) {
             call.finding = self.finding.clone();
+        }
+    }
+
+    /// Lowers the finding to a warning if it makes no call fail.
+    fn excuse_if_unused(&mut self) {
+        if self.finding.status != Status::Warning && self.calls.iter().all(|call| call.is_unused) {
+            let cause = std::mem::take(&mut self.finding);
+            let summary = format!("an upstream without recent calls would fail: {}", cause.summary);
+            let details = cause.explanation();
+            let code = Code::UpstreamUnused;
+            self.finding = Finding { code, status: Status::Warning, summary, details, ..cause };
+            self.calls.iter_mut().for_each(|call| call.finding.status = Status::Warning);
         }
     }
 
@@ -173,6 +195,7 @@ impl Causes {
         for call in calls {
             let outage = call.ends().find_map(|end| causes.outages.get(end)).copied();
             let outage = outage.or_else(|| call.peer().and(causes.gateway_outage));
+            let outage = outage.filter(|_| !is_at_destination(&call.finding));
             if let Some(cause) = outage.and_then(|at| causes.proxies.get_mut(at)) {
                 cause.add(call);
                 continue;
@@ -269,6 +292,7 @@ impl Causes {
             positions.insert(key, merged.len());
             merged.push(group);
         }
+        merged.iter_mut().for_each(Cause::excuse_if_unused);
         sort(&mut merged);
         self.groups = merged;
     }
@@ -279,6 +303,7 @@ impl Causes {
         let line = format!("Also, {}. See consul peering doctor.", finding.summary);
         if let Some(gateway) = self.gateway_outage.and_then(|at| self.proxies.get_mut(at))
             && finding.is_broken()
+            && !matches!(finding.code, Code::PeeringEnded | Code::PeeringRejected)
         {
             gateway.finding.set_status(Status::Broken);
             gateway.finding.details = gateway.finding.explanation();
@@ -297,10 +322,8 @@ impl Causes {
         let mut cause = Cause::new(finding);
         // Calls outlast a stream, so a cause that the destination has named stays on its own.
         let is_effect = |it: &Cause| {
-            let is_specific = matches!(
-                it.finding.code.group(),
-                Group::Application | Group::Inbound | Group::Intention | Group::Sidecar
-            );
+            let is_specific =
+                is_at_destination(&it.finding) || it.finding.code.group() == Group::Sidecar;
             is_down && !is_specific && it.calls.iter().all(crosses)
         };
         let (effects, others): (Vec<_>, Vec<_>) =
@@ -325,6 +348,11 @@ impl Causes {
         sort(&mut all);
         all.into_iter().map(|cause| cause.into_finding(declared)).collect()
     }
+}
+
+/// Returns `true` for a cause that lies beyond the proxies, and so remains when they are repaired.
+fn is_at_destination(finding: &Finding) -> bool {
+    matches!(finding.code.group(), Group::Application | Group::Inbound | Group::Intention)
 }
 
 /// Sorts by status, and then by the number of pairs that are seen to fail, or would fail.

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use troubleshoot::{
     call::{CallRequest, Target},
     cluster::{FailingCall, list_names, one_line},
-    pairs::{TrafficList, TrafficQuery},
+    pairs::{TrafficList, TrafficQuery, folded},
     peerings,
     proxies::{ProxyReport, ProxyStatusQuery},
     report::{Code, Finding, Status},
@@ -320,13 +320,25 @@ fn merge_calls(traffic: &TrafficList, predicted: Vec<Call>) -> Vec<Call> {
     for pair in failing {
         let (source, destination) = pair.ends.clone();
         let finding = pair.finding.clone().unwrap_or_else(|| pair.to_finding());
-        calls.push(Call { source, destination, finding, symptom: Some(pair.summary.clone()) });
+        calls.push(Call {
+            source,
+            destination,
+            finding,
+            symptom: Some(pair.summary.clone()),
+            is_unused: false,
+        });
     }
     let ends = |call: &Call| (call.source.clone(), call.destination.clone());
     let is_broken = |call: &&Call| call.finding.is_broken();
     let broken: BTreeSet<_> = calls.iter().filter(is_broken).map(ends).collect();
-    let predicted: Vec<Call> =
+    let mut predicted: Vec<Call> =
         predicted.into_iter().filter(|call| !broken.contains(&ends(call))).collect();
+    let seen: BTreeSet<_> = calls.iter().map(ends).collect();
+    let silent: BTreeSet<FlowEnd> = traffic.unreported.iter().map(folded).collect();
+    for call in &mut predicted {
+        let is_silent = call.source.as_ref().is_some_and(|source| silent.contains(source));
+        call.is_unused &= !is_silent && !seen.contains(&ends(call));
+    }
     // A lasting fault says more than the failures that have paused.
     let explained: BTreeSet<_> = predicted.iter().filter(is_broken).map(ends).collect();
     calls.retain(|call| !explained.contains(&ends(call)));

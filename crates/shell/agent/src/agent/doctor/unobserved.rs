@@ -134,7 +134,8 @@ fn dead_ends(reader: &Reader<'_>, leader: &dyn LeaderView, links: &[Link]) -> Ve
     let call = |(link, error): (&Link, UpstreamError)| {
         let pair = (end(&link.source), end(upstream(link)));
         let finding = dead_end(link, error, standbys.contains(&pair));
-        Call::predicted(pair.0, pair.1, finding)
+        let is_unused = leader.last_success_age(&pair.0, &pair.1).is_none();
+        Call { is_unused, ..Call::predicted(pair.0, pair.1, finding) }
     };
     failing.into_iter().map(call).collect()
 }
@@ -184,10 +185,11 @@ fn dead_end(link: &Link, error: UpstreamError, has_standby: bool) -> Finding {
     finding
 }
 
-/// Returns the destinations that `source` has called in the last hour.
+/// Returns the destinations that `source` has reached in the last hour.
 fn former_destinations(leader: &dyn LeaderView, source: &FlowEnd) -> BTreeSet<FlowEnd> {
     let pairs = leader.histories(source).into_iter().filter(|it| it.source.matches(source));
-    pairs.filter_map(|it| it.destination).collect()
+    let destinations = pairs.filter_map(|it| it.destination);
+    destinations.filter(|it| leader.last_success_age(source, it).is_some()).collect()
 }
 
 /// Returns the calls of the gateways that have routes and had calls, but have no instance.

@@ -28,6 +28,7 @@ fn proxy(service: &str, node: &str, state: ConfigState) -> ProxyReport {
         silence: None,
         agentless: false,
         traffic: None,
+        certificates: Vec::new(),
     }
 }
 
@@ -107,6 +108,29 @@ fn trace_overrules_a_prediction_but_no_observed_failure() {
     causes.groups.iter_mut().for_each(|it| it.apply_trace(&[Finding::new(Code::Endpoints, "")]));
     causes.merge(2);
     assert_eq!(describe(causes), ["BROKEN traffic.connect: Affects web -> api."]);
+}
+
+#[test]
+fn dead_end_is_a_warning_until_it_has_callers() {
+    let finding = Finding::new(Code::EndpointsMissing, "no instance");
+    let call = |source, is_unused| Call {
+        is_unused,
+        ..Call::predicted(end(source), end("db"), finding.clone())
+    };
+    for (is_unused, expected) in [(true, "WARNING upstream.unused"), (false, "BROKEN endpoints")] {
+        let mut causes = group(&[], vec![call("web", true), call("job", is_unused)]);
+        causes.merge(0);
+        let found = describe(causes);
+        assert!(found.len() == 1 && found[0].starts_with(expected), "{found:?}");
+    }
+}
+
+#[test]
+fn dead_gateway_hides_no_denial() {
+    let finding = Finding::new(Code::IntentionDenied, "denied").actor("east");
+    let dead = proxy("mesh-gateway", "n1", ConfigState::Disconnected);
+    let found = describe(group(&[dead], vec![Call { finding, ..failing("web", "east/api") }]));
+    assert_eq!(found[0], "BROKEN intention.denied: Affects web -> peer:east/api.");
 }
 
 #[test]
