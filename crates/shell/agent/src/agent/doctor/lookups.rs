@@ -18,7 +18,7 @@ use troubleshoot::{
     report::{Code, Finding, Group},
 };
 
-use crate::{Agent, call_trace, net::dns::empty_answers::FailingName};
+use crate::{Agent, agent::call_trace, net::dns::empty_answers::FailingName};
 
 const MAX_TRACES: usize = 8;
 /// Time for the traces. It leaves time to respond to a server that surveys the agents.

@@ -32,7 +32,10 @@ use super::{
     unobserved::{Unobserved, UnobservedQuery},
     viewer::{self, Viewer},
 };
-use crate::{Agent, agent::references, call_trace};
+use crate::{
+    Agent,
+    agent::{call_trace, references},
+};
 
 /// Time after which traces and the tests of peerings are canceled. A dial takes up to 3 s.
 const TIME_BUDGET: Duration = Duration::from_millis(4_200);
