@@ -6,9 +6,11 @@
 //! directory.
 
 mod background;
+pub(crate) mod call_trace;
 mod cluster_node;
 mod consul_agents;
 mod coordinate;
+pub mod destination;
 mod dial_relay;
 pub(crate) mod doctor;
 pub(crate) mod event_delivery;

@@ -23,8 +23,8 @@ use troubleshoot::{
 
 use crate::{
     Agent,
+    agent::call_trace::{dns::ask, troubleshoot_call},
     agent::references::read,
-    call_trace::{dns::ask, troubleshoot_call},
 };
 
 /// Maximum number of a prepared query's targets whose health is read.

@@ -43,8 +43,7 @@ use troubleshoot::{
 };
 
 use self::{local::TokenLookup, survey::MeshSurvey, viewer::Viewer};
-use super::{Agent, Shared};
-use crate::call_trace::own_proxies;
+use super::{Agent, Shared, call_trace::own_proxies};
 pub(super) use remote::ReportService;
 
 const MAX_ELECTION_WAIT: Duration = Duration::from_secs(30);

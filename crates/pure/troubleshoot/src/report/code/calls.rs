@@ -74,6 +74,7 @@ macro_rules! calls {
             UpstreamUnplanned "upstream.unplanned" Unknown, "The proxy's configuration could not be computed.", remedies::FIX_CAUSE;
             UpstreamUnconfirmed "upstream.unconfirmed" Unknown, "It is unknown whether the proxy serves the upstream.", remedies::FOLLOW_DETAILS;
             UpstreamUnknown "upstream.unknown" Unknown, "A call to the upstream was not traced, or its requests may be denied.", "Run `consul troubleshoot call`.";
+            UpstreamUnused "upstream.unused" Warning, "In `consul doctor`, an upstream without recent calls has no healthy endpoint. The finding gives the cause.", "Fix the cause, or remove the upstream.";
             UpstreamHidden "upstream.hidden" Unknown, "ACLs hide the path from the caller.", remedies::GRANT;
             TokenUpstreamHidden "token.upstream-hidden" Broken, "ACLs hide the destination from the sidecar's token.", remedies::NEW_TOKEN;
             RouteMissingTarget "route.missing-target" Broken, "A resolver, splitter or router leads to a service that is not registered.", remedies::FIX_TARGET;
