@@ -38,6 +38,7 @@ pub use no_reply::{NoReply, Unchecked};
 pub use peer_facts::cached_peer_facts;
 pub use reachability::{DialResult, GatewayDials, Reachability};
 pub use wording::Subject;
+pub(crate) use wording::service_name;
 
 #[cfg(test)]
 mod tests;

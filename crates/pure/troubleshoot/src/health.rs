@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
-use model::{CheckServiceNode, CheckStatus, HealthCheck, StoredStatus};
+use model::{CheckServiceNode, CheckStatus, HealthCheck, StoredStatus, peering::FailingCheck};
 use serde::{Deserialize, Serialize};
 
-use crate::report::Status;
+use crate::{maintenance::is_maintenance, report::Status};
+
+/// Maximum length of a check's output in a finding, in characters.
+const MAX_OUTPUT_CHARS: usize = 500;
 
 /// Aggregate health status, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -64,6 +67,15 @@ pub(crate) fn failing_status(row: &CheckServiceNode, only_passing: bool) -> Chec
 
 pub(crate) fn gets_calls(row: &CheckServiceNode, only_passing: bool) -> bool {
     row.status() < failing_status(row, only_passing)
+}
+
+/// Returns the name of a check, with the first line of its output or of the reason for maintenance.
+pub(crate) fn summarize_check(check: &HealthCheck) -> FailingCheck {
+    let text = if is_maintenance(check) { &check.notes } else { &check.output };
+    let first = text.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
+    let output = first.chars().filter(|c| !c.is_control()).take(MAX_OUTPUT_CHARS).collect();
+    let name = if check.name.is_empty() { &check.check_id } else { &check.name };
+    FailingCheck { name: name.clone(), output }
 }
 
 /// The share of a service's instances or proxies that get mesh calls.

@@ -31,7 +31,7 @@ pub use report::{NO_GATEWAY_WARNING, peering_command};
 pub use status::{effect_on_calls, finding, label, status};
 
 use crate::{
-    agent_token::{DNS_TOKEN_FLAGS, agent_token_command},
+    commands::{DNS_TOKEN_FLAGS, agent_token_command},
     quota,
 };
 use report::{Report, join_names, render_connection, render_quota};

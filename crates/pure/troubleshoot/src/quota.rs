@@ -8,12 +8,13 @@ use model::{
     import_quota::{LimitUsage, OverQuota, QuotaStatus},
     intention::Service,
     peering::{self, LiveStatus},
-    tenancy::DEFAULT,
 };
 use state::{Store, imports::total_usage};
-use syntax::shell::quoted;
 
-use crate::report::{Code, Finding};
+use crate::{
+    commands::refer_to_peering_doctor,
+    report::{Code, Finding},
+};
 
 /// Returns the findings about both quotas of a peering.
 pub(crate) fn peering_findings(store: &Store, live: &LiveStatus) -> Vec<peering::Finding> {
@@ -55,7 +56,7 @@ pub fn import_hop(
 ) -> Option<Finding> {
     let subject = format!("the import quota for {peer}");
     let finding = hop(live.import_quota.as_deref()?, &subject, service, Some(has_instances))?;
-    let mut finding = refer_to_doctor(finding, peer, service);
+    let mut finding = finding.detail(refer_to_peering_doctor(&service.tenancy.partition, peer));
     // This finding replaces the peering's own hop, so include any other error of the stream.
     if live.trouble != live.quota_trouble() {
         finding.details.extend(live.trouble.iter().map(|error| format!("Last error: {error}")));
@@ -70,7 +71,7 @@ pub fn export_hop(live: &LiveStatus, peer: &str, service: &Service) -> Option<Fi
     // is known only if that total is zero.
     let has_instances = (quota.usage.instances == 0).then_some(false);
     let finding = hop(quota, &format!("the import quota of {peer}"), service, has_instances)?;
-    Some(refer_to_doctor(finding, peer, service))
+    Some(finding.detail(refer_to_peering_doctor(&service.tenancy.partition, peer)))
 }
 
 fn hop(
@@ -109,17 +110,6 @@ fn is_named(rejected: &OverQuota, service: &Service) -> bool {
         it.namespace == service.tenancy.namespace
             && (it.name.matches(&service.name) || it.name.matches(&sidecar))
     })
-}
-
-fn refer_to_doctor(finding: Finding, peer: &str, service: &Service) -> Finding {
-    let partition = match &*service.tenancy.partition {
-        DEFAULT => String::new(),
-        partition => format!(" -partition={}", quoted(partition)),
-    };
-    finding.detail(format!(
-        "For the limit and the fix, run `consul peering doctor{partition} -name={}`.",
-        quoted(peer)
-    ))
 }
 
 #[cfg(test)]

@@ -13,10 +13,10 @@ use model::{
 use serde::{Deserialize, Serialize};
 use syntax::shell::quoted;
 
-use crate::report::{Code, Finding, Status};
-
-const DENY: &str = "To close it sooner, deny the host's services with intentions, which also stops \
-                    their other instances, or block the host in the network.";
+use crate::{
+    commands::tenancy_flag,
+    report::{Code, Finding, Status},
+};
 
 const UNSEEN: &str = "Not checked: proxies that are not in the catalog, peers' own proxies, \
                       former dialers unaware that their peering was deleted, and Envoy's open \
@@ -52,8 +52,8 @@ pub struct RemovalReport {
     pub findings: Vec<Finding>,
 }
 
-fn gap(code: Code, summary: String, ends: &str, remedy: &str) -> Finding {
-    Finding::new(code, summary).detail(format!("This ends {ends}.")).detail(remedy)
+fn gap(code: Code, summary: String, ends: &str) -> Finding {
+    Finding::new(code, summary).detail(format!("This ends {ends}.")).with_remedy()
 }
 
 fn at_expiry(time: Timestamp) -> String {
@@ -64,11 +64,8 @@ fn at_expiry(time: Timestamp) -> String {
 }
 
 fn repeat_command(removal: &Removal) -> String {
-    let partition = match &*removal.partition {
-        model::tenancy::DEFAULT => String::new(),
-        other => format!("-partition {} ", quoted(other)),
-    };
-    format!("consul cluster remove {partition}{}", quoted(&removal.node))
+    let partition = tenancy_flag("partition", &removal.partition);
+    format!("consul cluster remove{partition} {}", quoted(&removal.node))
 }
 
 /// Lists the gaps that follow from the result of removing `node`.
@@ -90,7 +87,6 @@ pub fn known_gaps(node: &str, result: &HostRemoval, now: Timestamp) -> Vec<Findi
                  tokens and the service mesh's CA key"
             ),
             "when its disk is erased, or when you have replaced those secrets",
-            "If it may be compromised, follow \"Remove a compromised host\" in the manual.",
         ));
     }
     if !result.strays.is_empty() {
@@ -98,7 +94,6 @@ pub fn known_gaps(node: &str, result: &HostRemoval, now: Timestamp) -> Vec<Findi
             Code::RemovalStrays,
             format!("{node} may have registered these instances: {}", list(&result.strays)),
             "when you deregister them",
-            "Check each, and delete a false one with PUT /v1/catalog/deregister.",
         ));
     }
     findings
@@ -122,7 +117,6 @@ fn unrecorded(node: &str, cause: Option<Unrecorded>) -> Finding {
         format!("{node} {summary} its certificates and the gossip key, so its sidecars can call"),
         "for calls when the certificates expire, after 72 hours by default, and for gossip when \
          you replace the key with `consul keyring`",
-        DENY,
     )
     .detail(cause)
 }
@@ -138,7 +132,6 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
                  are unknown, and stay valid"
             ),
             "when you have deleted those tokens and the certificates have expired",
-            DENY,
         ));
     }
     if !removal.other_services.is_empty() && now < removal.denied_until {
@@ -150,7 +143,6 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
                 list(&names)
             ),
             "when you have deleted those tokens and the certificates have expired",
-            DENY,
         ));
     }
     if let Some(until) = removal.unmarked_until.filter(|until| now < *until) {
@@ -158,7 +150,6 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
             Code::RemovalOlderCertificates,
             format!("The certificates that {node} got before the upgrade are not refused"),
             &at_expiry(until),
-            DENY,
         ));
     }
     if removal.services.any {
@@ -169,7 +160,6 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
                  entry of the service mesh, and read the private keys of inline certificates"
             ),
             "when you have reviewed those entries and replaced those keys",
-            "If the host may be compromised, start with proxy-defaults and exported-services.",
         );
         findings.push(finding.command("consul config list -kind proxy-defaults"));
     }
@@ -178,7 +168,6 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
             Code::RemovalOpenConnections,
             format!("The open connections of {node} to and from services are not closed"),
             "when either end closes them",
-            "Closing them also ends other callers' connections through Envoy.",
         );
         findings.push(finding.command(repeat_command(removal)));
     }
@@ -215,10 +204,10 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
         let limit = "A former server can fetch the new key with the ACL tokens on its disk.";
         findings.push(if removal.server.is_some() { replaced.detail(limit) } else { replaced });
     }
-    let keyring_gaps = keyring_gaps.into_iter();
-    findings.extend(
-        keyring_gaps.map(|it| gap(Code::RemovalGossipKey, it.summary, &it.ends, &it.remedy)),
-    );
+    findings.extend(keyring_gaps.into_iter().map(|it| {
+        let finding = Finding::new(Code::RemovalGossipKey, it.summary);
+        finding.detail(format!("This ends {}.", it.ends)).detail(it.remedy)
+    }));
     if !facts.servers_behind.is_empty() {
         findings.push(gap(
             Code::RemovalServers,
@@ -228,7 +217,6 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
                 list(&facts.servers_behind)
             ),
             "when they reach the leader",
-            "Start or repair them, or remove those that are gone for good.",
         ));
     }
     if facts.allows_by_default {
@@ -236,7 +224,6 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
             Code::RemovalDefaultAllow,
             format!("ACLs allow by default, so {node} can get new certificates and keys"),
             "when ACLs deny by default",
-            "Set acl.default_policy to deny on all agents, or block the host in the network.",
         ));
     }
     if facts.has_auto_config {
@@ -247,8 +234,6 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
                  a certificate and the gossip key"
             ),
             "when its intro tokens have expired, and it can get no new one",
-            "Stop issuing them to it. To close it sooner, replace the issuer's key, or block the \
-             host in the network.",
         ));
     }
     for id in &facts.active_join_tokens {
@@ -256,13 +241,9 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
             Code::RemovalJoinToken,
             format!("{node} can join again with its join token, which has uses left"),
             "when the token expires",
-            "Revoking it does not affect the other hosts that have used it.",
         );
-        let id = quoted(id);
-        let command = match &*removal.partition {
-            model::tenancy::DEFAULT => format!("consul cluster token revoke {id}"),
-            other => format!("consul cluster token revoke -partition {} {id}", quoted(other)),
-        };
+        let partition = tenancy_flag("partition", &removal.partition);
+        let command = format!("consul cluster token revoke{partition} {}", quoted(id));
         findings.push(finding.command(command));
     }
     for (accessor, expiration) in &facts.logins {
@@ -270,7 +251,6 @@ pub fn evaluate(removal: &Removal, facts: &Facts) -> RemovalReport {
             Code::RemovalLogin,
             format!("{node} may still have a management token from `consul cluster login`"),
             &format!("at {expiration}, when the token expires"),
-            "To close it sooner, delete the token.",
         );
         let command = format!("consul acl token delete -accessor-id {}", quoted(accessor));
         findings.push(finding.command(command));
@@ -315,7 +295,6 @@ fn proxy_findings(removal: &Removal, facts: &Facts) -> Vec<Finding> {
             Code::RemovalDraining,
             format!("{node} may still use its open connections to these proxies: {names}"),
             &format!("by {until}, with Envoy's drain time"),
-            "To close them now, restart those proxies.",
         ));
     }
     if let Some(names) =
@@ -325,7 +304,6 @@ fn proxy_findings(removal: &Removal, facts: &Facts) -> Vec<Finding> {
             Code::RemovalProxies,
             format!("These proxies have not confirmed the removal, and may admit {node}: {names}"),
             &format!("when they reach a server, or {expiry}"),
-            "A proxy that is not running admits no calls. Find the cause for the others.",
         );
         findings.push(finding.command("consul troubleshoot proxies"));
     }
@@ -333,12 +311,12 @@ fn proxy_findings(removal: &Removal, facts: &Facts) -> Vec<Finding> {
         let summary = format!(
             "These proxies, or their agents, are Consul's or too old to refuse {node}: {names}"
         );
-        findings.push(gap(Code::RemovalOlderProxies, summary, &expiry, DENY));
+        findings.push(gap(Code::RemovalOlderProxies, summary, &expiry));
     }
     if !facts.native_instances.is_empty() {
         let names = list(&facts.native_instances);
         let summary = format!("These native integrations may still admit {node}: {names}");
-        findings.push(gap(Code::RemovalNative, summary, &expiry, DENY));
+        findings.push(gap(Code::RemovalNative, summary, &expiry));
     }
     findings
 }
@@ -346,8 +324,6 @@ fn proxy_findings(removal: &Removal, facts: &Facts) -> Vec<Finding> {
 fn peer_findings(removal: &Removal, peers: &[(PeerName, PeerDelivery)]) -> Vec<Finding> {
     let node = &removal.node;
     let expiry = at_expiry(removal.denied_until);
-    let ask = "To close it sooner, ask their operators to deny the host's services with \
-               intentions, or block the host in the network.";
     let mut findings = Vec::new();
     if let Some(names) = names(peers, |it| matches!(it, PeerDelivery::Stored)) {
         let summary = format!("These peers have stored the removal: {names}");
@@ -363,13 +339,12 @@ fn peer_findings(removal: &Removal, peers: &[(PeerName, PeerDelivery)]) -> Vec<F
             Code::RemovalPeers,
             format!("These peers have not confirmed the removal, and may admit {node}: {names}"),
             &format!("when their peering works again, or {expiry}"),
-            ask,
         );
         findings.push(finding.command("consul peering doctor"));
     }
     if let Some(names) = names(peers, |it| matches!(it, PeerDelivery::Unsupported)) {
         let summary = format!("These peers are Consul's or too old to refuse {node}: {names}");
-        findings.push(gap(Code::RemovalOlderPeers, summary, &expiry, ask));
+        findings.push(gap(Code::RemovalOlderPeers, summary, &expiry));
     }
     findings
 }

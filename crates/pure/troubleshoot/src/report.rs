@@ -151,8 +151,8 @@ mod tests {
 
     #[test]
     fn problem_without_advice_is_explained_by_the_table() {
-        let bare = Finding::new(Code::DestinationCannotWrite, "");
-        assert_eq!(bare.explanation(), ["Free space in the peer."]);
+        let bare = Finding::new(Code::QuorumNoLeader, "");
+        assert_eq!(bare.explanation(), ["See Outage recovery."]);
         assert_eq!(bare.clone().detail("own").explanation(), ["own"]);
         assert!(bare.command("fix").explanation().is_empty());
         assert!(Finding::new(Code::Traffic, "").explanation().is_empty());

@@ -9,7 +9,7 @@ use super::{
     trail::Verdict,
 };
 use crate::{
-    agent_token::{DNS_TOKEN_FLAGS, agent_token_command},
+    commands::{DNS_TOKEN_FLAGS, agent_token_command},
     report::{Code, Finding, Status},
 };
 

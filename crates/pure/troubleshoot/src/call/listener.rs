@@ -75,7 +75,7 @@ pub fn unreachable(address: SocketAddr, reason: &str) -> Finding {
 
 pub fn missing_socket(path: &str) -> Finding {
     Finding::new(Code::UpstreamNoSocket, format!("the upstream's socket {path} does not exist"))
-        .detail("Restart the sidecar to create it again, unless it has a file system of its own.")
+        .with_remedy()
 }
 
 /// Reports a listener that shares its address with another process through `SO_REUSEPORT`. A proxy

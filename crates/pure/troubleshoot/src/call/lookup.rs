@@ -66,8 +66,7 @@ impl Lookup<'_> {
         let (server, code, addresses, aliases) = match answer {
             Answer::Disabled => {
                 let summary = format!("node {node} serves no DNS, so {name} is not resolved");
-                return Finding::new(Code::DnsDisabled, summary)
-                    .detail("Set ports.dns to a port, such as 8600, and restart the agent.");
+                return Finding::new(Code::DnsDisabled, summary).with_remedy();
             }
             Answer::InvalidName => return self.misnamed(format!("{name} is not a valid DNS name")),
             Answer::Failed { server, reason } => {
@@ -99,10 +98,7 @@ impl Lookup<'_> {
         } else if aliases.is_empty() {
             self.without_records(code, summary)
         } else {
-            Finding::new(Code::DnsAlias, summary).detail(
-                "The instance has a host name, which the agent did not resolve. Set recursors, or \
-                 register an IP address, unless the source's resolver follows the CNAME itself.",
-            )
+            Finding::new(Code::DnsAlias, summary).with_remedy()
         }
     }
 
@@ -121,20 +117,14 @@ impl Lookup<'_> {
 
     fn without_records(&self, code: u8, summary: String) -> Finding {
         if !matches!(code, NO_ERROR | NAME_ERROR) {
-            return Finding::new(Code::DnsFailed, summary).detail(
-                "The agent cannot read the catalog as dns_config.allow_stale and max_stale \
-                 require. Run `consul doctor`.",
-            );
+            return Finding::new(Code::DnsFailed, summary).with_remedy();
         }
         if self.only_passing && self.instances.iter().all(|it| it.status() != CheckStatus::Passing)
         {
             let details = failing_checks(self.instances, CheckStatus::Warning);
-            return Finding { details, ..Finding::new(Code::DnsOnlyPassing, summary) }.detail(
-                "dns_config.only_passing omits instances with a warning. Fix the check, or unset it.",
-            );
+            return Finding { details, ..Finding::new(Code::DnsOnlyPassing, summary) }
+                .with_remedy();
         }
-        Finding::new(Code::DnsEmpty, summary).detail(
-            "Register an instance with a valid address, on a node that the DNS token may read.",
-        )
+        Finding::new(Code::DnsEmpty, summary).with_remedy()
     }
 }

@@ -1,10 +1,13 @@
 //! The hop over the peering through which the destination is imported.
 
 use model::{Str, peering::PeeringState};
-use syntax::{shell::quoted, spelling::closest};
+use syntax::spelling::closest;
 
 use super::target::Target;
-use crate::report::{Code, Finding};
+use crate::{
+    commands::refer_to_peering_doctor,
+    report::{Code, Finding},
+};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeeringFacts {
@@ -67,20 +70,12 @@ pub fn check(target: &Target, facts: &PeeringFacts) -> Finding {
         Condition::Degraded => {
             Finding::new(Code::PeeringDegraded, summary + ", but does not deliver every update")
         }
-        Condition::Ended => Finding::new(Code::PeeringEnded, summary)
-            .detail("It was deleted. Peer the clusters again with a new peering token."),
+        Condition::Ended => Finding::new(Code::PeeringEnded, summary).with_remedy(),
         Condition::Stale => Finding::new(Code::PeeringStale, summary)
             .detail(format!("The addresses and health of {target} may be out of date.")),
         Condition::Down => Finding::new(Code::PeeringDown, summary)
             .detail(format!("No instance of {} was imported.", target.service.name)),
     };
     finding.details.extend(facts.trouble.iter().map(|trouble| format!("Last error: {trouble}")));
-    let partition = match &*target.service.tenancy.partition {
-        model::tenancy::DEFAULT => String::new(),
-        partition => format!(" -partition={}", quoted(partition)),
-    };
-    finding.detail(format!(
-        "For the cause and the fix, run `consul peering doctor{partition} -name={}`.",
-        quoted(peer)
-    ))
+    finding.detail(refer_to_peering_doctor(&target.service.tenancy.partition, peer))
 }

@@ -85,9 +85,7 @@ pub fn check(
     if count > MAX_SIDECARS {
         sidecars.truncate(MAX_SIDECARS);
         let summary = format!("only {MAX_SIDECARS} of the {count} {role}s are checked");
-        findings.push(
-            Finding::new(Code::SourceTooMany, summary).detail("Select the others with -node."),
-        );
+        findings.push(Finding::new(Code::SourceTooMany, summary).with_remedy());
     }
     (findings, Next::Sidecars(sidecars))
 }
@@ -95,9 +93,7 @@ pub fn check(
 /// Reports the hops of a source in another cluster, which only that cluster can check.
 pub fn at_peer(request: &CallRequest) -> Finding {
     let summary = format!("the caller's side of {} is not checked", request.source_target());
-    Finding::new(Code::SourceAtPeer, summary)
-        .detail("Run `consul troubleshoot call` there, with the destination as peer:NAME/SERVICE.")
-        .actor(&*request.source_peer)
+    Finding::new(Code::SourceAtPeer, summary).with_remedy().actor(&*request.source_peer)
 }
 
 /// Reports a trace that was probably meant for the caller's cluster, and runs in the destination's.

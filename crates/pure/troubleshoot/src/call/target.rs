@@ -10,9 +10,12 @@ use model::{
     mesh::{discovery_chain::ChainTarget, traffic::FlowEnd},
     tenancy::DEFAULT,
 };
-use syntax::{shell::quoted, spelling::closest};
+use syntax::spelling::closest;
 
-use crate::report::{Code, Finding};
+use crate::{
+    commands::tenancy_flag,
+    report::{Code, Finding},
+};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Target {
@@ -96,11 +99,7 @@ impl Target {
     /// Returns the flags that select the service's partition and namespace, each after a space.
     pub(super) fn tenancy_flags(&self) -> String {
         let Tenancy { partition, namespace } = &self.service.tenancy;
-        let flag = |flag: &str, value: &str| match value {
-            DEFAULT => String::new(),
-            value => format!(" -{flag}={}", quoted(value)),
-        };
-        flag("partition", partition) + &flag("namespace", namespace)
+        tenancy_flag("partition=", partition) + &tenancy_flag("namespace=", namespace)
     }
 
     fn qualified_name(&self) -> String {

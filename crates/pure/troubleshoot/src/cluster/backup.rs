@@ -49,18 +49,12 @@ pub fn findings(node: &str, facts: &BackupFacts, may_read_agent: bool) -> Vec<Fi
         let summary = format!("{node} cannot read back {count} of its {total} retained backups");
         let named = facts.damaged.iter().take(if may_read_agent { MAX_NAMED } else { 0 });
         let details = named.map(|file| format!("{}.", one_line(file)));
-        details.fold(Finding::new(Code::BackupDamaged, summary), Finding::detail).detail(
-            "Check its disk, and the programs that write to backup.directory. Then delete or \
-             replace the damaged files.",
-        )
+        details.fold(Finding::new(Code::BackupDamaged, summary), Finding::detail).with_remedy()
     });
     let not_copied = facts.copy_error.as_ref().map(|cause| {
         Finding::new(Code::BackupNotCopied, format!("backup.command fails on {node}"))
             .detail(format!("Cause: {}.", one_line(cause)))
-            .detail(
-                "Its output is in the file *-command.log in backup.directory. After a fix, consul \
-                 reload retries at once.",
-            )
+            .with_remedy()
     });
     [finding(node, facts, may_read_agent), damaged, not_copied].into_iter().flatten().collect()
 }

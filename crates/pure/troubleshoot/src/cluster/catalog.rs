@@ -37,17 +37,11 @@ pub fn findings(store: &Store, is_allowed: &dyn Fn(&Required) -> bool) -> Vec<Fi
     let mut findings = super::removed::former_peers(store, is_allowed);
     if !mixed.is_empty() {
         let summary = format!("service names differ only in letter case: {}", list_names(&mixed));
-        findings.push(Finding::new(Code::CatalogMixedSpelling, summary).detail(
-            "DNS, exports and config entries treat them as one service. Use one spelling in all \
-             registrations and config entries, or rename one of the services.",
-        ));
+        findings.push(Finding::new(Code::CatalogMixedSpelling, summary).with_remedy());
     }
     if !unused.is_empty() {
         let summary = format!("mesh gateways are registered but not used: {}", list_names(&unused));
-        findings.push(Finding::new(Code::CatalogUnverifiedGateway, summary).detail(
-            "They were registered without mesh:write. Start each gateway's proxy with a token that \
-             has mesh:write, or deregister it.",
-        ));
+        findings.push(Finding::new(Code::CatalogUnverifiedGateway, summary).with_remedy());
     }
     findings
 }

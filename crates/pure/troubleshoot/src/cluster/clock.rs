@@ -85,6 +85,6 @@ fn finding(reading: &Reading<'_>, reference: &Reading<'_>) -> Option<Finding> {
         Finding::new(Code::ClockSkew, summary)
             .with_status(status)
             .detail("Tokens expire at the wrong time, and new certificates can be rejected.")
-            .detail("Synchronize the clocks of both machines with NTP."),
+            .with_remedy(),
     )
 }

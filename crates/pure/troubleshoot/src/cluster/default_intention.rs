@@ -28,7 +28,7 @@ pub(super) fn finding(probes: &[Probe], pool: &PoolFacts) -> Option<Finding> {
     }
     let summary = "the agents disagree about calls that match no intention";
     let finding = Finding { details, ..Finding::new(Code::IntentionDefaultMismatch, summary) };
-    Some(finding.detail("Set default_intention_policy = \"deny\" on them, and restart them."))
+    Some(finding.with_remedy())
 }
 
 #[cfg(test)]

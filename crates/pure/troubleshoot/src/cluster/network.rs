@@ -91,7 +91,7 @@ pub(super) fn udp_finding(blocked: &[&str]) -> Option<Finding> {
         let summary = format!("gossip with {names} works over TCP but not over UDP");
         Finding::new(Code::GossipUdpBlocked, summary)
             .detail("Changes of membership arrive late, and events and keyring operations fail.")
-            .detail("Allow UDP on the gossip port (ports.serf_lan, 8301) in both directions.")
+            .with_remedy()
     })
 }
 

@@ -96,10 +96,7 @@ fn running(removal: &Removal, is_member: bool) -> Finding {
     let name = one_line(&removal.node);
     let time = whole_seconds(removal.removed_at);
     let summary = format!("{name} was removed at {time}, and is still running");
-    let mut finding = Finding::new(Code::HostRemoved, summary).detail(
-        "Give it no new credentials. Run sudo consul cluster leave -force on it, or stop it, and \
-         block it in the network.",
-    );
+    let mut finding = Finding::new(Code::HostRemoved, summary).with_remedy();
     if is_member {
         finding = finding.detail(
             "It is still a member of the gossip pool. Once it is blocked, remove it again, and \

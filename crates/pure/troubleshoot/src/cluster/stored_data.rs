@@ -15,8 +15,5 @@ pub fn other_datacenter(node: &str, configured: &str, stored: &str) -> Finding {
 
 pub fn acls_disabled(node: &str) -> Finding {
     let summary = format!("the data of {node} has ACL tokens, but ACLs are disabled");
-    Finding::new(Code::SettingsAclsDisabled, summary).detail(
-        "Any client can read and change what they protected. Restore the acl block of its \
-         configuration, and restart it.",
-    )
+    Finding::new(Code::SettingsAclsDisabled, summary).with_remedy()
 }

@@ -43,8 +43,5 @@ pub fn finding<'a>(tokens: impl IntoIterator<Item = &'a Token>, now: Timestamp) 
             format_span(*remaining)
         ));
     }
-    Some(finding.detail(
-        "An expiration time cannot be changed. Create a new token with consul acl token create, \
-         give it to the holder, and delete the old one.",
-    ))
+    Some(finding.with_remedy())
 }

@@ -17,9 +17,7 @@ pub fn finding(vault: &VaultStatus, now: Timestamp) -> Option<Finding> {
     let mut finding = match &vault.error {
         None if !vault.is_checked => {
             let summary = format!("the leader has yet to check Vault at {}", vault.address);
-            return Some(
-                Finding::new(Code::CaUnchecked, summary).detail("Run this again shortly."),
-            );
+            return Some(Finding::new(Code::CaUnchecked, summary).with_remedy());
         }
         None if vault.root_problem.is_some() => {
             Finding::new(Code::CaAtRisk, "the mesh CA signs, but its root in Vault has a problem")

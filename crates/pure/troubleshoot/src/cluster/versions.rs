@@ -49,7 +49,7 @@ pub(super) fn acl_finding(probes: &[Probe]) -> Option<Finding> {
         let finding = Finding::new(Code::AclMismatch, "the agents have different ACL settings");
         with_groups(finding, &groups)
             .detail("One agent can allow a request that another denies.")
-            .detail("Set the same acl.enabled and acl.default_policy on all, and restart them.")
+            .with_remedy()
     })
 }
 

@@ -11,6 +11,14 @@ use state::{Reader, query::LeaderView};
 use super::{facts::Target, gather::DestinationQuery, wording::Subject};
 use crate::report::{Code, Finding, Status};
 
+impl DestinationQuery {
+    pub(super) fn for_any_caller(peer: &PeerName, destination: Service, datacenter: &Str) -> Self {
+        let source = Caller { peer: peer.clone(), service: Service::in_default_tenancy("*") };
+        let default = DefaultPolicy::Explicit(false);
+        Self { source, destination, datacenter: datacenter.clone(), default }
+    }
+}
+
 /// Returns the hops that are not OK between the mesh and the application of a local service, for
 /// calls from `peer`. The peering doctor and the topology call this, so they report every such
 /// fault that a trace finds without dialing.
@@ -24,12 +32,7 @@ pub(crate) fn delivery_findings(
     destination: Service,
     datacenter: &Str,
 ) -> Vec<Finding> {
-    let query = DestinationQuery {
-        source: Caller { peer: peer.clone(), service: Service::in_default_tenancy("*") },
-        destination,
-        datacenter: datacenter.clone(),
-        default: DefaultPolicy::Explicit(false),
-    };
+    let query = DestinationQuery::for_any_caller(peer, destination, datacenter);
     let facts = query.read_paths(reader, leader).0;
     let has_no_proxies =
         |it: &Target| it.is_destination && it.paths.total == 0 && !it.is_empty_subset;

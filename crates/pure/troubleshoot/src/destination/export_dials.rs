@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use mesh::DefaultPolicy;
 use model::{
     Str, Tenancy,
-    intention::{Caller, Service},
+    intention::Service,
     peering::{Finding, Peering},
 };
 use state::{Reader, Store, query::LeaderView};
@@ -41,15 +40,8 @@ impl ExportDials {
                 partition: peering.partition.clone(),
                 namespace: export.namespace.clone(),
             };
-            let query = DestinationQuery {
-                source: Caller {
-                    peer: peering.name.clone(),
-                    service: Service::in_default_tenancy("*"),
-                },
-                destination: Service { name: export.name.clone(), tenancy },
-                datacenter: datacenter.clone(),
-                default: DefaultPolicy::Explicit(false),
-            };
+            let service = Service { name: export.name.clone(), tenancy };
+            let query = DestinationQuery::for_any_caller(&peering.name, service, datacenter);
             let (_, found) = query.read_paths(&reader, leader);
             if found.gateways.is_empty() {
                 continue;

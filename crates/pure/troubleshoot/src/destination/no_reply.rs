@@ -6,9 +6,12 @@ use syntax::shell::quoted;
 
 use super::{
     names::plain_name,
-    wording::{Subject, qualified, tenancy_flag},
+    wording::{Subject, qualified},
 };
-use crate::report::{Code, Finding};
+use crate::{
+    commands::tenancy_flag,
+    report::{Code, Finding},
+};
 
 /// The reason why a peer supplied no facts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

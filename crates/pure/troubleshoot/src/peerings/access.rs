@@ -52,7 +52,7 @@ impl AccessSubject {
         if has_callers && self.allows_by_default {
             let summary = format!("the other services of {peer} are allowed by default");
             let finding = Finding::new(Code::IntentionDefaultAllow, summary);
-            findings.push(finding.detail("Set default_intention_policy = \"deny\"."));
+            findings.push(finding.with_remedy());
         }
         let query = query::PeeringGet { partition: partition.clone(), name: peer.clone() };
         let is_established = store.query(&query).is_some_and(|row| {
@@ -99,8 +99,7 @@ impl AccessSubject {
         });
         if has_callers && is_routed && has_mesh_gateway(reader, partition) {
             let summary = format!("calls to {service} can be routed to other services");
-            return Finding::new(Code::ExportRouted, summary)
-                .detail("The callers need an intention for each service at which a call ends.");
+            return Finding::new(Code::ExportRouted, summary).with_remedy();
         }
         Finding::new(Code::Export, format!("{service} is in the service mesh"))
     }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
     PeerName, QualifiedName, Str,
-    intention::Service,
     mesh::traffic::{CURRENT_AGE, FlowEnd, FlowState},
     peering::{Finding, Peering},
     tenancy::DEFAULT,
@@ -19,7 +18,7 @@ use super::{
     report::{Report, partition_flag},
 };
 use crate::{
-    destination::{Inquiry, Subject, cached_peer_facts},
+    destination::{Inquiry, Subject, cached_peer_facts, service_name},
     pairs::{Pair, PairFlows, folded},
     proxies::ProxyReport,
     report::{Code, Finding as Hop, Group, Status},
@@ -129,7 +128,7 @@ pub(super) fn add_findings(
         ages.extend(seen.last_call_age);
         // The last calls to a service that has since been removed need no action.
         let exists = if is_outgoing {
-            let name = qualified(&subject.destination);
+            let name = service_name(&subject.destination);
             declared.contains(destination)
                 || input.store.has_imported(partition, &peering.name, &name)
         } else {
@@ -213,7 +212,7 @@ fn predict(
     may_ask: bool,
 ) -> Option<Hop> {
     let source = &subject.source.service;
-    let sidecars = reader.sidecars(&source.tenancy.partition, &qualified(source));
+    let sidecars = reader.sidecars(&source.tenancy.partition, &service_name(source));
     let statuses =
         sidecars.iter().flat_map(|it| ProxyReport::of(it, leader).findings(leader.now()));
     // A rejected or closed listener may belong to another upstream.
@@ -228,10 +227,6 @@ fn predict(
         Code::ExportMissing | Code::DestinationUnregistered | Code::IntentionDenied
     );
     (!is_covered).then_some(hop)
-}
-
-fn qualified(Service { name, tenancy }: &Service) -> QualifiedName {
-    QualifiedName { namespace: tenancy.namespace.clone(), name: name.clone() }
 }
 
 #[derive(Default)]

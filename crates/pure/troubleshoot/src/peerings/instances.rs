@@ -5,12 +5,10 @@ use model::{
     peering::{FailingCheck, ServiceHealth, UnhealthyInstance, UnhealthyService},
 };
 
-use crate::maintenance::is_maintenance;
+use crate::health::summarize_check;
 
 /// Maximum number of critical instances reported per service.
 pub(super) const MAX_INSTANCES: usize = 5;
-/// Maximum length of reported check output, in characters.
-const MAX_OUTPUT_CHARS: usize = 200;
 
 pub(super) fn shown(name: &QualifiedName) -> Str {
     name.to_string().into()
@@ -52,16 +50,6 @@ pub(super) fn unhealthy(
 
 pub(super) fn host_port(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-}
-
-fn summarize_check(check: &HealthCheck) -> FailingCheck {
-    // A maintenance check has the operator's reason in its notes.
-    let text = if is_maintenance(check) { &check.notes } else { &check.output };
-    let first = text.lines().map(str::trim).find(|line| !line.is_empty());
-    let visible = |c: &char| !c.is_control();
-    let output = first.unwrap_or_default().chars().filter(visible).take(MAX_OUTPUT_CHARS).collect();
-    let name = if check.name.is_empty() { &check.check_id } else { &check.name };
-    FailingCheck { name: name.clone(), output }
 }
 
 /// Returns one line for each instance of `services`, with its failing checks.

@@ -8,6 +8,7 @@ use state::{Store, query};
 use syntax::shell::quoted;
 
 use super::{MAX_NAMES, Report, ReportContext};
+use crate::commands::tenancy_flag;
 
 /// Returns a `consul peering` command for one of this cluster's peerings.
 pub fn peering_command(store: &Store, verb: &str, partition: &str, name: &str) -> String {
@@ -38,10 +39,7 @@ impl ReportContext<'_> {
     /// name for this cluster is unknown. The default partition is omitted, because the peer may not
     /// support partitions.
     pub(in crate::peerings) fn remote_command(&self, verb: &str) -> String {
-        match self.remote_partition {
-            "" | DEFAULT => format!("consul peering {verb}"),
-            partition => format!("consul peering {verb} -partition {}", quoted(partition)),
-        }
+        format!("consul peering {verb}{}", tenancy_flag("partition", self.remote_partition))
     }
 
     /// Returns the command with which the peer's operator sees the checks that fail.

@@ -9,12 +9,12 @@ macro_rules! destination {
             DestinationEmptySubset "destination.empty-subset" Broken, "A resolver, splitter or router leads to a subset without an instance.", "Correct the subset's filter in the service-resolver, or the tags and metadata of the instances and their sidecars.";
             DestinationChain "destination.chain" Broken, "The discovery chain leads to no service in the mesh gateway's partition.", "Correct the resolver, splitter or router, or export the service from where it runs.";
             DestinationClosed "destination.closed" Broken | Unknown, "The destination closes the connection after the handshake.", "In its cluster, run `consul intention check SOURCE DESTINATION`, with `peer:PEER/SOURCE` for a peer's service. Check that the application listens on the sidecar's `local_service_port`.";
-            DestinationCannotWrite "destination.cannot-write" Broken, "The peer's disk is full, so its failed instances still appear healthy.", "[Free space](../operations/recovery.md#full-disk) in the peer.";
+            DestinationCannotWrite "destination.cannot-write" Broken, "The peer's disk is full, so its failed instances still appear healthy.", "Their catalog is frozen, so failed instances still appear healthy. Free disk space or fix the disk; `consul doctor` names the server.";
             DestinationUnchecked "destination.unchecked" Unknown | Warning | Broken, "The state of the destination is unknown, or has a fault that this release does not know.", "Trace the call in the destination's cluster.";
             DestinationUnreadable "destination.unreadable" Unknown, "ACLs hide the state of the destination.", remedies::GRANT;
             SidecarMissing "sidecar.missing" Broken, "The destination's sidecar is not registered.", "Add `connect { sidecar_service {} }` to its registration and start the proxy, or link it to a terminating gateway.";
             SidecarDown "sidecar.down" Broken | Warning, "The destination's sidecar has stopped.", "Start it.";
-            GatewayDown "gateway.down" Broken | Warning, "The destination's gateway has stopped.", remedies::START_GATEWAY;
+            GatewayDown "gateway.down" Broken | Warning, "The destination's gateway has stopped.", "Start a gateway, or replace its token.";
             SidecarConfig "sidecar.config" Broken | Warning | Unknown, "The sidecar has no working configuration, or serves only a part of it.", remedies::FIX_PROXY;
             GatewayConfig "gateway.config" Broken | Warning | Unknown, "The gateway has no working configuration, or serves only a part of it.", remedies::FIX_PROXY;
             SidecarToken "sidecar.token" Broken | Warning, "The sidecar does not listen, because its token is unknown or belongs to another service.", remedies::NEW_TOKEN;
@@ -32,7 +32,7 @@ macro_rules! destination {
             GatewayLoopback "gateway.loopback" Broken | Warning, "A gateway is exported with a loopback address.", remedies::ROUTABLE_ADDRESS;
             SidecarMaintenance "sidecar.maintenance" Broken | Warning, "A sidecar is in maintenance.", remedies::END_MAINTENANCE;
             GatewayMaintenance "gateway.maintenance" Broken | Warning, "A gateway is in maintenance.", remedies::END_MAINTENANCE;
-            GatewayCannotReach "gateway.cannot-reach" Broken, "A mesh gateway cannot connect to a proxy that passes its checks.", "Allow connections from the gateway's node to that port, and check the proxy's registered address.";
+            GatewayCannotReach "gateway.cannot-reach" Broken, "A mesh gateway cannot connect to a proxy that passes its checks.", "The proxy passes its checks, so it still gets calls. Allow connections from the gateway's node to its port, and check that it listens at its registered address.";
             GatewayNoRoute "gateway.no-route" Broken, "No working route of the API gateway leads to the destination. A request without a route gets status 404.", remedies::FIX_ENTRIES;
             ApplicationDown "application.down" Broken | Warning, "The application fails its health check.", "Start the application, or fix the cause of the failing check.";
             ApplicationRefused "application.refused" Broken | Warning, "Nothing listens where the destination's sidecar forwards.", "Start the application, or correct the sidecar's `local_service_address`.";
@@ -59,14 +59,14 @@ macro_rules! destination {
             ListenerClosed "listener.closed" Broken | Warning, "A JWT rule or a protective Envoy extension of the destination cannot be enforced.", "A protective setting, such as an Envoy extension, cannot be enforced. Remove it, or correct it.";
         }
         "DNS" {
-            DnsDisabled "dns.disabled" Broken | Warning, "`ports.dns` is `-1`.", "Set a port, and restart the agent.";
+            DnsDisabled "dns.disabled" Broken | Warning, "`ports.dns` is `-1`.", "Set ports.dns to a port, such as 8600, and restart the agent.";
             DnsNoAnswer "dns.no-answer" Broken | Warning, "The DNS port is blocked.", "Allow traffic to the port.";
             DnsName "dns.name" Broken | Warning, "The service's name has a dot, or is too long.", "Register it under a name that is a valid DNS label.";
             DnsToken "dns.token" Broken | Warning, "DNS returns `NXDOMAIN` for a healthy service, because the agent has no [DNS token](../usage/dns.md#allow-lookups-with-acls) that may read the service and its nodes.", "Run the printed command.";
-            DnsOnlyPassing "dns.only-passing" Broken | Warning, "`dns_config.only_passing` omits every instance.", remedies::FIX_CHECKS;
-            DnsAlias "dns.alias" Warning, "The instance has a host name that no recursor resolves.", "Set `recursors`, or register an IP address.";
-            DnsFailed "dns.failed" Broken | Warning, "The agent cannot read the catalog.", remedies::RUN_DOCTOR;
-            DnsEmpty "dns.empty" Broken | Warning, "The agent finds no usable address.", "Correct the addresses of the instances.";
+            DnsOnlyPassing "dns.only-passing" Broken | Warning, "`dns_config.only_passing` omits every instance.", "dns_config.only_passing omits instances with a warning. Fix the check, or unset it.";
+            DnsAlias "dns.alias" Warning, "The instance has a host name that no recursor resolves.", "The instance has a host name, which the agent did not resolve. Set recursors, or register an IP address, unless the source's resolver follows the CNAME itself.";
+            DnsFailed "dns.failed" Broken | Warning, "The agent cannot read the catalog.", "The agent cannot read the catalog as dns_config.allow_stale and max_stale require. Run `consul doctor`.";
+            DnsEmpty "dns.empty" Broken | Warning, "The agent finds no usable address.", "Register an instance with a valid address, on a node that the DNS token may read.";
             DnsFailing "dns.failing" Broken, "In `consul doctor`, an agent has answered repeated lookups of a service without an address. The finding gives the cause.", remedies::FIX_CAUSE;
             DnsUnchecked "dns.unchecked" Unknown, "The DNS token could not be resolved.", remedies::RUN_DOCTOR;
         }
@@ -82,7 +82,7 @@ macro_rules! destination {
             TrafficKeySet "traffic.key-set" Broken | Warning | Unknown, "A proxy cannot fetch the key set of a JWT provider (`key-set`).", "Correct `JSONWebKeySet` in the jwt-provider, or make its server reachable from the proxy.";
             TrafficAuthorizationServer "traffic.authorization-server" Broken | Warning | Unknown, "The server of an `ext-authz` extension is unreachable or fails (`authorization-server`).", "Start or repair that server, or correct its `Target` in `EnvoyExtensions`.";
             TrafficWasm "traffic.wasm" Broken | Warning | Unknown, "A Wasm plugin did not download, load or keep running (`wasm`).", "Fix the module or its server, and then restart Envoy, which does not download it again.";
-            RequestFailed "request.failed" Broken, "The request of `-path` failed, and no proxy has reported a failure.", remedies::APPLICATION_LOG;
+            RequestFailed "request.failed" Broken, "The request of `-path` failed, and no proxy has reported a failure.", "No proxy has reported a failure. See the application's log.";
             RequestRefused "request.refused" Unknown, "The request of `-path` got a 4xx status.", "Correct any route that rewrites it. Otherwise check that the application serves this path to a GET without credentials.";
         }
         "Failures at the source's proxy" {
@@ -99,7 +99,7 @@ macro_rules! destination {
             TrafficCanceled "traffic.canceled" Broken | Warning | Unknown, "Callers give up before the response. The finding quotes the proxy's last error.", "See why the destination is slow, or raise the caller's own timeout.";
             TrafficStalled "traffic.stalled" Broken | Warning | Unknown, "Responses begin, and then stop.", "If the application ends its responses, the network drops large packets: lower the MTU, or allow ICMP between the nodes.";
             TrafficUnanswered "traffic.unanswered" Broken | Warning | Unknown, "Requests or data on open connections get no response.", "If the destination responds, the network drops packets: check the MTU, and whether a firewall blocks the path or forgets idle connections.";
-            TrafficApplication "traffic.application" Broken | Warning | Unknown, "The application responds with errors. The mesh delivers the calls.", remedies::APPLICATION_LOG;
+            TrafficApplication "traffic.application" Broken | Warning | Unknown, "The application responds with errors. The mesh delivers the calls.", "See the application's log.";
             TrafficFailing "traffic.failing" Broken | Warning | Unknown, "Calls fail for another reason. The finding quotes the proxy's last error.", "See the log of the source's proxy, and of the proxy at the endpoint in its last error.";
         }
         "Failures at the destination's proxy" {

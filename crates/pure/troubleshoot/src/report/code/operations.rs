@@ -28,7 +28,7 @@ macro_rules! operations {
             PeeringOwnName "peering.own-name" Warning, "The name that was given to the peer is also this cluster's.", "If this was the wrong host, delete the peering. `-name` names the other cluster.";
             ExportNoSidecar "export.no-sidecar" Warning, "An exported service has no sidecar, so intentions do not apply to it.", "Register a sidecar, link the service to a terminating gateway, or delete the intention.";
             ExportRouted "export.routed" Warning, "Calls to an exported service can be routed to other services.", "Add an intention for each service at which a call ends.";
-            IntentionDefaultAllow "intention.default-allow" Warning, "The default policy allows the peer's other services too.", "Deny them with an intention, or deny by default.";
+            IntentionDefaultAllow "intention.default-allow" Warning, "The default policy allows the peer's other services too.", "Set default_intention_policy = \"deny\".";
         }
         "Set-up" {
             Setup "setup" Ok, "The host is a member and reaches its leader, or the cluster accepts its token.";
@@ -46,24 +46,24 @@ macro_rules! operations {
             SetupNotReady "setup.not-ready" Broken, "A host that is already a member did not become ready. Its agent keeps trying.", "Repeat the command to check it again.";
         }
         "Removal" {
-            RemovalProxies "removal.proxies" Unknown | Ok, "A proxy has not confirmed the removal. Ends on reconnection.", remedies::LIST_PROXIES;
-            RemovalPeers "removal.peers" Unknown | Ok, "A peer has not confirmed the removal. A peer confirms that it stores it, not that its proxies enforce it. Ends on reconnection.", "Run `consul peering doctor`.";
-            RemovalDraining "removal.draining" Warning, "Envoy still drains the host's connections.", "Wait for its drain time.";
-            RemovalOpenConnections "removal.open-connections" Warning, "The host left, or was removed with `-keep-connections`.", "Run a plain `remove`.";
-            RemovalOlderProxies "removal.older-proxies" Warning, "Proxies of Consul, and of releases before 0.5.0, admit the host's certificates.", remedies::AWAIT_EXPIRY;
-            RemovalOlderPeers "removal.older-peers" Warning, "Peers that run Consul, or a release before 0.5.0, admit the host's certificates.", remedies::AWAIT_EXPIRY;
-            RemovalNative "removal.native" Warning, "Native integrations admit the host's certificates.", remedies::AWAIT_EXPIRY;
-            RemovalOlderCertificates "removal.older-certificates" Warning, "Certificates from before the upgrade name no host.", remedies::AWAIT_EXPIRY;
-            RemovalNotDenied "removal.not-denied" Warning, "The node never joined with a token or ran proxies with tokens made by hand, the apply version is below 9, or 10,000 hosts are denied.", remedies::AWAIT_EXPIRY;
+            RemovalProxies "removal.proxies" Unknown | Ok, "A proxy has not confirmed the removal. Ends on reconnection.", "A proxy that is not running admits no calls. Find the cause for the others with `consul troubleshoot proxies`.";
+            RemovalPeers "removal.peers" Unknown | Ok, "A peer has not confirmed the removal. A peer confirms that it stores it, not that its proxies enforce it. Ends on reconnection.", remedies::ASK_PEERS;
+            RemovalDraining "removal.draining" Warning, "Envoy still drains the host's connections.", "To close them now, restart those proxies.";
+            RemovalOpenConnections "removal.open-connections" Warning, "The host left, or was removed with `-keep-connections`.", "Run a plain `remove`. Closing them also ends other callers' connections through Envoy.";
+            RemovalOlderProxies "removal.older-proxies" Warning, "Proxies of Consul, and of releases before 0.5.0, admit the host's certificates.", remedies::DENY_SERVICES;
+            RemovalOlderPeers "removal.older-peers" Warning, "Peers that run Consul, or a release before 0.5.0, admit the host's certificates.", remedies::ASK_PEERS;
+            RemovalNative "removal.native" Warning, "Native integrations admit the host's certificates.", remedies::DENY_SERVICES;
+            RemovalOlderCertificates "removal.older-certificates" Warning, "Certificates from before the upgrade name no host.", "If the host may be compromised, start with proxy-defaults and exported-services.";
+            RemovalNotDenied "removal.not-denied" Warning, "The node never joined with a token or ran proxies with tokens made by hand, the apply version is below 9, or 10,000 hosts are denied.", "If the host may be compromised, start with proxy-defaults and exported-services.";
             RemovalGossipKey "removal.gossip-key" Warning | Ok, "The key is not replaced yet, or not on every agent.", remedies::FOLLOW_DETAILS;
-            RemovalServers "removal.servers" Warning, "A server is down or behind. Without a leader it serves its old data, also to the host.", "Let it reach the leader.";
-            RemovalJoinToken "removal.join-token" Warning, "A join token that the host has used has uses left.", "Revoke it, or wait until it expires.";
-            RemovalLogin "removal.login" Warning, "A token from `cluster login` on the removed server is still valid.", "Delete it, or wait until it expires within 12 hours.";
-            RemovalAutoConfig "removal.auto-config" Warning, "The leader has `auto_config` enabled, and an intro token [may still admit the host](security.md#auto-config).", "Wait until its intro tokens expire.";
-            RemovalDefaultAllow "removal.default-allow" Warning, "With `acl.default_policy = \"allow\"`, the host needs no token.", "Make ACLs deny by default.";
-            RemovalGateway "removal.gateway" Warning, "The host had `mesh:write`, so its config entries may control other proxies.", "Review them.";
-            RemovalServer "removal.server" Warning, "The host was a server, and has every secret.", "Replace them.";
-            RemovalStrays "removal.strays" Warning, "Instances of its services are registered on nodes without an agent.", "Deregister them. A repeated `remove` checks again.";
+            RemovalServers "removal.servers" Warning, "A server is down or behind. Without a leader it serves its old data, also to the host.", "Start or repair them, or remove those that are gone for good.";
+            RemovalJoinToken "removal.join-token" Warning, "A join token that the host has used has uses left.", "Revoke it, or wait until it expires. Revoking it does not affect the other hosts that have used it.";
+            RemovalLogin "removal.login" Warning, "A token from `cluster login` on the removed server is still valid.", "To close it sooner, delete the token.";
+            RemovalAutoConfig "removal.auto-config" Warning, "The leader has `auto_config` enabled, and an intro token [may still admit the host](security.md#auto-config).", "Stop issuing them to it. To close it sooner, replace the issuer's key, or block the host in the network.";
+            RemovalDefaultAllow "removal.default-allow" Warning, "With `acl.default_policy = \"allow\"`, the host needs no token.", "Set acl.default_policy to deny on all agents, or block the host in the network.";
+            RemovalGateway "removal.gateway" Warning, "The host had `mesh:write`, so its config entries may control other proxies.", "If the host may be compromised, start with proxy-defaults and exported-services.";
+            RemovalServer "removal.server" Warning, "The host was a server, and has every secret.", "If it may be compromised, follow \"Remove a compromised host\" in the manual.";
+            RemovalStrays "removal.strays" Warning, "Instances of its services are registered on nodes without an agent.", "Check each, and delete a false one with PUT /v1/catalog/deregister.";
             RemovalUnknownHost "removal.unknown-host" Warning, "The name is unknown.", "Check the name and the partition.";
             RemovalNotChecked "removal.not-checked" Unknown, "The report could not be read.", "Repeat the command.";
             RemovalTokens "removal.tokens" Ok, "No gap. It notes that tokens which were created by hand are not tracked, and which proxies and peers the command [cannot see](threat-model.md#a-removed-host).";

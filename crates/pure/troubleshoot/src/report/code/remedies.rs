@@ -3,11 +3,8 @@
 pub(super) const ADD_CONFIG_DIR: &str = "Add `-config-dir`.";
 pub(super) const ADD_PERMISSION: &str =
     "Compare the request with the listed permissions, and add one.";
-pub(super) const ADD_SIDECAR: &str = "Register and start a sidecar for the service.";
-pub(super) const ALIGN_SETTINGS: &str = "Give all agents the same settings.";
-pub(super) const APPLICATION_LOG: &str = "See the application's log.";
-pub(super) const AWAIT_EXPIRY: &str =
-    "Wait until the certificates expire, or act as the finding says.";
+pub(super) const ASK_PEERS: &str = "To close it sooner, ask their operators to deny the host's services with intentions, or block the host in the network.";
+pub(super) const DENY_SERVICES: &str = "To close it sooner, deny the host's services with intentions, which also stops their other instances, or block the host in the network.";
 pub(super) const DATAPLANE_LOG: &str = "See the log of its `consul-dataplane`.";
 pub(super) const END_MAINTENANCE: &str = "Run the printed `consul maint -disable` on that node.";
 pub(super) const EXTENSION_LOGS: &str = "See the logs of Envoy and of the extension's server.";
@@ -15,7 +12,6 @@ pub(super) const FIX_CAUSE: &str = "Fix the cause that the finding gives.";
 pub(super) const FIX_CHAIN: &str = "Correct the resolver, splitter or router.";
 pub(super) const FIX_CHECKS: &str = "Fix the failing checks.";
 pub(super) const FIX_ENTRIES: &str = "Correct the listed entries.";
-pub(super) const FIX_PORT: &str = "Correct the sidecar's address or port.";
 pub(super) const FIX_PROXY: &str =
     "Replace its token, or correct the setting that `consul troubleshoot proxies` names.";
 pub(super) const FIX_SETTING: &str = "Correct or remove the setting.";
@@ -44,15 +40,12 @@ pub(super) const REPLACE_CERTIFICATE: &str = "Replace the certificate, or rotate
 pub(super) const RESTART_DISCONNECTED: &str = "It runs without updates, or it has stopped. Restart it, and check that no other program has its port.";
 pub(super) const RESTART_FROZEN: &str =
     "It may be frozen or overloaded. See its log, or restart it.";
-pub(super) const RESTART_PROXY: &str = "Read the proxy's log, and restart it.";
 pub(super) const REVIEW: &str = "Review the listed items before you migrate.";
 pub(super) const ROUTABLE_ADDRESS: &str = "Register a routable address, or none to use the node's. A caller on another machine dials itself.";
 pub(super) const RUN_DOCTOR: &str = "Run `consul doctor`.";
 pub(super) const SEND_JWT: &str =
     "Send a valid token. If that fails too, check that the proxy can load the provider's keys.";
-pub(super) const SERVER_LOG: &str = "See that server's log, and check its disk and network.";
 pub(super) const SET_AGENT_TOKEN: &str =
     "Create a token, and pass it to `consul acl set-agent-token`.";
-pub(super) const START_GATEWAY: &str = "Start a gateway, or replace its token.";
 pub(super) const TRACE_TARGET: &str = "Run `consul troubleshoot call` for that target.";
 pub(super) const UPGRADE_CONSUL: &str = "Upgrade Consul first.";
