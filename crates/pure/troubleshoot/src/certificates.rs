@@ -3,7 +3,10 @@
 use model::{Timestamp, certificate::MANUAL_NOTICE_SECONDS};
 use state::references::{CertificateRole, StoredCertificate};
 
-use crate::report::{Code, Finding};
+use crate::{
+    cluster::node::certificate_finding,
+    report::{Code, Finding, Status},
+};
 
 pub fn finding(certificate: &StoredCertificate, now: Timestamp) -> Option<Finding> {
     let StoredCertificate { subject, role, validity } = certificate;
@@ -16,16 +19,10 @@ pub fn finding(certificate: &StoredCertificate, now: Timestamp) -> Option<Findin
         CertificateRole::TrustedCa => (0, "Replace it with the CA that the server uses now."),
         CertificateRole::Signer => (0, "The leader renews it; repair its access to Vault."),
     };
-    let (is_invalid, state) = if now > validity.not_after {
-        (true, format!("expired on {}", validity.not_after))
-    } else if now < validity.not_before {
-        (true, format!("is not valid before {}, and the clock shows {now}", validity.not_before))
-    } else if validity.is_expiring(now, min_notice) {
-        (false, format!("expires on {}", validity.not_after))
+    let found = certificate_finding(subject, *validity, now, min_notice)?.detail(remedy);
+    Some(if *role == CertificateRole::Spare {
+        Finding { code: Code::CertificateExpiring, ..found }.with_status(Status::Warning)
     } else {
-        return None;
-    };
-    let is_broken = is_invalid && *role != CertificateRole::Spare;
-    let code = if is_broken { Code::CertificateInvalid } else { Code::CertificateExpiring };
-    Some(Finding::new(code, format!("{subject} {state}")).detail(remedy))
+        found
+    })
 }

@@ -199,10 +199,7 @@ pub fn list_names<T: AsRef<str>>(names: &[T]) -> String {
 
 /// Returns the flag that selects a partition, with a leading space, or nothing for the default.
 fn partition_flag(partition: &str) -> String {
-    match partition {
-        "" | model::tenancy::DEFAULT => String::new(),
-        _ => format!(" -partition={}", syntax::shell::quoted(partition)),
-    }
+    crate::commands::tenancy_flag("partition=", partition)
 }
 
 /// Formats a time span in one unit, rounded down.

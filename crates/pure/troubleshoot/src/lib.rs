@@ -5,12 +5,12 @@
 //! check that could not be made is [`report::Status::Unknown`], never OK.
 
 mod address;
-mod agent_token;
 pub mod authorization;
 pub mod call;
 pub mod certificates;
 pub mod clock;
 pub mod cluster;
+mod commands;
 pub mod destination;
 mod extensions;
 mod health;

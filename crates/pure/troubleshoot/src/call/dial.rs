@@ -229,7 +229,7 @@ impl Dials<'_> {
                 Code::CertificateNotTls,
                 format!("{at} does not speak the mesh's TLS to node {from}: {reason}"),
             )
-            .detail("Another program may have the port. Stop it, or register another port.")
+            .with_remedy()
             .actor(owner),
             Outcome::NoHandshake | Outcome::Stalled => {
                 let advice = if *outcome == Outcome::NoHandshake {

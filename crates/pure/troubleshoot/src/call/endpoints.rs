@@ -17,14 +17,13 @@ use super::{
     upstream::peer_omitted,
 };
 use crate::{
+    health::summarize_check,
     maintenance,
     report::{Code, Finding},
 };
 
 /// Maximum number of failing checks that a finding lists.
 const MAX_CHECKS: usize = 5;
-/// Maximum length of a check's output in a finding, in characters.
-const MAX_OUTPUT_CHARS: usize = 200;
 
 /// Facts that may explain why a cluster has no healthy endpoint.
 #[derive(Clone, Debug, Default)]
@@ -160,10 +159,7 @@ fn without_gateway(description: &str, facts: &Circumstances) -> Finding {
     if !finding.commands.is_empty() {
         return finding;
     }
-    finding.detail(
-        "Start one with `consul connect envoy -gateway=mesh` or `consul connect proxy \
-         -gateway=mesh`, or set the mesh gateway mode to \"remote\".",
-    )
+    finding.with_remedy()
 }
 
 fn without_instance(destination: &Target, member: &Member, facts: &Circumstances) -> Verdict {
@@ -239,9 +235,7 @@ pub(super) fn failing_checks(instances: &[CheckServiceNode], failing: CheckStatu
     let checks = checks.filter(|(_, check)| is_failing(check)).take(MAX_CHECKS);
     checks
         .map(|(instance, check)| {
-            // Maintenance keeps its reason in the notes.
-            let text = if check.output.is_empty() { &check.notes } else { &check.output };
-            let text: String = text.trim().chars().take(MAX_OUTPUT_CHARS).collect();
+            let text = summarize_check(check).output;
             let id = &instance.service.id;
             let node = &instance.node.node;
             format!("{id} on node {node}: check {:?} is {}: {text}", check.name, check.status)

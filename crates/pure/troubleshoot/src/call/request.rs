@@ -67,8 +67,7 @@ impl Exchange {
                 let details = settings.find(REWRITE_KEYS);
                 Finding { details, ..Finding::new(Code::RequestRefused, summary) }.with_remedy()
             }
-            Ok(_) | Err(_) => Finding::new(Code::RequestFailed, summary)
-                .detail("No proxy has reported a failure. See the application's log."),
+            Ok(_) | Err(_) => Finding::new(Code::RequestFailed, summary).with_remedy(),
         }
     }
 }

@@ -8,7 +8,7 @@ use syntax::shell::quoted;
 
 use super::{error_cause::write_remedy, format_span, list_names, partition_flag, seconds_between};
 use crate::{
-    agent_token::{DNS_TOKEN_FLAGS, agent_token_command},
+    commands::{DNS_TOKEN_FLAGS, agent_token_command},
     report::{Code, Finding, Status},
 };
 
@@ -164,10 +164,7 @@ pub fn findings(facts: &NodeFacts) -> Vec<Finding> {
     findings.extend(facts.open_files.and_then(|files| open_files_finding(name, files)));
     if let Some(ago) = facts.rate_limited_ago.filter(|ago| *ago < RATE_LIMIT_SECONDS) {
         let summary = format!("{name} rejects requests over its rate limit, last {ago} s ago");
-        findings.push(Finding::new(Code::LimitsRequestRate, summary).detail(
-            "Raise read_rate or write_rate in limits.request_limits, and run consul reload. The \
-             metric rpc.rate_limit.exceeded names the operations.",
-        ));
+        findings.push(Finding::new(Code::LimitsRequestRate, summary).with_remedy());
     }
     if !facts.undecryptable.is_empty() {
         let senders = list_names(&facts.undecryptable);
@@ -213,30 +210,20 @@ fn disk_finding(name: &str, disk: Disk) -> Option<Finding> {
     Some(
         Finding::new(Code::DiskLow, format!("the disk of {name} is {extent}: {remainder}"))
             .with_status(status)
-            .detail("Free space on the file system of its data_dir, or enlarge it.")
-            .detail("Do not delete files in the raft directory."),
+            .with_remedy(),
     )
 }
 
 fn open_files_finding(name: &str, OpenFiles { used, limit }: OpenFiles) -> Option<Finding> {
-    let finding = if used >= limit {
-        Finding::new(
-            Code::LimitsOpenFiles,
-            format!("{name} is out of file descriptors (limit {limit})"),
-        )
-        .with_status(Status::Broken)
+    let (status, state) = if used >= limit {
+        (Status::Broken, format!("is out of file descriptors (limit {limit})"))
     } else if used >= limit - limit / 10 {
-        Finding::new(
-            Code::LimitsOpenFiles,
-            format!("{name} uses {used} of {limit} file descriptors"),
-        )
+        (Status::Warning, format!("uses {used} of {limit} file descriptors"))
     } else {
         return None;
     };
-    Some(finding.detail(
-        "At the limit, it accepts no connection and opens no file. Raise the limit (LimitNOFILE \
-         under systemd) and restart it, or stop the client that holds the connections.",
-    ))
+    let finding = Finding::new(Code::LimitsOpenFiles, format!("{name} {state}"));
+    Some(finding.with_status(status).with_remedy())
 }
 
 fn format_size(bytes: u64) -> String {
@@ -247,7 +234,7 @@ fn format_size(bytes: u64) -> String {
     }
 }
 
-fn certificate_finding(
+pub(crate) fn certificate_finding(
     subject: &str,
     validity: Validity,
     now: Timestamp,
@@ -362,8 +349,8 @@ fn token_finding(node: &NodeFacts, kind: &str, state: TokenState) -> Option<Find
 
 fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let mut add = |code: Code, summary: String, effect: &str, remedy: &str| {
-        findings.push(Finding::new(code, summary).detail(effect).detail(remedy));
+    let mut add = |code: Code, summary: String, effect: &str| {
+        findings.push(Finding::new(code, summary).detail(effect).with_remedy());
     };
     if !exposure.denies_by_default && !exposure.api.is_empty() {
         let addresses = exposure.api.join(", ");
@@ -371,7 +358,6 @@ fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
             Code::SettingsApiExposed,
             format!("the HTTP API of {name} listens on {addresses} without access control"),
             "Any client that reaches it can read and change all data.",
-            "Bind it to 127.0.0.1, or enable ACLs with default_policy = \"deny\".",
         );
     }
     if !exposure.xds.is_empty() {
@@ -379,7 +365,6 @@ fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
             Code::SettingsXdsExposed,
             format!("xDS on {name} listens on {} without access control", exposure.xds.join(", ")),
             "Any client in xds.allowed_cidrs gets the private keys of the proxies.",
-            "Enable ACLs, or remove xds.allowed_cidrs.",
         );
     }
     if let Some(address) = exposure.unverified_rpc.as_ref().filter(|_| exposure.has_acls) {
@@ -387,8 +372,6 @@ fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
             Code::SettingsRpcUnverified,
             format!("ACLs are on, but {name} accepts RPC on {address} without verified TLS"),
             "A host that intercepts that traffic can read tokens and act as a server.",
-            "Set verify_incoming, verify_outgoing and verify_server_hostname in tls.internal_rpc, \
-             or set bind_addr = \"127.0.0.1\" on a server that needs no other agents.",
         );
     }
     if let Some(address) = exposure.plaintext_gossip.as_ref().filter(|_| exposure.has_other_members)
@@ -397,7 +380,6 @@ fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
             Code::SettingsGossipUnencrypted,
             format!("{name} accepts unencrypted gossip on {address}"),
             "Other hosts can join the pool, declare members failed, and read doctor's findings.",
-            "Set encrypt to a key from consul keygen on all agents, with encrypt_verify_incoming.",
         );
     }
     if exposure.accepts_scripts && !exposure.denies_by_default {
@@ -405,7 +387,6 @@ fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
             Code::SettingsRemoteScripts,
             format!("{name} runs script checks that are registered without a token"),
             "Any client of its HTTP API can run programs on that machine.",
-            "Replace enable_script_checks with enable_local_script_checks.",
         );
     }
     findings

@@ -103,16 +103,13 @@ pub(super) fn findings(
                 .detail(
                     "They answer Consul's agents with outdated data, and accept deleted tokens.",
                 )
-                .detail("Stop them now, unless `consul migrate status` says that they are needed."),
+                .with_remedy(),
         );
     }
     if !pool.consul_clients.is_empty() {
         let summary =
             format!("unsupported Consul client agents: {}", list_names(&pool.consul_clients));
-        findings.push(
-            Finding::new(Code::VersionConsulClient, summary)
-                .detail("Run Proconsul, or Consul 1.14 to 1.22, on those nodes."),
-        );
+        findings.push(Finding::new(Code::VersionConsulClient, summary).with_remedy());
     }
     findings.extend(rule_findings(&pool.dependent_rules));
     if pool.is_filtered {
@@ -144,10 +141,7 @@ fn rule_findings(rules: &DependentRules) -> Vec<Finding> {
                     list_names(&Vec::from_iter(rules.nodes_by_rule.keys()))
                 ))
                 .detail(format!("Agents: {}", list_names(&Vec::from_iter(nodes))))
-                .detail(
-                    "The servers cannot read their settings. Check that acl.default_policy or \
-                     default_intention_policy denies there, or replace them with Proconsul.",
-                ),
+                .with_remedy(),
         );
     }
     if let Some(cause) = &rules.error {
@@ -180,10 +174,12 @@ fn key_findings(survey: &KeySurvey, is_explained: &dyn Fn(&str) -> bool) -> Vec<
             _ => (Status::Broken, "They cannot read the agents that encrypt with that key."),
         };
         let summary = format!("a gossip key is missing on {}", list_names(&key.missing));
-        findings.push(Finding::new(Code::GossipKeyMissing, summary).with_status(status).detail(effect).detail(
-            "Find the key with consul keyring -list, then pass it to consul keyring -install, \
-                 or to consul keyring -remove if it is obsolete.",
-        ));
+        findings.push(
+            Finding::new(Code::GossipKeyMissing, summary)
+                .with_status(status)
+                .detail(effect)
+                .with_remedy(),
+        );
     }
     if !survey.failing.is_empty() {
         let summary = format!("no gossip key is installed on {}", list_names(&survey.failing));
@@ -194,10 +190,7 @@ fn key_findings(survey: &KeySurvey, is_explained: &dyn Fn(&str) -> bool) -> Vec<
     }
     if let count @ 2.. = survey.keys.iter().filter(|key| key.primary > 0).count() {
         let summary = format!("the agents encrypt gossip with {count} different primary keys");
-        findings.push(
-            Finding::new(Code::GossipPrimaryKey, summary)
-                .detail("Finish the rotation: pass the new key to consul keyring -use."),
-        );
+        findings.push(Finding::new(Code::GossipPrimaryKey, summary).with_remedy());
     }
     let silent: Vec<&String> = survey.silent.iter().filter(|name| !is_explained(name)).collect();
     if !silent.is_empty() {

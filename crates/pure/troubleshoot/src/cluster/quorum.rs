@@ -104,7 +104,7 @@ fn assess_without_configuration(agent: &str, probes: &[Probe], has_response: boo
         never_formed()
     } else {
         Finding::new(Code::QuorumNotChecked, "the quorum is unknown: no server described it")
-            .detail("consul operator raft list-peers -stale shows the Raft configuration.")
+            .with_remedy()
     };
     let mut quorum = Quorum { findings: vec![finding], ..Quorum::default() };
     for probe in servers {
@@ -315,7 +315,7 @@ fn lagging(server: &RaftServer, problem: &RaftProblem) -> Finding {
     Finding::new(Code::ServerLagging, format!("server {name} lags behind the leader: {reason}"))
         .detail(format!("It has been unhealthy for {span}, and lacks {missing_entries} entries."))
         .detail("Stale reads from it are out of date.")
-        .detail("Check its disk latency, its CPU load, and ports 8300 and 8301 to the leader.")
+        .with_remedy()
 }
 
 fn outsider_finding(probe: &Probe, leader: &str) -> Finding {

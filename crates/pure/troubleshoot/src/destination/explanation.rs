@@ -10,9 +10,9 @@ use super::{
     clues::{Clue, Origin, Setting},
     facts::Facts,
     proxies::PathKind,
-    wording::{AT_NODE, AT_NODE_ADVICE, Subject, qualified, tenancy_flag},
+    wording::{AT_NODE, AT_NODE_ADVICE, Subject, qualified, service_name},
 };
-use crate::{report::Finding, traffic::Hop};
+use crate::{commands::tenancy_flag, report::Finding, traffic::Hop};
 
 impl Facts {
     /// Explains the failures for `reason` in the flow at `index` in [`Self::flows`]. The finding's
@@ -20,10 +20,7 @@ impl Facts {
     pub fn explain(&self, subject: &Subject, index: usize, reason: Reason) -> Option<Finding> {
         let seen = self.observations.listed.get(index)?;
         let destination = &subject.destination;
-        let own = QualifiedName {
-            namespace: destination.tenancy.namespace.clone(),
-            name: destination.name.clone(),
-        };
+        let own = service_name(destination);
         let name = if seen.is_destination { Some(&own) } else { seen.service.as_ref() };
         let service = name
             .map_or_else(|| format!("a target of {}", qualified(destination)), ToString::to_string);

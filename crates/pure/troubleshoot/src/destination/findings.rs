@@ -5,9 +5,10 @@ use syntax::shell::{quote_arguments, quoted};
 
 use super::{
     facts::{Access, Facts, Fault, Path, PathKind, Paths, Target, Verdict},
-    wording::{Owner, Subject, describe_fault, qualified, tenancy_flag},
+    wording::{Owner, Subject, describe_fault, qualified, service_name},
 };
 use crate::{
+    commands::tenancy_flag,
     health::Availability,
     report::{Code, Finding, Status},
 };
@@ -48,10 +49,7 @@ impl View<'_> {
         }
         if facts.cannot_write {
             let summary = format!("the servers of {} cannot write", subject.peer);
-            findings.push(Finding::new(Code::DestinationCannotWrite, summary).detail(
-                "Their catalog is frozen, so failed instances still appear healthy. Free disk \
-                 space or fix the disk; `consul doctor` names the server.",
-            ));
+            findings.push(Finding::new(Code::DestinationCannotWrite, summary).with_remedy());
         }
         if facts.gateways != Paths::default() {
             let owner = Owner { label: "the mesh gateways", namespace: DEFAULT };
@@ -106,17 +104,12 @@ impl View<'_> {
         Some(quote_arguments(&[&self.source_argument()?, &destination]))
     }
 
-    fn destination(self) -> QualifiedName {
-        let Service { name, tenancy } = &self.subject.destination;
-        QualifiedName { namespace: tenancy.namespace.clone(), name: name.clone() }
-    }
-
     fn pointer_to_details(self) -> Option<String> {
         Some(format!(
             "A peer is not told check output, reasons or near misses. To see them, run in {}: \
              consul troubleshoot call {}",
             self.subject.peer,
-            self.arguments(&self.destination())?
+            self.arguments(&service_name(&self.subject.destination))?
         ))
     }
 
@@ -147,7 +140,7 @@ impl View<'_> {
     }
 
     fn target(self, target: &Target, destination: &str) -> Vec<Finding> {
-        let own_name = target.is_destination.then(|| self.destination());
+        let own_name = target.is_destination.then(|| service_name(&self.subject.destination));
         let name = own_name.or_else(|| target.name.clone());
         let label = match &name {
             Some(_) if target.is_destination => destination.to_owned(),

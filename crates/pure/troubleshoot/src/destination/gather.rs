@@ -31,6 +31,7 @@ use super::{
     paths::Rows,
     proxies::{Proxies, Proxy},
     reachability::{GatewayDials, Reachability},
+    wording::service_name,
 };
 use crate::{
     address::ServerMachines,
@@ -99,7 +100,7 @@ impl DestinationQuery {
         leader: &dyn LeaderView,
     ) -> (Facts, GatewayDials) {
         let peer = &self.source.peer;
-        let candidates = BTreeSet::from([self.name().case_folded()]);
+        let candidates = BTreeSet::from([service_name(&self.destination).case_folded()]);
         if !peer.is_local()
             && reader.exports(self.partition()).to_peer_among(peer, &candidates).is_empty()
         {
@@ -150,7 +151,7 @@ impl DestinationQuery {
         let mut proxies = Proxies::default();
         let partition = self.partition();
         let peer = &self.source.peer;
-        let name = self.name();
+        let name = service_name(&self.destination);
         let mut facts = Facts { is_exported: true, ..self.unexported() };
         let gateways = if !peer.is_local() && is_mesh_service(reader, partition, &name) {
             reader.mesh_gateways(partition)
@@ -190,11 +191,6 @@ impl DestinationQuery {
 
     const fn partition(&self) -> &Str {
         &self.destination.tenancy.partition
-    }
-
-    fn name(&self) -> QualifiedName {
-        let Service { name, tenancy } = &self.destination;
-        QualifiedName { namespace: tenancy.namespace.clone(), name: name.clone() }
     }
 
     fn tenancy(&self, namespace: &Str) -> Tenancy {
@@ -273,7 +269,7 @@ impl DestinationQuery {
     ) -> (Target, Vec<Proxy>) {
         let mut target = Target {
             name: None,
-            is_destination: name.case_folded() == self.name().case_folded(),
+            is_destination: name.case_folded() == service_name(&self.destination).case_folded(),
             is_registered: false,
             is_empty_subset: false,
             is_closed_by_jwt: false,
@@ -388,7 +384,7 @@ impl DestinationQuery {
     }
 
     fn export_hints(&self, reader: &Reader<'_>) -> Vec<String> {
-        let name = self.name().case_folded();
+        let name = service_name(&self.destination).case_folded();
         let peer = &self.source.peer;
         let mut hints = Vec::new();
         for export in reader.query(&ExportedServices { partition: self.partition().clone() }) {

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use model::{
     CheckServiceNode, CheckStatus, HealthCheck, catalog::NODE_MAINTENANCE,
-    mesh::proxy_status::ConfigState,
+    mesh::proxy_status::ConfigState, peering::FailingCheck,
 };
 use state::query::LeaderView;
 
@@ -12,13 +12,10 @@ use super::facts::{Application, Fault, Internal, MAX_PATHS, Path, PathKind, Path
 use crate::{
     address::{ServerMachines, is_loopback, shares_node_address},
     extensions::Filters,
-    health::{failing_status, gets_calls},
+    health::{failing_status, gets_calls, summarize_check},
     maintenance::is_maintenance,
     proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, ProxyReport, cause::Cause, is_agentless},
 };
-
-/// Maximum length of check output or of a maintenance reason, in characters.
-const MAX_OUTPUT_CHARS: usize = 500;
 
 const NOT_SERVED: &str = " is not served: the gateway's token needs service:write";
 
@@ -323,15 +320,9 @@ fn dialed_port(output: &str) -> Option<u16> {
 }
 
 fn describe_check(check: &HealthCheck) -> String {
-    let first_line = |text: &str| -> String {
-        let line = text.lines().map(str::trim).find(|line| !line.is_empty());
-        line.unwrap_or_default().chars().take(MAX_OUTPUT_CHARS).collect()
-    };
-    if is_maintenance(check) {
-        return format!("Reason: {}", first_line(&check.notes));
-    }
-    let name = if check.name.is_empty() { &check.check_id } else { &check.name };
-    match first_line(&check.output).as_str() {
+    let FailingCheck { name, output } = summarize_check(check);
+    match output.as_str() {
+        output if is_maintenance(check) => format!("Reason: {output}"),
         "" => format!("Check \"{name}\" is {}.", check.status),
         output => format!("Check \"{name}\" is {}: {output}", check.status),
     }

@@ -210,9 +210,6 @@ impl Reachability {
         });
         let mut finding = Finding::new(Code::GatewayCannotReach, lines.next()?);
         finding.details.extend(lines.map(|line| format!("Also, {line}.")).chain(self.coverage()));
-        Some(finding.detail(
-            "The proxy passes its checks, so it still gets calls. Allow connections from the \
-             gateway's node to its port, and check that it listens at its registered address.",
-        ))
+        Some(finding.with_remedy())
     }
 }

@@ -1,12 +1,11 @@
 //! Describes the fault of one path, with its remedy.
 
 use model::{
-    PeerName, ServiceKind, Tenancy,
+    PeerName, QualifiedName, ServiceKind, Tenancy,
     intention::{Caller, Service},
     mesh::traffic::FlowEnd,
     tenancy::DEFAULT,
 };
-use syntax::shell::quoted;
 
 use super::facts::{Fault, Path, PathKind};
 use crate::{
@@ -254,16 +253,9 @@ fn maintenance_command(path: &Path, fault: Fault, namespace: &str) -> Option<Str
 
 /// Formats `[namespace/]name`.
 pub(super) fn qualified(service: &Service) -> String {
-    match &*service.tenancy.namespace {
-        DEFAULT => service.name.to_string(),
-        namespace => format!("{namespace}/{}", service.name),
-    }
+    service_name(service).to_string()
 }
 
-/// Formats ` -FLAG VALUE`, or nothing for the default partition or namespace.
-pub(super) fn tenancy_flag(flag: &str, value: &str) -> String {
-    match value {
-        DEFAULT => String::new(),
-        value => format!(" -{flag} {}", quoted(value)),
-    }
+pub(crate) fn service_name(Service { name, tenancy }: &Service) -> QualifiedName {
+    QualifiedName { namespace: tenancy.namespace.clone(), name: name.clone() }
 }

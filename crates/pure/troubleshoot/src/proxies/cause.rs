@@ -8,10 +8,11 @@ use model::{
         ENVOY_REJECTED, NEEDS_MESH_PERMISSION, NEEDS_SERVICE_READ, NO_LISTENER_PERMISSION,
     },
     mesh::proxy_status::{ConfigState, ProxyStatus, StreamDenial},
-    tenancy::DEFAULT,
 };
 use serde::{Deserialize, Serialize};
 use syntax::shell::quoted;
+
+use crate::commands::tenancy_flag;
 
 /// The reason that a proxy does not run its configuration. The variants' names are part of the
 /// protocol between peers.
@@ -203,11 +204,8 @@ pub(super) fn lacks_listener_permission(status: &ProxyStatus) -> bool {
 /// Returns the commands that create a token for a sidecar of `service`, or for the gateway of that
 /// name.
 pub fn token_commands(kind: &ServiceKind, tenancy: &Tenancy, service: &str) -> Vec<String> {
-    let flag = |flag: &str, value: &str| match value {
-        "" | DEFAULT => String::new(),
-        value => format!(" -{flag}={}", quoted(value)),
-    };
-    let flags = flag("partition", &tenancy.partition) + &flag("namespace", &tenancy.namespace);
+    let flags = tenancy_flag("partition=", &tenancy.partition)
+        + &tenancy_flag("namespace=", &tenancy.namespace);
     let token = format!("consul acl token create{flags} -service-identity={}", quoted(service));
     let rules = match kind {
         ServiceKind::MeshGateway => r#"mesh = "write" peering = "read""#,

@@ -33,7 +33,7 @@ macro_rules! calls {
             ProxyTokenRejected "proxy.token-rejected" Broken | Unknown, "[Its token](proxies.md#when-the-token-is-rejected) was deleted, has expired, or lacks `service:write`, as the token of another service does.", "Restart it with the token that the printed command creates. If the rejected token also registered it, its agent removes it from the catalog: register it again.";
             ProxyTokenInsufficient "proxy.token-insufficient" Broken, "A mesh gateway opens no listener, because its token has no `mesh` rule.", remedies::NEW_TOKEN;
             ProxyUnresponsive "proxy.unresponsive" Broken, "It is frozen or overloaded, and sends no acknowledgements.", "It may be frozen or overloaded. See its log, or restart it.";
-            ProxyFrozen "proxy.frozen" Broken, "The proxy accepts connections, but does not respond.", remedies::RESTART_PROXY;
+            ProxyFrozen "proxy.frozen" Broken, "The proxy accepts connections, but does not respond.", "Read the proxy's log, and restart it.";
             ProxyRejected "proxy.rejected" Broken | Warning | Unknown, "Envoy rejected a resource, or the built-in proxy cannot open a port. The details quote the reason.", "Correct the setting that the finding names, such as `AccessLogs.Path`, `CAFile` or `local_bind_address`.";
             ProxyClosed "proxy.closed" Broken | Warning | Unknown, "A listener closes its connections, for example because it cannot enforce a setting.", remedies::FIX_SETTING;
             ProxyLeafExpired "proxy.leaf-expired" Broken, "A leaf certificate was not renewed.", remedies::RENEW_LEAF;
@@ -54,8 +54,8 @@ macro_rules! calls {
             SourceMissing "source.missing" Broken | Unknown, "The caller is not registered.", "Register it, correct the name, or run the trace in its cluster.";
             SourceNoSidecar "source.no-sidecar" Broken | Unknown, "The caller is registered without a sidecar.", "Add `connect { sidecar_service {} }`, and start the proxy.";
             SourceNotASidecar "source.not-a-sidecar" Unknown, "The caller does not call through a sidecar, so its side is not checked.", "Make a call, and see the caller's log.";
-            SourceAtPeer "source.at-peer" Unknown, "The caller is at a peer, so its side is not checked.", "Run the trace there, with the destination as `peer:NAME/SERVICE`.";
-            SourceTooMany "source.too-many" Unknown, "The caller has more sidecars than one trace checks.", "Select the others with `-node`.";
+            SourceAtPeer "source.at-peer" Unknown, "The caller is at a peer, so its side is not checked.", "Run `consul troubleshoot call` there, with the destination as peer:NAME/SERVICE.";
+            SourceTooMany "source.too-many" Unknown, "The caller has more sidecars than one trace checks.", "Select the others with -node.";
             SourceHidden "source.hidden" Unknown, "ACLs may hide sidecars of the caller.", remedies::GRANT;
             UpstreamMissing "upstream.missing" Broken, "No upstream names the destination.", "Add the upstream that the finding prints.";
             UpstreamRejected "upstream.rejected" Broken | Unknown, "The sidecar rejected the upstream's listener. If another program has the port, it may answer in the sidecar's place.", "Correct the setting that the finding names, such as `local_bind_port` or `AccessLogs.Path`.";
@@ -64,7 +64,7 @@ macro_rules! calls {
             UpstreamClosed "upstream.closed" Broken, "The sidecar closes the connections to the upstream.", remedies::FIX_SETTING;
             UpstreamNoListener "upstream.no-listener" Broken, "The upstream has no listener.", "Set a `local_bind_port` that no other upstream has.";
             UpstreamUnreachable "upstream.unreachable" Broken, "The proxy listens on the upstream's address, but connections to it fail.", "Remove the firewall rule on that node.";
-            UpstreamNoSocket "upstream.no-socket" Unknown, "The upstream's socket does not exist.", "Restart the sidecar, unless it has a file system of its own.";
+            UpstreamNoSocket "upstream.no-socket" Unknown, "The upstream's socket does not exist.", "Restart the sidecar to create it again, unless it has a file system of its own.";
             UpstreamSharedPort "upstream.shared-port" Unknown, "Another process listens on the upstream's port, and gets some of the calls.", "Stop it, or give the upstream another `local_bind_port`.";
             UpstreamTransparent "upstream.transparent" Unknown, "A transparent proxy has a route to the destination, but the redirection cannot be checked.", "Check the rules of `consul connect redirect-traffic` on that node.";
             UpstreamNoRoute "upstream.no-route" Broken, "A transparent proxy has no route to the destination.", "Import the service, or give it a sidecar and an intention that allows the call.";
@@ -87,7 +87,7 @@ macro_rules! calls {
             RouteFailoverUnusable "route.failover-unusable" Warning, "Calls could not fail over to a standby target.", remedies::TRACE_TARGET;
             RouteLocality "route.locality" Warning, "Calls leave their zone or region, because no nearer instance is healthy.", "Start or repair a nearer instance.";
             RouteUnchecked "route.unchecked" Unknown, "The discovery chain was not followed.", "Trace each of the listed targets.";
-            EndpointsMissing "endpoints.missing" Broken, "The destination has no instance with a sidecar.", remedies::ADD_SIDECAR;
+            EndpointsMissing "endpoints.missing" Broken, "The destination has no instance with a sidecar.", "Register and start a sidecar for the service.";
             EndpointsUnhealthy "endpoints.unhealthy" Broken, "The destination has no healthy instance.", remedies::FIX_CHECKS;
             EndpointsUnlisted "endpoints.unlisted" Unknown, "The addresses of the endpoints are not known.", remedies::MAKE_CALL;
             EndpointsHidden "endpoints.hidden" Unknown, "ACLs hide the health of the endpoints.", remedies::GRANT;
@@ -100,13 +100,13 @@ macro_rules! calls {
             PeeringDegraded "peering.degraded" Warning, "The peering does not deliver every update, so imported addresses and health may be outdated.", remedies::REPAIR_PEERING;
             PeeringStale "peering.stale" Warning, "The peering is down, so imported addresses and health may be outdated.", remedies::REPAIR_PEERING;
             PeeringDown "peering.down" Broken, "The peering has imported nothing.", remedies::REPAIR_PEERING;
-            PeeringEnded "peering.ended" Broken, "The peering was deleted.", remedies::REPAIR_PEERING;
+            PeeringEnded "peering.ended" Broken, "The peering was deleted.", "It was deleted. Peer the clusters again with a new peering token.";
             PeeringQuotaExceeded "peering.quota-exceeded" Broken | Warning, "An [import quota](../operations/sizing.md#import-quotas) rejects the instances.", remedies::RAISE_QUOTA;
             PeeringQuotaPartial "peering.quota-partial" Warning, "An import quota rejects some of the instances.", remedies::RAISE_QUOTA;
             PeeringQuotaUnknown "peering.quota-unknown" Unknown, "An import quota may reject the instances.", remedies::RAISE_QUOTA;
             PeeringThrottled "peering.throttled" Warning, "An import quota delays updates.", remedies::RAISE_QUOTA;
             PeeringHidden "peering.hidden" Unknown, "ACLs hide the peering.", remedies::GRANT;
-            LocalGatewayUnhealthy "local-gateway.unhealthy" Broken, "No mesh gateway is healthy in this cluster.", remedies::START_GATEWAY;
+            LocalGatewayUnhealthy "local-gateway.unhealthy" Broken, "No mesh gateway is healthy in this cluster.", "Start one with `consul connect envoy -gateway=mesh` or `consul connect proxy -gateway=mesh`, or set the mesh gateway mode to \"remote\".";
             LocalGatewayCannotReach "local-gateway.cannot-reach" Broken | Warning | Unknown, "The local mesh gateway cannot connect to the peer.", "Allow TCP from the gateway's node to that address. If the address is wrong, the peer must correct the `-wan-address` of its gateway.";
             LocalGatewayNotForwarded "local-gateway.not-forwarded" Broken | Warning | Unknown, "The local mesh gateway does not forward the calls.", "Give its token `service:read` on all services and `node:read` on all nodes.";
             ReachTimeout "reach.timeout" Broken | Unknown, "The port of the destination's sidecar or gateway does not respond.", remedies::OPEN_PORT;
@@ -115,8 +115,8 @@ macro_rules! calls {
             GatewayNotRelayed "gateway.not-relayed" Unknown, "A gateway did not relay the trace's request.", "Open the sidecar's port to the gateway, and see the logs of both and of the application. Check that it speaks the protocol in its service-defaults.";
             ReachOtherNode "reach.other-node" Unknown, "The source also runs on another machine, whose network the agent cannot test.", "Make a call and repeat the trace, or [run it on that node](../diagnosis/calls.md#trace-a-caller-that-runs-on-other-nodes).";
             ReachSkipped "reach.skipped" Unknown, "Some endpoints were not dialed.", "Make a call, or run `consul troubleshoot call` on a caller's machine.";
-            CertificateUntrusted "certificate.untrusted" Broken, "The endpoint's certificate is rejected, as when another sidecar has the registered port.", remedies::FIX_PORT;
-            CertificateNotTls "certificate.not-tls" Broken, "Another program has the registered port.", remedies::FIX_PORT;
+            CertificateUntrusted "certificate.untrusted" Broken, "The endpoint's certificate is rejected, as when another sidecar has the registered port.", "Correct the sidecar's address or port.";
+            CertificateNotTls "certificate.not-tls" Broken, "Another program has the registered port.", "Another program may have the port. Stop it, or register another port.";
             CertificateRejected "certificate.rejected" Broken, "The destination rejects the caller's TLS handshake.", "Check that it has this cluster's CA roots, and compare the TLS settings of both `mesh` entries.";
             CertificateNoRoots "certificate.no-roots" Broken, "The peer's CA roots have not arrived.", remedies::REPAIR_PEERING;
             CertificateTrustDomain "certificate.trust-domain" Broken, "The peer's trust domain is also that of another cluster.", "Run `consul peering doctor`.";

@@ -9,13 +9,13 @@ macro_rules! cluster {
             QuorumNoTolerance "quorum.no-tolerance" Warning, "There are several voters, and one more failure loses the quorum.", "Repair or replace the servers that do not count.";
             ServerUnreachable "server.unreachable" Broken | Unknown, "A server does not respond within 3 s. The status is unknown if it still takes part in Raft.", "Fix the cause that the finding gives. Start the server only if it has stopped.";
             ServerLink "server.link" Warning, "A server cannot open an RPC connection to another. The failure tolerance counts only connections that work in both directions.", "Allow TCP on the RPC port in both directions.";
-            ServerLagging "server.lagging" Warning, "A server responds, but autopilot has considered it unhealthy for 2 s.", remedies::SERVER_LOG;
+            ServerLagging "server.lagging" Warning, "A server responds, but autopilot has considered it unhealthy for 2 s.", "Check its disk latency, its CPU load, and ports 8300 and 8301 to the leader.";
             ServerNotInRaft "server.not-in-raft" Warning, "A running server is not in the Raft configuration.", remedies::FOLLOW_DETAILS;
             ServerCannotWrite "server.cannot-write" Broken, "A write to a server's disk has failed, and the server rejects writes.", "Free space, or repair the disk.";
-            BackupDamaged "backup.damaged" Warning, "A server cannot read back one of its retained backups.", "Check the disk, and do not restore from that file.";
-            BackupNotCopied "backup.not-copied" Warning, "The last run of [`backup.command`](../operations/backup.md#copy-backups-off-the-host) failed.", remedies::FIX_CAUSE;
+            BackupDamaged "backup.damaged" Warning, "A server cannot read back one of its retained backups.", "Check its disk, and the programs that write to backup.directory. Then delete or replace the damaged files.";
+            BackupNotCopied "backup.not-copied" Warning, "The last run of [`backup.command`](../operations/backup.md#copy-backups-off-the-host) failed.", "Its output is in the file *-command.log in backup.directory. After a fix, consul reload retries at once.";
             BackupFailing "backup.failing" Warning, "A server's last attempt to save a [scheduled backup](../operations/backup.md#schedule-backups) failed.", remedies::FIX_CAUSE;
-            BackupOverdue "backup.overdue" Warning, "A scheduled backup is late by one interval (5 s to 10 minutes), because the server has no leader or the disk is slow.", remedies::SERVER_LOG;
+            BackupOverdue "backup.overdue" Warning, "A scheduled backup is late by one interval (5 s to 10 minutes), because the server has no leader or the disk is slow.", "See that server's log, and check its disk and network.";
             AdmissionWaiting "admission.waiting" Warning, "A server without a credential [waits for approval](../operations/security.md#approve-a-server).", "Approve it if it is yours, and otherwise stop it.";
             AdmissionOff "admission.off" Warning, "ACLs are on, but a member's release or settings let any server join.", remedies::FOLLOW_DETAILS;
             AdmissionGossipKey "admission.gossip-key" Warning, "The gossip key, which client agents hold too, admits a server.", remedies::FOLLOW_DETAILS;
@@ -24,20 +24,20 @@ macro_rules! cluster {
             AgentDisconnected "agent.disconnected" Broken, "Another client agent reaches the servers through gossip, but not on port 8300.", "Allow TCP from that agent to the port, and check its TLS settings.";
             HealthStale "health.stale" Warning, "An agent [cannot sync](../diagnosis/cluster.md#find-nodes-with-stale-health). `consul doctor` reports this if no other finding gives the cause.", "Run `consul doctor` on that node.";
             SyncBlocked "sync.blocked" Broken, "The agent [cannot write a service or check](discovery.md#revoked-tokens) to the catalog, or its partition does not exist.", "Register it again with a valid token, or create the partition.";
-            HostRemoved "host.removed" Warning, "A [removed host](cluster.md#records-of-removed-hosts) is still a member, or still sends gossip.", "Stop its agent.";
+            HostRemoved "host.removed" Warning, "A [removed host](cluster.md#records-of-removed-hosts) is still a member, or still sends gossip.", "Give it no new credentials. Run sudo consul cluster leave -force on it, or stop it, and block it in the network.";
             MemberFailed "member.failed" Warning, "An agent does not respond to gossip.", "Start it, or remove it with the printed command.";
-            GossipUdpBlocked "gossip.udp-blocked" Warning, "Three recent probes to or from an agent were acknowledged only over TCP.", "Allow UDP on the gossip port between all agents.";
-            GossipKeyMissing "gossip.key-missing" Warning | Broken, "Some members lack a gossip key. Broken if others encrypt with it.", "Find the key with `consul keyring -list`, and install or remove it.";
-            GossipPrimaryKey "gossip.primary-key" Warning, "The members encrypt with different keys.", "Select one with `consul keyring -use`.";
+            GossipUdpBlocked "gossip.udp-blocked" Warning, "Three recent probes to or from an agent were acknowledged only over TCP.", "Allow UDP on the gossip port (ports.serf_lan, 8301) in both directions.";
+            GossipKeyMissing "gossip.key-missing" Warning | Broken, "Some members lack a gossip key. Broken if others encrypt with it.", "Find the key with consul keyring -list, then pass it to consul keyring -install, or to consul keyring -remove if it is obsolete.";
+            GossipPrimaryKey "gossip.primary-key" Warning, "The members encrypt with different keys.", "Finish the rotation: pass the new key to consul keyring -use.";
             GossipUndecryptable "gossip.undecryptable" Warning, "Gossip with another key arrived in the last 90 s, for example from an agent that tries to join.", "Give the sender the cluster's key, or stop it.";
             VersionSkew "version.skew" Warning, "The agents run different releases, or the servers differ in `raft_max_apply_version`.", "Finish the upgrade.";
-            VersionConsulServer "version.consul-server" Broken, "A Consul server is alive in the gossip pool. It answers stale reads and DNS with outdated data, and accepts deleted tokens.", "Stop that server.";
-            VersionConsulClient "version.consul-client" Warning, "A Consul client agent outside 1.14 to 1.22 is alive in the gossip pool.", "Replace it with Proconsul, or with a release in that range.";
-            DiskLow "disk.low" Warning | Broken, "The file system of `data_dir` has less free space than both 10% and 2 GiB, or than both 2% and 20 GiB, or has almost no inodes. Broken under 1 MiB.", "Free space, or enlarge the file system. Do not delete files in `raft/`.";
+            VersionConsulServer "version.consul-server" Broken, "A Consul server is alive in the gossip pool. It answers stale reads and DNS with outdated data, and accepts deleted tokens.", "Stop them now, unless `consul migrate status` says that they are needed.";
+            VersionConsulClient "version.consul-client" Warning, "A Consul client agent outside 1.14 to 1.22 is alive in the gossip pool.", "Run Proconsul, or Consul 1.14 to 1.22, on those nodes.";
+            DiskLow "disk.low" Warning | Broken, "The file system of `data_dir` has less free space than both 10% and 2 GiB, or than both 2% and 20 GiB, or has almost no inodes. Broken under 1 MiB.", "Free space on the file system of its data_dir, or enlarge it. Do not delete files in the raft directory.";
             DiskUnwritable "disk.unwritable" Broken, "The agent may not write to `data_dir`, or its file system is read-only.", "Let the agent's user write there, or mount the file system read-write.";
-            LimitsOpenFiles "limits.open-files" Warning | Broken, "The agent uses 90% of its file descriptors. Broken at the limit. Checked on Linux only.", "Raise the limit, and restart the agent.";
-            LimitsRequestRate "limits.request-rate" Warning, "`limits.request_limits` has rejected a request in the last 60 s.", "Raise the limit, or slow the client down.";
-            ClockSkew "clock.skew" Warning | Broken, "An agent's clock differs from the majority's by 10 s. Broken at 60 s, and if a TLS handshake fails because of a clock.", "Synchronize the clocks with NTP.";
+            LimitsOpenFiles "limits.open-files" Warning | Broken, "The agent uses 90% of its file descriptors. Broken at the limit. Checked on Linux only.", "At the limit, it accepts no connection and opens no file. Raise the limit (LimitNOFILE under systemd) and restart it, or stop the client that holds the connections.";
+            LimitsRequestRate "limits.request-rate" Warning, "`limits.request_limits` has rejected a request in the last 60 s.", "Raise read_rate or write_rate in limits.request_limits, and run consul reload. The metric rpc.rate_limit.exceeded names the operations.";
+            ClockSkew "clock.skew" Warning | Broken, "An agent's clock differs from the majority's by 10 s. Broken at 60 s, and if a TLS handshake fails because of a clock.", "Synchronize the clocks of both machines with NTP.";
         }
         "Certificates and CAs" {
             CertificateExpiring "certificate.expiring" Warning, "A `cert_file`, a `ca_file` or `ca_path`, the mesh CA's root or a [stored certificate](../diagnosis/references.md#dates) is in its last 28 days, or the last 40% of a shorter lifetime. Without `auto_reload_config`, a file is always reported in its last 3 days. [Managed certificates](security.md#managed-certificates) cause no expiry warnings; see `failure.agent-ca` and `failure.auto-encrypt`.", remedies::REPLACE_CERTIFICATE;
@@ -47,23 +47,23 @@ macro_rules! cluster {
             AgentCaMissing "agent-ca.missing" Warning, "The servers set `agent_ca.enabled`, but their data has no CA.", remedies::FOLLOW_DETAILS;
             CaCannotSign "ca.cannot-sign" Broken, "Vault is sealed or unreachable, or rejects the mesh CA's token. The finding says how long the leaf, peering and intermediate certificates last.", "Unseal or repair Vault, or give the CA a valid token.";
             CaAtRisk "ca.at-risk" Warning, "The Vault CA signs, but a renewal fails, or its token cannot be renewed and has less than 7 days left. Also: the root mount has another default issuer, or the root has an unsupported key or only Vault's default lifetime.", remedies::FIX_CAUSE;
-            CaUnchecked "ca.unchecked" Unknown, "A new leader has yet to check Vault.", "Repeat the command.";
+            CaUnchecked "ca.unchecked" Unknown, "A new leader has yet to check Vault.", "Run this again shortly.";
         }
         "Tokens and settings" {
-            TokenExpiring "token.expiring" Warning, "An ACL token that is not from a login expires within 7 days.", "Replace it before then.";
+            TokenExpiring "token.expiring" Warning, "An ACL token that is not from a login expires within 7 days.", "An expiration time cannot be changed. Create a new token with consul acl token create, give it to the holder, and delete the old one.";
             AgentTokenExpiring "agent-token.expiring" Warning, "One of an agent's `acl.tokens` expires within 7 days, and is not from a login.", remedies::SET_AGENT_TOKEN;
             AgentTokenRejected "agent-token.rejected" Broken, "One of an agent's `acl.tokens` has expired or does not exist.", remedies::SET_AGENT_TOKEN;
             AgentTokenDenied "agent-token.denied" Broken, "A client agent's token lacks `node:write` on its node.", remedies::SET_AGENT_TOKEN;
             AgentTokenDns "agent-token.dns" Warning, "The agent has received DNS queries, but its DNS token can read no service or no node.", remedies::SET_AGENT_TOKEN;
-            AclMismatch "acl.mismatch" Warning, "The agents differ in `acl.enabled` or `acl.default_policy`.", remedies::ALIGN_SETTINGS;
-            SettingsApiExposed "settings.api-exposed" Warning, "Other machines can use the HTTP API, and ACLs do not deny by default.", "Bind it to 127.0.0.1, or enable ACLs that deny by default.";
-            SettingsXdsExposed "settings.xds-exposed" Warning, "The machines in `xds.allowed_cidrs` get xDS, with the proxies' private keys, without any credential.", "Enable ACLs, or remove `xds.allowed_cidrs`.";
-            SettingsRpcUnverified "settings.rpc-unverified" Warning, "ACLs are on, but other machines reach port 8300 without verified TLS.", "[Set up TLS between agents](../operations/keys.md#set-up-tls-between-agents).";
-            SettingsGossipUnencrypted "settings.gossip-unencrypted" Warning, "The pool has several members, and the agent accepts plaintext gossip from other machines.", "Encrypt gossip on every agent.";
-            SettingsRemoteScripts "settings.remote-scripts" Warning, "`enable_script_checks` is set without default-deny ACLs or `allow_write_http_from`.", "Use `enable_local_script_checks` instead.";
+            AclMismatch "acl.mismatch" Warning, "The agents differ in `acl.enabled` or `acl.default_policy`.", "Set the same acl.enabled and acl.default_policy on all, and restart them.";
+            SettingsApiExposed "settings.api-exposed" Warning, "Other machines can use the HTTP API, and ACLs do not deny by default.", "Bind it to 127.0.0.1, or enable ACLs with default_policy = \"deny\".";
+            SettingsXdsExposed "settings.xds-exposed" Warning, "The machines in `xds.allowed_cidrs` get xDS, with the proxies' private keys, without any credential.", "Enable ACLs, or remove xds.allowed_cidrs.";
+            SettingsRpcUnverified "settings.rpc-unverified" Warning, "ACLs are on, but other machines reach port 8300 without verified TLS.", "[Set up TLS between agents](../operations/keys.md#set-up-tls-between-agents). Set verify_incoming, verify_outgoing and verify_server_hostname in tls.internal_rpc, or set bind_addr = \"127.0.0.1\" on a server that needs no other agents.";
+            SettingsGossipUnencrypted "settings.gossip-unencrypted" Warning, "The pool has several members, and the agent accepts plaintext gossip from other machines.", "Set encrypt to a key from consul keygen on all agents, with encrypt_verify_incoming.";
+            SettingsRemoteScripts "settings.remote-scripts" Warning, "`enable_script_checks` is set without default-deny ACLs or `allow_write_http_from`.", "Replace enable_script_checks with enable_local_script_checks.";
             SettingsNoGrpc "settings.no-grpc" Warning, "A proxy has never connected, and its agent has no gRPC port, which Envoy needs.", "Set `ports.grpc`, and restart the agent.";
             SettingsOtherDatacenter "settings.other-datacenter" Warning, "A server's data was written under another `datacenter`.", remedies::FOLLOW_DETAILS;
-            SettingsAclsDisabled "settings.acls-disabled" Warning, "A server's data has ACL tokens, but ACLs are disabled.", "Unless that is intended, set `acl.enabled` and restart the server.";
+            SettingsAclsDisabled "settings.acls-disabled" Warning, "A server's data has ACL tokens, but ACLs are disabled.", "Any client can read and change what they protected. Restore the acl block of its configuration, and restart it.";
         }
         "Catalog and mesh" {
             ReferencePeer "reference.peer" Warning, "[Stored configuration](../diagnosis/references.md) names a peer that has no peering.", "Correct the name, or create the peering.";
@@ -71,17 +71,17 @@ macro_rules! cluster {
             ReferenceEntry "reference.entry" Warning, "Stored configuration names a sameness group, JWT provider, certificate, API gateway, listener, subset or prepared query that does not exist.", "Correct the name, or write what is missing.";
             ReferenceImport "reference.import" Warning, "Stored configuration names a service that a peer or a sameness group does not provide.", "Correct the name, or register the service in the peer and export it with `consul services export`.";
             ReferenceService "reference.service" Warning, "Stored configuration names a service that is not registered.", "Correct the name, or deploy the service.";
-            CatalogMixedSpelling "catalog.mixed-spelling" Warning, "Registrations or config entries spell one service's name in [different letter case](../operations/acls.md#write-rules).", "Use one spelling.";
-            CatalogUnverifiedGateway "catalog.unverified-gateway" Warning, "A mesh gateway is not used, because it has shown no [`mesh` permission](peering.md#permissions-of-a-mesh-gateway).", "Give its token that permission.";
+            CatalogMixedSpelling "catalog.mixed-spelling" Warning, "Registrations or config entries spell one service's name in [different letter case](../operations/acls.md#write-rules).", "DNS, exports and config entries treat them as one service. Use one spelling in all registrations and config entries, or rename one of the services.";
+            CatalogUnverifiedGateway "catalog.unverified-gateway" Warning, "A mesh gateway is not used, because it has shown no [`mesh` permission](peering.md#permissions-of-a-mesh-gateway).", "They were registered without mesh:write. Start each gateway's proxy with a token that has mesh:write, or deregister it.";
             PeeringFormerSharedCa "peering.former-shared-ca" Warning, "A former peer has the key of a CA that is still trusted.", "Rotate that CA.";
             DataplaneFailing "dataplane.failing" Warning, "A [proxy without an agent](diagnosis.md#proxies-without-an-agent) passes its checks, but has a fault. Only the proxies that the token may read count.", remedies::LIST_PROXIES;
             DataplaneUnchecked "dataplane.unchecked" Unknown, "A proxy without an agent passes its checks, but has no status.", remedies::LIST_PROXIES;
-            IntentionConsulAgent "intention.consul-agent" Warning, "A Consul client agent enforces the named intentions [only if it denies by default](consul-agents.md#limits-of-the-mesh).", "Make that agent deny by default, or replace it with Proconsul.";
-            IntentionDefaultMismatch "intention.default-mismatch" Warning, "A server denies the calls that match no intention, but the settings of the named agents allow them.", remedies::ALIGN_SETTINGS;
+            IntentionConsulAgent "intention.consul-agent" Warning, "A Consul client agent enforces the named intentions [only if it denies by default](consul-agents.md#limits-of-the-mesh).", "The servers cannot read their settings. Check that acl.default_policy or default_intention_policy denies there, or replace them with Proconsul.";
+            IntentionDefaultMismatch "intention.default-mismatch" Warning, "A server denies the calls that match no intention, but the settings of the named agents allow them.", "Set default_intention_policy = \"deny\" on them, and restart them.";
         }
         "Checks that could not be made" {
             ReferenceNotChecked "reference.not-checked" Warning, "[Stored configuration](../diagnosis/references.md) was not checked in full.", "Use a token with read access to `mesh`, `peering`, `acl` and all services, intentions and prepared queries.";
-            QuorumNotChecked "quorum.not-checked" Unknown, "No server described the quorum.", "Run `consul operator raft list-peers -stale`.";
+            QuorumNotChecked "quorum.not-checked" Unknown, "No server described the quorum.", "consul operator raft list-peers -stale shows the Raft configuration.";
             ServerNotChecked "server.not-checked" Unknown, "A server was not checked.", remedies::FIX_CAUSE;
             AgentNotChecked "agent.not-checked" Unknown, "A client agent was not checked.", "Run `consul doctor` on that node.";
             MemberNotChecked "member.not-checked" Unknown, "The members of the gossip pool were not checked.", remedies::GRANT;
