@@ -36,8 +36,8 @@ mod tests {
             request_retry();
         };
         tokio::join!(sleep_until_retry(Duration::from_secs(60)), request);
-        assert_eq!(start.elapsed().as_secs(), 1);
+        assert_eq!((Instant::now() - start).as_secs(), 1);
         sleep_until_retry(Duration::from_secs(60)).await;
-        assert_eq!(start.elapsed().as_secs(), 61);
+        assert_eq!((Instant::now() - start).as_secs(), 61);
     }
 }
