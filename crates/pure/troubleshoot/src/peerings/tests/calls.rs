@@ -388,6 +388,22 @@ fn failures_of_a_removed_export_end_with_its_calls() {
 }
 
 #[test]
+fn only_what_needs_action_is_a_finding_of_the_cluster() {
+    let mut fixture = Fixture::exporting_web();
+    for (check, expected) in [("passing", None), ("critical", Some(Status::Broken))] {
+        fixture.register_sidecar("envoy", "", check);
+        let found =
+            fixture.diagnose("cluster-b", PeeringState::Active, ConnectionProbe::Responsive);
+        assert_eq!(finding(&found).map(|it| it.status), expected, "{found:?}");
+    }
+    fixture.export(&["weeb"]);
+    let found = fixture.diagnose("cluster-b", PeeringState::Active, ConnectionProbe::Responsive);
+    let found = finding(&found).unwrap();
+    assert_eq!((found.code, found.status), (Code::DestinationUnregistered, Status::Warning));
+    assert!(found.details.concat().contains(FIX_EXPORT_COMMANDS[0]));
+}
+
+#[test]
 fn names_dead_end_of_a_chain_unless_it_gets_no_calls() {
     let mut fixture = Fixture::exporting_web();
     fixture.register_sidecar("envoy", "", "passing");
