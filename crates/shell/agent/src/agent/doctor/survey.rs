@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use troubleshoot::{
     call::{CallRequest, Target},
     cluster::{FailingCall, list_names, one_line},
-    pairs::{TrafficList, TrafficQuery, folded},
+    pairs::{TrafficList, TrafficQuery},
     peerings,
     proxies::{ProxyReport, ProxyStatusQuery},
     report::{Code, Finding, Status},
@@ -337,10 +337,8 @@ fn merge_calls(traffic: &TrafficList, predicted: Vec<Call>) -> Vec<Call> {
     let mut predicted: Vec<Call> =
         predicted.into_iter().filter(|call| !broken.contains(&ends(call))).collect();
     let seen: BTreeSet<_> = calls.iter().map(ends).collect();
-    let silent: BTreeSet<FlowEnd> = traffic.unreported.iter().map(folded).collect();
     for call in &mut predicted {
-        let is_silent = call.source.as_ref().is_some_and(|source| silent.contains(source));
-        call.is_unused &= !is_silent && !seen.contains(&ends(call));
+        call.is_unused &= !seen.contains(&ends(call));
     }
     // A lasting fault says more than the failures that have paused.
     let explained: BTreeSet<_> = predicted.iter().filter(is_broken).map(ends).collect();

@@ -63,6 +63,12 @@ impl Query for UnobservedQuery {
         let (links, orphans): (Vec<_>, Vec<_>) =
             links.into_iter().partition(|link| proxies.contains(&end(&link.source)));
         let mut calls = dead_ends(reader, leader, &links);
+        // A proxy that does not report may make calls that the servers do not know of.
+        let silent = instances.iter().filter(|it| leader.proxy_traffic(it).is_none());
+        let silent: BTreeSet<FlowEnd> = silent.filter_map(represented).collect();
+        for call in &mut calls {
+            call.is_unused &= call.source.as_ref().is_none_or(|source| !silent.contains(source));
+        }
         let is_partial = reader.missing_permission(&catalog_permissions(&self.partition)).is_some();
         if !is_partial {
             calls.extend(lost_gateways(leader, &orphans));
