@@ -210,8 +210,7 @@ impl Causes {
     }
 
     fn add_proxies(&mut self, proxies: &[ProxyReport], now: Timestamp) {
-        let mut groups: BTreeMap<(Code, u8, String), Vec<(&ProxyReport, Finding)>> =
-            BTreeMap::new();
+        let mut groups: BTreeMap<_, Vec<(&ProxyReport, Finding)>> = BTreeMap::new();
         let mut working = BTreeSet::new();
         for proxy in proxies {
             let Some(worst) = proxy.findings(now).into_iter().next() else { continue };
