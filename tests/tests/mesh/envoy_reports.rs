@@ -247,7 +247,7 @@ fn only_the_operators_switch_changes_listeners() {
     let mut envoy = dc.start_sidecar(&web, Proxy::Envoy);
     envoy.wait("it is ready", |envoy| envoy.admin("/ready"));
     wait_for_reporting(&dc, "web", false);
-    let has = |text: &str| Ok(envoy.admin("/config_dump")?.contains(text));
+    let has = |text: &str| envoy.admin("/config_dump").map(|dump| dump.contains(text));
     assert_eq!(has("consul_report"), Ok(false));
 
     set_reporting(&dc, true);
