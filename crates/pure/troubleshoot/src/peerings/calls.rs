@@ -134,29 +134,33 @@ pub(super) fn add_findings(
         } else {
             in_mesh.contains(destination)
         };
-        let is_removed = !exists && !seen.is_now();
+        if !exists && !seen.is_now() {
+            continue;
+        }
         let is_current = seen.last_call_age.is_some_and(|age| age <= CURRENT_AGE);
-        if status != Status::Ok && !is_removed {
-            let cause = || is_readable.then(|| verdict.finding(reader, input.leader));
-            failures.add((source, destination), seen.summary(), status, cause, found);
-        } else if seen.state == FlowState::Succeeding && is_current {
-            activity.working.extend((!is_outgoing).then(|| destination.service.clone()));
-        } else if is_outgoing && !is_removed && !seen.is_denied_on_purpose() {
-            match predict(reader, input.leader, &subject, outgoing <= MAX_INQUIRIES) {
-                // An intention may deny an upstream on purpose.
-                Some(hop) if hop.code.group() == Group::Intention => {
-                    let services = vec![subject.destination.name.clone().into()];
-                    let finding =
-                        Finding::CallsRestricted { services, reason: hop.summary.clone() };
-                    found.add(finding, false, Report::of(&hop));
-                }
-                Some(hop) => {
-                    let reason = format!("a trace finds {}", hop.code);
-                    let cause = || is_readable.then_some(hop);
-                    failures.add((source, destination), reason, Status::Broken, cause, found);
-                }
-                None => {}
+        let works = status == Status::Ok && seen.state == FlowState::Succeeding && is_current;
+        activity.working.extend((works && !is_outgoing).then(|| destination.service.clone()));
+        let is_undecided = matches!(status, Status::Ok | Status::Unknown)
+            && !works
+            && !seen.is_denied_on_purpose();
+        let trace = || predict(reader, input.leader, &subject, outgoing <= MAX_INQUIRIES);
+        match (is_outgoing && is_undecided).then(trace).flatten() {
+            // An intention may deny an upstream on purpose.
+            Some(hop) if hop.code.group() == Group::Intention => {
+                let services = vec![subject.destination.name.clone().into()];
+                let finding = Finding::CallsRestricted { services, reason: hop.summary.clone() };
+                found.add(finding, false, Report::of(&hop));
             }
+            Some(hop) => {
+                let reason = format!("a trace finds {}", hop.code);
+                let cause = || is_readable.then_some(hop);
+                failures.add((source, destination), reason, Status::Broken, cause, found);
+            }
+            None if status != Status::Ok => {
+                let cause = || is_readable.then(|| verdict.finding(reader, input.leader));
+                failures.add((source, destination), seen.summary(), status, cause, found);
+            }
+            None => {}
         }
     }
     // Calls that fail before a proxy identifies the caller may or may not come from the peer.
@@ -232,8 +236,8 @@ fn predict(
 #[derive(Default)]
 struct Failures {
     count: usize,
-    /// The causes whose advice has been printed.
-    causes: BTreeSet<(Code, String)>,
+    /// The causes whose advice has been printed, each with its destination.
+    causes: BTreeSet<(Code, Str)>,
 }
 
 impl Failures {
@@ -256,7 +260,7 @@ impl Failures {
         });
         let advice = advice.collect();
         let is_broken = status == Status::Broken;
-        let outcome = if is_broken { "fail" } else { "have had failures" };
+        let outcome = if is_broken { "fail" } else { "may fail" };
         let [source, destination] = [source, destination].map(|it| Str::from(it.to_string()));
         let mut report = Report::new(if self.count == 1 {
             format!("recent calls {outcome}")
@@ -264,11 +268,15 @@ impl Failures {
             String::new()
         })
         .with_detail(format!("{source} to {destination}: {reason}."));
-        if let Some(cause) =
-            cause.filter(|it| self.causes.insert((it.code.clone(), it.summary.clone())))
-        {
-            report.summary = format!("calls {outcome}: {}", cause.summary);
-            report = report.merge(Report::of(&cause));
+        if let Some(cause) = cause {
+            let mut own = Report::of(&cause);
+            if self.causes.insert((cause.code, destination.clone())) {
+                report.summary = format!("calls {outcome}: {}", cause.summary);
+            } else {
+                // Only the commands, such as one that creates an intention, differ by caller.
+                own.details.clear();
+            }
+            report = report.merge(own);
         }
         let flag = partition_flag(found.context.store, found.context.partition);
         let command =
