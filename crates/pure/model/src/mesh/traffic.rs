@@ -378,7 +378,7 @@ impl Coverage {
         }
     }
 
-    /// Describes each fault that the proxy cannot observe, as a noun phrase.
+    /// Describes each fault that the proxy cannot observe.
     pub fn gaps(self) -> impl Iterator<Item = &'static str> {
         let faults = [
             (self.abandoned_calls, "responses that never finish"),
