@@ -164,4 +164,9 @@ fn built_in_gateway_reports_that_it_is_out_of_file_descriptors() {
         let traffic = cluster.get(path)[0]["Traffic"].to_string();
         if traffic.contains("file-limit") { Ok(()) } else { Err(traffic) }
     });
+    drop(held);
+    cluster.wait_for(path, |status| {
+        let flow = &status[0]["Traffic"]["Flows"][0];
+        flow.is_object() && flow["Latest"]["Failures"]["file-limit"].is_null()
+    });
 }

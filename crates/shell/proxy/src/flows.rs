@@ -32,6 +32,8 @@ use self::waiting::{Bodies, Requests};
 const MAX_TRACKED: usize = 16_384;
 /// Number of reports for which an unused flow keeps what it has learned about its next hop.
 const MAX_IDLE_REPORTS: u64 = 600;
+/// Time for which a failure to accept counts. A listener tries again every second.
+const ACCEPT_ERROR_AGE: Duration = Duration::from_secs(2);
 
 /// The flow of a filter chain's calls, without the caller of an inbound one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,6 +75,8 @@ struct Unreported {
     requests: Requests,
     bodies: Bodies,
     connections: Connections,
+    /// The last failure to accept connections, and its time.
+    accept_error: Option<Box<(LastError, Duration)>>,
     had_stalls: bool,
     outages: Vec<Arc<Outage>>,
 }
@@ -98,7 +102,7 @@ pub(crate) struct Outage {
 
 impl Unreported {
     fn add_open_calls(&mut self, next_request: u64, after_open_ended: u64) {
-        let Self { batch, now, requests, bodies, connections, had_stalls, .. } = self;
+        let Self { batch, now, requests, bodies, connections, accept_error, had_stalls, .. } = self;
         let waiting = requests.count_stalled(next_request, after_open_ended, *now);
         if waiting > 0 {
             let unknown =
@@ -113,6 +117,10 @@ impl Unreported {
         }
         if connections.stalled > 0 {
             batch.add_open(connections.stalled, connections.last_stall.as_deref().cloned());
+        }
+        accept_error.take_if(|it| now.saturating_sub(it.1) > ACCEPT_ERROR_AGE);
+        if let Some((error, _)) = accept_error.as_deref() {
+            batch.add_open(1, Some(error.clone()));
         }
         // Report the end of a stall too, so that the agent need not wait for it to expire.
         let answered = std::mem::take(&mut connections.answered);
@@ -211,6 +219,7 @@ impl FlowStats {
             requests: Requests::default(),
             bodies: Bodies::default(),
             connections: Connections::default(),
+            accept_error: None,
             had_stalls: false,
             outages: Vec::new(),
         };
@@ -228,6 +237,13 @@ impl FlowStats {
 
     pub(crate) fn record_failure(&self, error: LastError) {
         self.unreported.lock().batch.add(1, None, Some(error));
+    }
+
+    /// Records that connections wait to be accepted. That counts as a stall, which ends by itself,
+    /// because the flow of a gateway's unidentified connections never has a success.
+    pub(crate) fn record_accept_error(&self, error: LastError) {
+        let Unreported { accept_error, now, .. } = &mut *self.unreported.lock();
+        *accept_error = Some(Box::new((error, *now)));
     }
 
     /// Records a failed dial of a call that goes on to another endpoint.

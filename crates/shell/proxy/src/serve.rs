@@ -139,8 +139,10 @@ impl Server {
     pub(crate) fn count_file_limit(&self, table: &ChainTable, error: &io::Error) {
         let chain = table.find(&ChainKey::default());
         let flow = chain.and_then(|it| it.flow.clone()).or_else(|| table.unmatched_flow.clone());
-        let detail = format!("cannot accept connections: {error}");
-        self.count_failure(flow, Reason::FileLimit, &detail);
+        if let Some(flow) = flow.and_then(|flow| self.connections.counters.flows.get(flow)) {
+            let detail = format!("cannot accept connections: {error}");
+            flow.record_accept_error(failure(Reason::FileLimit, detail));
+        }
     }
 
     fn count_failure(&self, flow: Option<FlowSpec>, reason: Reason, detail: &str) {
