@@ -153,6 +153,7 @@ impl Decoder {
             }
             Some(Outcome::Unanswered(_)) | None => return,
         };
+        let reason = reason.map(|it| flow.as_mut().map_or(it, |flow| flow.correct(entry, it, now)));
         let error = reason.map(|reason| {
             let mut error = entry.error(reason);
             let describe = |it| dependency::describe(entry, reason, plan, group.listener, it);

@@ -294,6 +294,14 @@ impl<'a> Entry<'a> {
         self.flags.is_empty()
     }
 
+    /// Returns `true` for a connection whose dial was reset or has timed out. Envoy describes
+    /// neither, and one timeout also fails the younger connections that wait for the same address.
+    pub(super) fn is_unexplained_dial(&self) -> bool {
+        matches!(self.kind, Kind::Connection(_))
+            && self.transport_error.is_empty()
+            && self.flagged_failure() == Some(Reason::ConnectFailed)
+    }
+
     pub(super) fn body_kind(&self) -> BodyKind {
         match self.status {
             Some(101) => BodyKind::Stream,
@@ -363,9 +371,10 @@ impl<'a> Entry<'a> {
         let is_late = connect_timeout.is_some_and(|it| self.duration >= it - it / 10);
         match self.flagged_failure()? {
             Reason::ConnectFailed if is_late => Some(Reason::ConnectTimeout),
-            // Envoy always describes a refused connection, so a failure without a description is a
-            // reset.
-            Reason::ConnectFailed if self.transport_error.is_empty() => Some(Reason::Reset),
+            Reason::ConnectFailed if self.is_unexplained_dial() => {
+                let is_quick = self.duration < MAX_RESET_TIME;
+                Some(if is_quick { Reason::Reset } else { Reason::ConnectTimeout })
+            }
             // An idle connection, or a reset after the last byte, is not a failed call.
             Reason::IdleTimeout => None,
             _ if self.flags == "UR" || self.flags == "UC" => None,

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, time::Duration};
 use mesh::traffic::{Baseline, Batch, BodyKind, Dialogue};
 use model::{
     Str,
-    mesh::traffic::{Coverage, Flow, FlowKey, LastError, Reason, Traffic},
+    mesh::traffic::{CURRENT_AGE, Coverage, Flow, FlowKey, LastError, Reason, Traffic},
 };
 
 use super::{
@@ -55,6 +55,7 @@ pub(super) struct FlowCalls {
     /// Set if the last batch had open calls, so that the next one must replace them.
     has_counted: bool,
     unreachable: Vec<Str>,
+    timed_out_at: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -225,6 +226,19 @@ impl FlowCalls {
             }
             _ => None,
         }
+    }
+
+    /// Returns the reason of a failed call. A dial that seems to be reset has timed out if an
+    /// earlier one to its address has.
+    pub(super) fn correct(&mut self, entry: &Entry<'_>, reason: Reason, now: Duration) -> Reason {
+        if reason == Reason::ConnectTimeout {
+            self.timed_out_at = Some(now);
+        }
+        let shares_timeout = reason == Reason::Reset
+            && entry.is_unexplained_dial()
+            && self.timed_out_at.is_some_and(|at| now.saturating_sub(at) <= CURRENT_AGE)
+            && self.unreachable.iter().any(|it| **it == *entry.endpoint);
+        if shares_timeout { Reason::ConnectTimeout } else { reason }
     }
 
     /// Adds to `batch` that the call of `entry` could not reach its address, or has reached one

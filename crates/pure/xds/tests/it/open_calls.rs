@@ -153,6 +153,16 @@ fn address_is_unreachable_until_a_call_to_it_succeeds() {
 }
 
 #[test]
+fn dials_that_fail_together_with_a_timeout_are_not_resets() {
+    let mut agent = Agent::new(false);
+    agent.plan.listeners[0].direction = mesh::plan::Direction::Outbound;
+    let dials = [("a:1", 3), ("a:1", 3_000), ("a:1", 3), ("b:1", 3)];
+    let dials = dials.map(|(address, millis)| format!("C;;;;UF,URX;-;-;{address};;{millis}"));
+    let failures = agent.receive(&dials).unwrap().latest.failures;
+    assert_eq!(failures, [(Reason::ConnectTimeout, 2), (Reason::Reset, 2)].into());
+}
+
+#[test]
 fn too_many_open_calls_are_dropped_and_the_flow_says_so() {
     let mut agent = Agent::new(true);
     assert!(agent.receive(&complete_requests()).unwrap().coverage.open_calls);
