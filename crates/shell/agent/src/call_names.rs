@@ -106,6 +106,9 @@ async fn trace(
         if answer.code == Code::Dns {
             // A prepared query may have a token of its own.
             findings.retain(|it| it.code.group() != Group::Dns || !it.is_broken());
+        } else if answer.is_broken() {
+            // A client that gets no address makes no connection.
+            findings.retain(|it| it.code.group() != Group::Reach);
         }
         findings.push(answer);
     }
