@@ -2,7 +2,7 @@
 
 use rustix::process::geteuid;
 use troubleshoot::cluster::{ClusterReport, FailingCall, ServerSummary, list_names};
-use troubleshoot::report::{EXIT_COULD_NOT_RUN, Finding, Status};
+use troubleshoot::report::{Code, EXIT_COULD_NOT_RUN, Finding, Status};
 
 use crate::client::ClientError;
 use crate::client::flags::{ClientFlags, FlagGroups};
@@ -21,6 +21,8 @@ const MAX_LINES: usize = 40;
 const MAX_SERVERS: usize = 7;
 /// Maximum number of lines that are reserved for the summaries of later findings.
 const RESERVED_SUMMARIES: usize = 5;
+/// Warnings that only list the peerings and proxies which have findings of their own.
+const OVERVIEWS: [Code; 3] = [Code::DataplaneFailing, Code::FailurePeering, Code::FailureProxy];
 const USE_SUDO: &str = "\nOn a host of `consul cluster init` or `join`, run it with sudo.";
 
 #[derive(Default)]
@@ -94,7 +96,10 @@ impl Subcommand for Doctor {
             Failure::new(format!("Error diagnosing the cluster: {cause}")).exit(EXIT_COULD_NOT_RUN)
         };
         let response = client.get("/v1/operator/doctor").send_ok().await.map_err(failed)?;
-        let diagnosis: ClusterReport = response.json().map_err(failed)?;
+        let mut diagnosis: ClusterReport = response.json().map_err(failed)?;
+        if !self.all && diagnosis.status == Status::Broken {
+            diagnosis.findings.retain(|finding| !OVERVIEWS.contains(&finding.code));
+        }
         let report = if is_json {
             Report::json(&response.value().map_err(failed)?, Layout::Compact)
         } else {

@@ -7,7 +7,9 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, join_all};
 use model::{
-    CheckServiceNode, NodeService, ServiceKind, agent::ScopedId, mesh::proxy_status::ConfigState,
+    CheckServiceNode, NodeService, ServiceKind,
+    agent::ScopedId,
+    mesh::{proxy_status::ConfigState, traffic::Reason},
 };
 use proxy_config::ProxyRegistry;
 use tokio::{
@@ -35,6 +37,11 @@ pub(crate) fn findings(agent: &Agent) -> BoxFuture<'_, Vec<Finding>> {
         let registry = agent.local().proxies();
         let mut ids = registry.ids();
         ids.retain(|id| agent.proxy_configs().status(id).state == ConfigState::Current);
+        // A proxy without file descriptors accepts nothing either, and reports that itself.
+        ids.retain(|id| {
+            let mut flows = agent.proxy_configs().traffic(id).into_iter().flat_map(|it| it.flows);
+            flows.all(|flow| flow.latest.failed_for(Reason::FileLimit) == 0)
+        });
         let proxies = ids.iter().take(MAX_PROXIES).filter_map(|id| registry.watch_proxy(id));
         let proxies: Vec<Arc<NodeService>> = proxies.map(|it| it.service).collect();
         let mut tests = Vec::new();

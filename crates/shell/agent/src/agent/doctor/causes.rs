@@ -192,7 +192,13 @@ impl Causes {
         let mut causes = Self::default();
         causes.add_proxies(proxies, now);
         let mut groups: BTreeMap<_, Cause> = BTreeMap::new();
+        let names_file_limit =
+            causes.proxies.iter().any(|it| it.finding.code == Code::TrafficFileLimit);
         for call in calls {
+            // Connections that a proxy could not accept have no ends, and only repeat its finding.
+            if names_file_limit && call.ends().next().is_none() {
+                continue;
+            }
             let outage = call.ends().find_map(|end| causes.outages.get(end)).copied();
             let outage = outage.or_else(|| call.peer().and(causes.gateway_outage));
             let outage = outage.filter(|_| !is_at_destination(&call.finding));
