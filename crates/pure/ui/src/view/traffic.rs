@@ -87,7 +87,14 @@ pub(super) fn pair_figures(pair: &PairRow) -> Option<Figures> {
 
 fn row(context: &RenderContext<'_>, pair: &PairRow) -> Row {
     let series = |value: fn(Sample) -> Option<u32>| -> Vec<Option<u32>> {
-        pair.history.iter().map(|sample| sample.and_then(value)).collect()
+        let mut values: Vec<_> = pair.history.iter().map(|it| it.and_then(value)).collect();
+        // The history lags by some seconds, and its peak must not be below the current figure.
+        if let Some((last, (status, sample))) = values.last_mut().zip(pair.recent)
+            && status != Status::Unknown
+        {
+            *last = value(sample).max(*last);
+        }
+        values
     };
     let errors = series(|sample| {
         let failed = u64::from(sample.failed_per_hour) * ERROR_SCALE;

@@ -56,13 +56,13 @@ fn failing_pair_comes_first_with_its_last_hour() {
         let html = sample.html(path);
         let first = rows(&html).remove(0);
         let figures =
-            "web → calls api Broken 10 req/s peak 20 req/s 100% peak 25% 12 ms peak 5.0 ms";
+            "web → calls api Broken 10 req/s peak 20 req/s 100% peak 100% 12 ms peak 12 ms";
         assert!(first.starts_with(figures), "{first}");
         assert!(html.contains("20 req/s in total, 50% errors"), "{html}");
-        assert!(html.contains("Rate in the last hour: peak 20 req/s, no data for 59 min"));
+        assert!(html.contains("Rate in the last hour: peak 20 req/s, no data for 58 min"));
     }
     let earlier = call(&sample.html("fra1/services/admin"), "web → calls admin");
-    assert!(earlier.starts_with("No recent calls peak 77 req/s"), "{earlier}");
+    assert!(earlier.starts_with("No recent calls peak 77 req/s peak 25% peak 5.0 ms"), "{earlier}");
 }
 
 #[test]
