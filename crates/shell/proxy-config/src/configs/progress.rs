@@ -43,7 +43,7 @@ pub(super) struct Progress {
     pub(super) removals_index: Option<u64>,
     sent: u64,
     applied: u64,
-    plan: Option<Arc<Plan>>,
+    pub(super) plan: Option<Arc<Plan>>,
     errors: BTreeMap<EndpointsQuery, UpstreamError>,
     leaves: BTreeMap<Identity, LeafValidity>,
 }

@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use mesh::traffic::Report;
-use model::mesh::{proxy_status::ReportGap, traffic::Traffic};
+use mesh::{plan::Destinations, traffic::Report};
+use model::mesh::{
+    proxy_status::ReportGap,
+    traffic::{Direction, Flow, Traffic},
+};
 use tokio::time::Instant;
 
 use super::{Record, Reporter, StatusBoard};
@@ -13,10 +16,23 @@ use crate::configs::proxy_key::ProxyKey;
 /// reports even while it is idle.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(9);
 
+/// Returns `true` for the failures of an upstream or a backend that has since been corrected or
+/// removed. No later call can show that repair, because none goes to that destination.
+fn is_obsolete(flow: &Flow, destinations: &Destinations) -> bool {
+    let Destinations { chains, hosts, clusters } = destinations;
+    let mut current = chains.values().chain(hosts.values()).chain(clusters.values());
+    flow.key.direction == Direction::Outbound
+        && flow.latest.failed() > 0
+        && flow.key.destination.as_ref().is_some_and(|old| !current.any(|it| it.matches(old)))
+}
+
 impl Record {
     fn traffic(&mut self, now: Duration) -> Option<Traffic> {
         let mut traffic = self.calls.traffic(now);
         let stream = self.streams.values().next_back().filter(|it| it.is_reporting());
+        if let Some(destinations) = stream.and_then(|it| it.plan.as_ref()?.destinations.as_ref()) {
+            traffic.flows.retain(|flow| !is_obsolete(flow, destinations));
+        }
         let is_overdue = stream.is_some_and(|it| it.ack_key.is_some())
             && now > self.reported_at + REPORT_TIMEOUT;
         if is_overdue {
@@ -74,5 +90,31 @@ impl StatusBoard {
             .by_proxy
             .get_mut(proxy)?
             .traffic(Instant::now().duration_since(self.started_at))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::mesh::traffic::{Counts, FlowEnd, FlowKey, Reason};
+
+    use super::*;
+
+    #[test]
+    fn only_outbound_failures_to_a_former_destination_are_obsolete() {
+        let end = |peer: &str| FlowEnd::new(&peer.into(), "default", "default", "db");
+        let chains = [("db".into(), end("east"))].into();
+        let destinations = Destinations { chains, ..Destinations::default() };
+        for (direction, peer, failed, expected) in [
+            (Direction::Outbound, "", 1, true),
+            (Direction::Outbound, "", 0, false),
+            (Direction::Outbound, "east", 1, false),
+            (Direction::Inbound, "", 1, false),
+        ] {
+            let key = FlowKey { direction, source: None, destination: Some(end(peer)) };
+            let failures = [(Reason::NoHealthyEndpoint, failed)].into();
+            let latest = Counts { calls: 1, failures, ..Counts::default() };
+            let flow = Flow { latest, ..Flow::new(key, false) };
+            assert_eq!(is_obsolete(&flow, &destinations), expected, "{flow:?}");
+        }
     }
 }
