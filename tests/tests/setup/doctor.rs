@@ -58,7 +58,7 @@ fn joined_host_reads_the_cause_of_failing_calls_but_no_log() {
 
         server.ok("consul intention create -replace -deny web api");
         for host in [&client, &server] {
-            let text = expect(host, || drop(client.get(9100, "/")), 1, "denies");
+            let text = expect(host, || drop(client.get(9100, "/")), 1, "forbids");
             assert_contains(&text, &["consul intention create"]);
         }
         server.ok("consul intention create -replace -allow web api");

@@ -173,7 +173,7 @@ fn agent_with_another_nodes_token_is_named_and_marked_stale_for_peers() {
     drop(peer);
     expect(
         cluster.agent(),
-        &["failure.peering", "peering.unreachable"],
+        &["failure.peering", "peering.disconnected"],
         &["consul peering doctor"],
     );
 }
