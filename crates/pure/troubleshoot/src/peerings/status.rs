@@ -26,7 +26,7 @@ pub fn status(diagnosis: &Diagnosis) -> Status {
 }
 
 /// Returns the diagnosis as one finding of `consul doctor`, or `None` if nothing needs action.
-/// Pairs of services and missing peers do not count, because that command reports them itself.
+/// That command reports pairs, upstreams and missing peers itself, so they do not count.
 pub fn finding(diagnosis: &Diagnosis) -> Option<report::Finding> {
     let open = diagnosis.findings.iter().filter(|it| {
         needs_action(it)
@@ -34,6 +34,7 @@ pub fn finding(diagnosis: &Diagnosis) -> Option<report::Finding> {
                 it,
                 Finding::CallsFailed { .. }
                     | Finding::CallsRestricted { .. }
+                    | Finding::UpstreamsNotImported { .. }
                     | Finding::ExportedToUnknownPeer { .. }
             )
     });
