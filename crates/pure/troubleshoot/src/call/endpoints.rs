@@ -17,6 +17,7 @@ use super::{
     upstream::peer_omitted,
 };
 use crate::{
+    cluster::one_line,
     health::summarize_check,
     maintenance,
     report::{Code, Finding},
@@ -235,7 +236,8 @@ pub(super) fn failing_checks(instances: &[CheckServiceNode], failing: CheckStatu
     let checks = checks.filter(|(_, check)| is_failing(check)).take(MAX_CHECKS);
     checks
         .map(|(instance, check)| {
-            let text = summarize_check(check).output;
+            let output = summarize_check(check).output;
+            let text = if output.is_empty() { one_line(&check.notes) } else { output };
             let id = &instance.service.id;
             let node = &instance.node.node;
             format!("{id} on node {node}: check {:?} is {}: {text}", check.name, check.status)

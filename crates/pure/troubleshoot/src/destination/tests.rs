@@ -523,7 +523,7 @@ fn drops_text_and_odd_names_from_a_reply() {
     reply["Targets"][0]["Paths"]["Listed"][0]["Node"] = json!("\u{1b}[2J");
     let facts = Facts::from_reply(reply.to_string().as_bytes()).unwrap();
     let text = format!("{:?}", facts.findings(&subject("", "east")));
-    assert!(text.contains("application.down"), "{text}");
+    assert!(text.contains("ApplicationDown"), "{text}");
     assert!(["echo", "[2J", "no route"].iter().all(|it| !text.contains(it)), "{text}");
     let padded = format!("{reply}{}", " ".repeat(MAX_REPLY_BYTES));
     assert_eq!(Facts::from_reply(padded.as_bytes()), None);
