@@ -389,7 +389,7 @@ impl<'r, 's> Checker<'r, 's> {
             reader.peerings(partition).iter().map(|row| row.peering.name.clone().into()).collect()
         });
         if let Stop::Missing(_, problem) = &mut stop
-            && self.similar.is_none()
+            && row.is_none()
             && validate_name(peer).is_err()
         {
             *problem += "; peering names may contain only lowercase letters, digits and dashes";
