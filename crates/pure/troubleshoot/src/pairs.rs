@@ -14,7 +14,7 @@ use model::{
     acl::Required,
     mesh::{
         discovery_chain::ChainTarget,
-        traffic::{Direction, Flow, FlowEnd, FlowState, Latency, Reason},
+        traffic::{Direction, Flow, FlowEnd, FlowState, LATEST_PERIOD, Latency, Reason},
     },
 };
 use peering::used_resolvers;
@@ -404,7 +404,11 @@ impl Query for TrafficQuery {
                     let has = |is_fault| explained.contains(&(destination.clone(), is_fault));
                     !(has(true) || (is_reset && has(false)))
                 }
-                (None, None) => verdict.assessment.latest.failed_for(Reason::FileLimit) > 0,
+                // No call ever succeeds in this flow, but a proxy retries its accept until one does.
+                (None, None) => {
+                    verdict.assessment.latest.failed_for(Reason::FileLimit) > 0
+                        && verdict.assessment.last_call_age <= Some(2 * LATEST_PERIOD)
+                }
             };
             is_listed
                 && verdict.assessment.state != FlowState::Idle

@@ -426,9 +426,10 @@ fn root_cause(mut cause: Cause, age: Duration, all: &[Seen<'_>]) -> Cause {
         let found = failures
             .filter(|(seen, ..)| seen.is_identified() || !needs_identity)
             .filter(|(_, reason, count)| *count > 0 && cause.may_follow_from(*reason))
-            .max_by_key(|(seen, _, count)| {
+            .max_by_key(|(seen, reason, count)| {
                 let is_simultaneous = seen.flow.last_call_age <= age.saturating_add(MAX_SKEW);
-                (is_simultaneous, seen.is_identified(), *count)
+                // A proxy without file descriptors causes the failures at the other gateway.
+                (is_simultaneous, *reason == Reason::FileLimit, seen.is_identified(), *count)
             });
         if let Some((seen, reason, _)) = found {
             cause = Cause { hop, reason, flow: seen.index, ..cause };

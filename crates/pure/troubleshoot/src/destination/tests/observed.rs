@@ -293,6 +293,16 @@ fn pair_is_unknown_once_its_reporter_has_failed() {
 }
 
 #[test]
+fn gateway_without_file_descriptors_is_broken_until_it_accepts_again() {
+    let mut east = East::healthy();
+    east.gateway("passing");
+    east.2 = vec![("gw", flow(Inbound, "", "", Reason::FileLimit))];
+    assert_eq!(east.only_finding().unwrap().code, "traffic.file-limit");
+    east.2[0].1.last_call_age = Duration::from_secs(9);
+    assert!(east.pairs(&Reader::new(&east.0)).is_empty());
+}
+
+#[test]
 fn importer_learns_of_a_rewrite() {
     let mut east = East::healthy();
     east.use_http();
