@@ -98,10 +98,13 @@ fn combine(flows: &[(Hop, &Flow)]) -> Assessment {
         coverage = coverage.union(sum.total.coverage);
         // Limit how much a later hop's failures worsen the state. A TCP proxy at the first hop
         // cannot see them, so the calls may be failing. An HTTP proxy would see them, so it must
-        // have retried, and the calls are at worst degraded, unless they are still waiting.
-        let is_stalled =
-            matches!(sum.total.latest.main_reason(), Some(Reason::Stalled | Reason::Unanswered));
-        let was_retried = first.total.is_http && !is_stalled;
+        // have retried, and the calls are at worst degraded. No retry helps a call that is still
+        // waiting, or one that is not valid HTTP.
+        let is_final = matches!(
+            sum.total.latest.main_reason(),
+            Some(Reason::Stalled | Reason::Unanswered | Reason::InvalidRequest)
+        );
+        let was_retried = first.total.is_http && !is_final;
         let limit = if was_retried { FlowState::Degraded } else { FlowState::Failing };
         if sum.state().min(limit) > state && !sum.has_only_error_responses() {
             state = sum.state().min(limit);

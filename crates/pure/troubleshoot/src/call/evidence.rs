@@ -134,9 +134,9 @@ impl Evidence {
         let mut verdict = self.verdict(&seen, &findings);
         // Drop the suspected causes once the calls succeed or show the real one. A JWT rule or an
         // extension that does reject them stays, because its finding describes it.
-        let is_explained = verdict.is_broken()
-            && cause
-                .is_some_and(|it| !matches!(it.reason, Reason::JwtRejected | Reason::Extension));
+        let is_real = |it: Cause| !matches!(it.reason, Reason::JwtRejected | Reason::Extension);
+        let is_explained =
+            verdict.is_broken() && (cause.is_some_and(is_real) || seen.has_mostly_client_errors());
         findings.retain(|it| {
             !(seen.overrules(it) || (is_explained && (is_prediction(it) || is_unexplained(it))))
         });

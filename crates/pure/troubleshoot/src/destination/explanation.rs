@@ -144,6 +144,10 @@ const fn advise(
             "That protocol needs HTTP/2 without TLS. Set it to \"http\" for an HTTP/1.1 \
              application, or to \"tcp\" for any other. If it is right, see the application's log."
         }
+        (Reason::InvalidRequest, _, Setting::Http) => {
+            "If the callers do not send plaintext HTTP, set Protocol = \"tcp\". Otherwise check \
+             the size of their headers, and RequestNormalization in the mesh entry."
+        }
         (Protocol | Reset, PathKind::TerminatingGateway, _) => {
             "The gateway sends plaintext unless its terminating-gateway entry has a CAFile. Set \
              one if the service expects TLS. Otherwise check its port, Protocol and log."

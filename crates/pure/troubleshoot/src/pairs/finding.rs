@@ -6,7 +6,7 @@ use super::settings::{REWRITE_KEYS, Settings, TLS_KEYS};
 use crate::{
     destination::{Facts, Subject},
     report::{Code, Finding, Status},
-    traffic::{Assessment, Cause, Hop},
+    traffic::{Assessment, Cause, Hop, assess, is_wait},
 };
 
 /// Explains an assessment by the facts about the services that get the calls, and by the settings
@@ -61,12 +61,17 @@ fn failure(
     }
     let mut finding = hop.failure(reason, hop.names(), seen.last_error.as_ref());
     finding.details.append(&mut lines);
-    let mut arrivals = destinations.iter().flat_map(|(_, facts)| facts.flows()).peekable();
-    if matches!(reason, Reason::Stalled | Reason::Unanswered)
-        && arrivals.peek().is_some()
-        && arrivals.all(|(_, flow)| flow.latest.failed() == 0)
-    {
-        finding.details.push("The destination's proxies report no failure.".to_owned());
+    // A destination that reports all of its calls would also have seen the caller wait.
+    let is_observed = !destinations.is_empty() && destinations.iter().all(|it| it.1.is_reporting());
+    let arrivals = assess(destinations.iter().flat_map(|(_, facts)| facts.flows()));
+    if hop == Hop::Source && is_wait(reason) && is_observed {
+        if reason == Reason::Canceled && !arrivals.is_now() && seen.is_now() {
+            finding.summary += ", and the calls do not reach the destination";
+            finding.details.extend(settings.find(&["MeshGateway"]));
+            return finding.detail("Allow TCP to that endpoint, or restart its proxy if frozen.");
+        }
+        let line = "The destination's proxies report no failure.";
+        finding.details.extend(arrivals.cause.is_none().then(|| line.to_owned()));
     }
     finding.with_remedy()
 }

@@ -76,6 +76,7 @@ fn failures_that_the_source_does_not_see_are_retries_only_for_http() {
     assert_eq!(verdict(&healthy(), &failing).0, Status::Warning);
     assert_eq!(verdict(&Flow { is_http: false, ..healthy() }, &failing).0, Status::Broken);
     assert_eq!(verdict(&healthy(), &aged(failing, 9)).0, Status::Ok);
+    assert_eq!(verdict(&healthy(), &flow(100, Reason::InvalidRequest, 400)).0, Status::Broken);
 }
 
 #[test]

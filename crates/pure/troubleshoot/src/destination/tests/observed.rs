@@ -303,6 +303,16 @@ fn gateway_without_file_descriptors_is_broken_until_it_accepts_again() {
 }
 
 #[test]
+fn calls_that_never_arrive_are_not_blamed_on_a_slow_destination() {
+    let mut east = East::healthy();
+    east.add_sidecar("w", "web", 21_001);
+    east.2 = vec![("w", flow(Outbound, "web", "api", Reason::Canceled))];
+    assert!(east.only_finding().unwrap().summary.ends_with("do not reach the destination"));
+    east.2.push(("envoy-7", flow(Inbound, "web", "api", Reason::Canceled)));
+    assert_eq!(east.only_finding().unwrap().code, "inbound.slow");
+}
+
+#[test]
 fn importer_learns_of_a_rewrite() {
     let mut east = East::healthy();
     east.use_http();
