@@ -128,8 +128,9 @@ impl<'r> Rows<'r> {
         if let Some(dialed) = dialed_port(&check.output).filter(|it| {
             port != 0 && *it != port && !check.service_id.is_empty() && &*check.kind != ALIAS_CHECK
         }) {
-            evidence +=
-                &format!(". The check dials port {dialed}, but the instance has port {port}.");
+            evidence += &format!(
+                ". Correct the check: it dials port {dialed}, but the instance has port {port}."
+            );
         }
         Some((fault, row, evidence))
     }
