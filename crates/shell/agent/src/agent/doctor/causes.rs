@@ -265,7 +265,10 @@ impl Causes {
                 if !working.contains(&service) {
                     self.outages.insert(service.clone(), self.proxies.len());
                 }
-                cause.callers.insert(service);
+                // A proxy that has rejected one resource still serves its other upstreams.
+                if first.code != Code::ProxyRejected {
+                    cause.callers.insert(service);
+                }
             }
             self.proxies.push(cause);
         }
@@ -317,7 +320,6 @@ impl Causes {
         }
         let explains = |it: &&mut Cause| it.finding.is_broken() && it.calls.iter().any(crosses);
         if !is_down
-            && finding.is_broken()
             && let Some(cause) = self.proxies.iter_mut().chain(&mut self.groups).find(explains)
         {
             cause.finding.details = cause.finding.explanation();
@@ -352,6 +354,30 @@ impl Causes {
         all.extend(self.groups);
         sort(&mut all);
         all.into_iter().map(|cause| cause.into_finding(declared)).collect()
+    }
+}
+
+/// Moves the findings of the `mesh` that say only that calls hang into the finding about a frozen
+/// proxy, which one of the `agents` has made.
+pub(super) fn fold_into_frozen(agents: &mut [Finding], mesh: &mut Vec<Finding>) {
+    let Some(frozen) = agents.iter_mut().find(|it| it.code == Code::ProxyFrozen) else { return };
+    let is_effect = |it: &mut Finding| {
+        it.is_broken()
+            && it.actor.is_empty()
+            && matches!(
+                it.code,
+                Code::TrafficCanceled
+                    | Code::TrafficConnect
+                    | Code::TrafficFailing
+                    | Code::ReachNoHandshake
+                    | Code::SidecarUnresponsive
+                    | Code::GatewayUnresponsive
+            )
+    };
+    for mut effect in mesh.extract_if(.., is_effect) {
+        frozen.details.push(format!("Probably as a result, {}.", effect.summary));
+        // The last line names the calls.
+        frozen.details.extend(effect.details.pop());
     }
 }
 

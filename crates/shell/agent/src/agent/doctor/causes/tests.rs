@@ -126,6 +126,16 @@ fn dead_end_is_a_warning_until_it_has_callers() {
 }
 
 #[test]
+fn frozen_proxy_absorbs_the_calls_that_hang() {
+    let mut agents = [Finding::new(Code::ProxyFrozen, "frozen")];
+    let mut mesh = group(&[], vec![failing("web", "api")]).into_findings(&BTreeSet::new());
+    mesh.push(Finding::new(Code::IntentionDenied, "denied"));
+    fold_into_frozen(&mut agents, &mut mesh);
+    assert!(agents[0].details[1].starts_with("Affects web -> api."), "{agents:?}");
+    assert_eq!(mesh, [Finding::new(Code::IntentionDenied, "denied")]);
+}
+
+#[test]
 fn dead_gateway_hides_no_denial() {
     let finding = Finding::new(Code::IntentionDenied, "denied").actor("east");
     let dead = proxy("mesh-gateway", "n1", ConfigState::Disconnected);
