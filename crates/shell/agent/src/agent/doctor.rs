@@ -232,6 +232,7 @@ fn with_mesh(mut report: ClusterReport, mesh: Option<MeshSurvey>) -> ClusterRepo
     if let Some(MeshSurvey { mut findings, calls }) = mesh {
         // The missing leader explains what could not be checked.
         findings.retain(|finding| report.leader.is_some() || finding.is_broken());
+        causes::fold_into_frozen(&mut report.findings, &mut findings);
         report.findings.extend(findings);
         report.calls = calls;
     } else {
