@@ -58,6 +58,7 @@ mod tests {
             "         Run in peer east:",
             "           consul services export -name api",
             "BROKEN   api is down",
+            "         Start the application, or fix the cause of the failing check.",
             "         Fix this in this cluster.",
         ];
         assert_eq!(format_findings(&findings), expected.join("\n"));
