@@ -252,6 +252,11 @@ impl<'a> Entry<'a> {
         connect_timeout: Option<Duration>,
     ) -> Option<Outcome> {
         let failure = match self.kind {
+            // Envoy dials the application before the caller's handshake, so also for a TCP health
+            // check. For a service without a port, that always fails.
+            Kind::Connection(_) if self.caller.is_empty() && self.endpoint.ends_with(":0") => {
+                return None;
+            }
             Kind::Request(_) => self.request_failure(reaches_application),
             Kind::Connection(_) => self.connection_failure(connect_timeout),
             Kind::Listener => self.listener_failure(),

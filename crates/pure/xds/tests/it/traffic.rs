@@ -90,6 +90,16 @@ fn entries_become_weighted_calls_with_a_reason() {
 }
 
 #[test]
+fn health_check_of_a_service_without_a_port_is_no_call() {
+    let failed_dials = |address: &str| {
+        let text = entry(&format!("C;;;;UF,URX;-;refused;{address}"));
+        let anonymous = text.replace("spiffe://home.consul/ns/default/dc/dc1/svc/web", "-");
+        decode(&report(&[anonymous])).unwrap().len()
+    };
+    assert_eq!(["127.0.0.1:0", "127.0.0.1:80"].map(failed_dials), [0, 1]);
+}
+
+#[test]
 fn the_key_the_address_and_the_sampling_change_no_listener() {
     let mut renderer = fixture::render(&PLAN);
     let without = renderer.resources().clone();
