@@ -40,6 +40,11 @@ pub fn finding(diagnosis: &Diagnosis) -> Option<report::Finding> {
     });
     let worst = open.rev().max_by_key(|it| severity(it).severity())?;
     let is_broken = severity(worst) == Status::Broken && !diagnosis.verdict.is_healthy();
+    // The text of the diagnosis leads with failing pairs, which would hide a mere warning.
+    let fails = |it: &Finding| matches!(it, Finding::CallsFailed { is_broken: true, .. });
+    if !is_broken && diagnosis.findings.iter().any(fails) {
+        return None;
+    }
     let summary = format!("peering with {}: {}", diagnosis.name, diagnosis.summary);
     let steps = diagnosis.steps.iter().map(|step| {
         let parts = [&step.purpose, &step.location, &step.command].map(String::as_str);
