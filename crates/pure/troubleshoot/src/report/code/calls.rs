@@ -38,7 +38,7 @@ macro_rules! calls {
             ProxyClosed "proxy.closed" Broken | Warning | Unknown, "A listener closes its connections, for example because it cannot enforce a setting.", remedies::FIX_SETTING;
             ProxyLeafExpired "proxy.leaf-expired" Broken, "A leaf certificate was not renewed.", remedies::RENEW_LEAF;
             ProxyLeafExpiring "proxy.leaf-expiring" Warning, "A leaf certificate has less than 5% of its lifetime left.", remedies::RENEW_LEAF;
-            ProxyUnsupported "proxy.unsupported" Warning | Unknown, "The listed settings have no effect in this proxy.", "Remove them, or use Envoy if the finding says so.";
+            ProxyUnsupported "proxy.unsupported" Warning | Unknown, "The listed settings have no effect in this proxy.", "Fix the cause that each line gives, or remove that setting.";
             ProxyUpstreamHidden "proxy.upstream-hidden" Warning, "Its token may not read an upstream, which therefore has no endpoints.", "Grant `service:read` on each upstream and its sidecar, and `node:read` on their nodes.";
             ProxyPending "proxy.pending" Unknown, "It has not applied a change yet, or its agent cannot reach the leader or read the configuration.", "If this lasts, see the logs of the proxy and of its agent.";
             ProxyUnconfirmed "proxy.unconfirmed" Unknown, "It is a built-in proxy that sends no acknowledgements, or `allow_write_http_from` or `block_endpoints` rejects them.", "Restart it with its agent's release, and let `http_config` admit its writes to `proxy-ack`.";
