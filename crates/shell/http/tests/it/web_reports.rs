@@ -1,5 +1,7 @@
 //! Tests the web UI's diagnostic reports, search and tenancy checks at the HTTP level.
 
+use serde_json::{Value, json};
+
 use crate::{acl::AclCluster, cluster::Cluster};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -20,9 +22,12 @@ async fn consul_bookmarks_open_and_unknown_tenancies_do_not() {
 #[tokio::test(flavor = "multi_thread")]
 async fn reports_need_the_permissions_of_their_endpoints() {
     let acl = AclCluster::start().await;
+    let token = acl.put("/v1/acl/token", json!({})).await;
+    let secret = token["SecretID"].as_str().unwrap();
     for kind in ["servers", "doctor"] {
         let path = format!("/ui/dc1/overview?report={kind}");
-        let denied = acl.cluster.get(&path).await.body;
+        assert!(acl.cluster.get(&path).await.body.contains("<title>Log in"));
+        let denied = acl.call_as(secret, "GET", &path, &Value::Null).await.body;
         assert!(denied.contains("could not run") && denied.contains("operator:read"), "{denied}");
         let allowed = acl.get(&path).await.body;
         assert!(allowed.contains(&format!("report-{kind}-age")), "{allowed}");
