@@ -18,7 +18,7 @@ const FAULTS: [(&str, &str, &str); 8] = [
     ("slow", "inbound.timeout", "LocalRequestTimeoutMs = 5 in the service-defaults of slow"),
     ("lines", "inbound.protocol", "Protocol = \"grpc\""),
     ("full", "inbound.limit", "MaxInboundConnections = 1"),
-    ("guarded", "inbound.extension", "EnvoyExtensions"),
+    ("guarded", "traffic.authorization-server", "EnvoyExtensions"),
     ("signed", "inbound.jwt", "JWT"),
     ("buggy", "inbound.application", "the application itself"),
     ("plain", "inbound.tls", "remove CAFile"),
