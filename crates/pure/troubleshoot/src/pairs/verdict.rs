@@ -3,7 +3,7 @@
 use mesh::DefaultPolicy;
 use model::{
     Scope, ServiceKind,
-    mesh::traffic::{Flow, FlowState, Reason},
+    mesh::traffic::{Flow, FlowEnd, FlowState, Reason},
 };
 use state::{
     Reader, ServiceQuery,
@@ -35,7 +35,15 @@ impl PairFlows {
         pair: &Pair,
     ) -> Verdict<'_> {
         let assessment = match pair {
-            (None, _) => self.assess_unknown_source(pair),
+            (None, destination) => {
+                let mut found = self.assess_unknown_source(pair);
+                // Envoy dials the application before the handshake, so also for a TCP health check.
+                let is_dial =
+                    |it: Cause| (it.hop, it.reason) == (Hop::Destination, Reason::ConnectFailed);
+                found.is_harmless |= found.cause.is_some_and(is_dial)
+                    && destination.as_ref().is_some_and(|end| !self.may_have_callers(reader, end));
+                found
+            }
             (Some(_), None) => {
                 let own = self.flows.iter().filter(|(it, _)| it.0 == pair.0 && it.1.is_some());
                 let routed = own.flat_map(|(_, flows)| flows).filter(|it| it.0 == Hop::Source);
@@ -61,6 +69,15 @@ impl PairFlows {
             }
         }
         verdict
+    }
+
+    /// Returns `true` if a proxy has reported a caller of `end`, or a peer may call it unreported.
+    fn may_have_callers(&self, reader: &Reader<'_>, end: &FlowEnd) -> bool {
+        let is_named =
+            |(source, destination): &Pair| source.is_some() && destination.as_ref() == Some(end);
+        let exports = reader.exports(&end.partition).peers_by_pattern();
+        self.pairs().any(is_named)
+            || exports.keys().any(|it| &*it.name == "*" || it.name.matches(&end.service.name))
     }
 }
 
