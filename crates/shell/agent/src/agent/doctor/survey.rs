@@ -76,6 +76,13 @@ pub(super) async fn run(agent: &Agent, server: &Server, viewer: &Viewer) -> Mesh
     let known: BTreeSet<&String> = survey.findings.iter().map(|it| &it.summary).collect();
     stored.retain(|it| it.status != Status::Ok && !known.contains(&it.summary));
     survey.findings.extend(stored);
+    // Without its peering, every upstream to a peer also looks like a mistake in the configuration.
+    let is_gone = |it: &Finding| matches!(it.code, Code::PeeringEnded | Code::PeeringMissing);
+    if survey.findings.iter().any(|it| it.is_broken() && is_gone(it)) {
+        let is_effect =
+            |it: &Finding| matches!(it.code, Code::ProxyUnsupported | Code::ReferenceImport);
+        survey.findings.retain(|it| it.status != Status::Warning || !is_effect(it));
+    }
     survey
 }
 
