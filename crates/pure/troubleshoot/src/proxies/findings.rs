@@ -151,7 +151,8 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
         ConfigState::Disconnected => new(Code::ProxyDisconnected, "is disconnected from its agent")
             .detail("It has stopped, or runs without updates.")
             .detail(start)
-            .detail(options),
+            .detail(options)
+            .detail("If it exits at once, its log gives the cause, such as a rejected token."),
         ConfigState::Denied => new(Code::ProxyTokenRejected, "has a rejected token"),
         // The built-in proxy rejects only a listener that it cannot open, which has no check.
         ConfigState::Rejected if status.is_built_in() => {
