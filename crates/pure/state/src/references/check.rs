@@ -381,7 +381,7 @@ impl<'r, 's> Checker<'r, 's> {
         let tenancy = Tenancy::of_partition(partition);
         self.require(&Permission::unnamed(Resource::Peering, Read, &tenancy))?;
         let row = self.reader.peering(partition, peer);
-        if row.is_some_and(|row| !is_exact || row.peering.name == *peer) {
+        if row.as_ref().is_some_and(|row| !is_exact || row.peering.name == *peer) {
             return Ok(());
         }
         let problem = format!("there is no peering {}{}", quoted(peer), in_partition(partition));
