@@ -215,8 +215,12 @@ async fn attempt(
     let removals = Box::pin(pool::excluded_hosts(agent, reader));
     let mesh =
         async { if covers_calls { Some(remote::survey_mesh(agent, &viewer).await) } else { None } };
-    let (own, mut probes, pool, clients, running, removals, mesh) =
+    let (own, mut probes, mut pool, clients, running, removals, mesh) =
         tokio::join!(own, servers, pool, clients, running, removals, mesh);
+    if viewer.host.is_some() {
+        // These name intentions, and the agents that would not enforce them.
+        pool.dependent_rules = cluster::pool::DependentRules::default();
+    }
     probes.push(own);
     probes.sort_by(|a, b| a.name.cmp(&b.name));
     let is_electing = cluster::is_electing(&probes);

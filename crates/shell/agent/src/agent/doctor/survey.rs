@@ -83,6 +83,12 @@ pub(super) async fn run(agent: &Agent, server: &Server, viewer: &Viewer) -> Mesh
             |it: &Finding| matches!(it.code, Code::ProxyUnsupported | Code::ReferenceImport);
         survey.findings.retain(|it| it.status != Status::Warning || !is_effect(it));
     }
+    if viewer.sees_only_status() {
+        let status = Status::of(&survey.findings);
+        let hidden =
+            (status != Status::Ok).then(|| viewer::hidden(status, "the mesh has findings"));
+        return MeshSurvey { findings: Vec::from_iter(hidden), calls: Vec::new() };
+    }
     survey
 }
 
@@ -237,7 +243,8 @@ impl Survey<'_> {
 
     fn trace<'s>(&'s self, group: &'s mut Cause) -> BoxFuture<'s, ()> {
         Box::pin(async move {
-            let Some(call) = group.calls.first() else { return };
+            let call = group.calls.first().filter(|_| !self.viewer.sees_only_status());
+            let Some(call) = call else { return };
             // A trace cannot improve on a missing proxy, and must not raise an observed warning.
             let has_cause =
                 matches!(group.finding.code, Code::SourceNoSidecar | Code::ProxyMissing);

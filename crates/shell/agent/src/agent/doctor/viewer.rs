@@ -8,7 +8,10 @@ use std::collections::BTreeSet;
 
 use model::{Caller, Str, acl::Resource, mesh::traffic::FlowEnd};
 use server::{Identity, RpcError};
-use state::{Reader, query::host_tokens};
+use state::{
+    Reader,
+    query::{PartitionList, host_tokens},
+};
 use troubleshoot::{
     cluster::agents::AgentReport,
     report::{Code, Finding, Status},
@@ -34,6 +37,8 @@ const HOST_TOPICS: [&str; 13] = [
     "proxy",
     "upstream",
 ];
+/// The first parts of the codes whose findings can name the services of any partition.
+const SERVICE_TOPICS: [&str; 4] = ["dns", "failure", "proxy", "upstream"];
 
 #[derive(Clone, Debug)]
 pub(super) struct Viewer {
@@ -50,6 +55,9 @@ pub(super) struct Viewer {
 pub(super) struct HostScope {
     pub(super) partition: Str,
     namespaces: BTreeSet<Str>,
+    /// `true` if other partitions exist. A host chooses its own upstreams and routes, so the cause
+    /// of a failing call could then describe any service of theirs.
+    has_neighbors: bool,
 }
 
 impl Viewer {
@@ -68,17 +76,28 @@ impl Viewer {
         self.host.as_ref().is_none_or(|host| *host.partition == *partition)
     }
 
+    /// Returns `true` if the viewer may learn only the status of proxies and calls.
+    pub(super) fn sees_only_status(&self) -> bool {
+        self.host.as_ref().is_some_and(|host| host.has_neighbors)
+    }
+
     /// Returns `true` unless a host's token is limited to other namespaces than the local `end`'s.
     pub(super) fn sees_service(&self, end: &FlowEnd) -> bool {
         let namespace = &end.service.namespace;
-        self.host.as_ref().is_none_or(|it| end.peer.is_local() && it.namespaces.contains(namespace))
+        self.sees_partition(&end.partition)
+            && self
+                .host
+                .as_ref()
+                .is_none_or(|it| end.peer.is_local() && it.namespaces.contains(namespace))
     }
 
     /// Reduces the report of the agent `name`, if the viewer is a host.
     pub(super) fn reduce(&self, name: &str, report: &mut AgentReport) {
         if self.host.is_some() {
             report.acl_settings = None;
-            report.findings = for_host(name, std::mem::take(&mut report.findings));
+            report.denies_calls_by_default = None;
+            let findings = std::mem::take(&mut report.findings);
+            report.findings = for_host(name, findings, self.sees_only_status());
         }
     }
 }
@@ -95,19 +114,24 @@ impl HostScope {
             let own = own.into_iter().flat_map(|tokens| tokens.0);
             namespaces.extend(own.map(|it| it.token.purpose.tenancy(&tenancy.partition).namespace));
         }
-        Some(Self { partition: tenancy.partition, namespaces })
+        let has_neighbors = match agent.server() {
+            Some(server) => server.store().query(&PartitionList).len() > 1,
+            None => *agent.local().node().partition != *tenancy.partition,
+        };
+        Some(Self { partition: tenancy.partition, namespaces, has_neighbors })
     }
 }
 
-fn for_host(name: &str, findings: Vec<Finding>) -> Vec<Finding> {
+fn for_host(name: &str, findings: Vec<Finding>, hides_services: bool) -> Vec<Finding> {
     let mut shown = Vec::new();
     let mut withheld = None;
     for finding in findings {
         let topic = finding.code.as_str().split('.').next().unwrap_or_default();
+        let is_hidden = hides_services && SERVICE_TOPICS.contains(&topic);
         // The details of a lasting failure quote the log, whatever its status.
-        if finding.is_broken() && topic != "failure" {
+        if !is_hidden && finding.is_broken() && topic != "failure" {
             shown.push(finding);
-        } else if HOST_TOPICS.contains(&topic) {
+        } else if !is_hidden && HOST_TOPICS.contains(&topic) {
             let bare = Finding { details: Vec::new(), commands: Vec::new(), ..finding };
             shown.push(bare.with_remedy());
         } else {
@@ -128,7 +152,7 @@ pub(super) fn hidden(status: Status, subject: &str) -> Finding {
 fn host_sees_faults_but_neither_logs_nor_weak_settings() {
     let finding = |code: Code| Finding::new(code, "summary").detail("private");
     let all = [Code::CaCannotSign, Code::FailureReload, Code::SettingsXdsExposed];
-    let shown = for_host("s1", all.map(finding).to_vec());
+    let shown = for_host("s1", all.map(finding).to_vec(), false);
     let codes: Vec<_> = shown.iter().map(|it| (it.code.as_str(), it.status)).collect();
     let expected = [
         ("ca.cannot-sign", Status::Broken),
@@ -138,4 +162,11 @@ fn host_sees_faults_but_neither_logs_nor_weak_settings() {
     assert_eq!(codes, expected);
     let has_details: Vec<_> = shown.iter().map(|it| it.details == ["private"]).collect();
     assert_eq!(has_details, [true, false, false]);
+}
+
+#[test]
+fn host_of_one_among_several_partitions_learns_only_the_status_of_services() {
+    let all = [Code::ProxyFrozen, Code::FailureReload].map(|code| Finding::new(code, "private"));
+    let shown = for_host("s1", all.to_vec(), true);
+    assert_eq!(shown, [hidden(Status::Broken, "s1 has findings")]);
 }
