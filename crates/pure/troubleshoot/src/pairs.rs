@@ -207,10 +207,6 @@ impl PairFlows {
         // A mesh gateway sees a denied TCP connection only as a reset. Its pair has the verdict.
         found.is_harmless |= found.cause.is_some_and(|cause| cause.reason == Reason::Reset)
             && others.clone().any(|flow| flow.latest.failed_for(Reason::Denied) > 0);
-        // Envoy dials its application for every connection, also for that of a TCP health check.
-        // A real caller's failures have a pair of their own, or show at a mesh gateway.
-        found.is_harmless |= found.measured_at == Some(Hop::Destination)
-            && found.cause.is_some_and(|cause| cause.reason == Reason::ConnectFailed);
         found.among(others)
     }
 }

@@ -313,15 +313,6 @@ fn calls_that_never_arrive_are_not_blamed_on_a_slow_destination() {
 }
 
 #[test]
-fn health_check_of_a_service_that_only_calls_is_no_fault() {
-    let mut east = East::healthy();
-    east.2 = vec![("envoy-7", flow(Inbound, "", "api", Reason::ConnectFailed))];
-    assert_eq!(east.only_finding(), None);
-    east.2 = vec![("envoy-7", flow(Inbound, "", "api", Reason::ConnectionLimit))];
-    assert_eq!(east.only_finding().unwrap().code, "inbound.limit");
-}
-
-#[test]
 fn importer_learns_of_a_rewrite() {
     let mut east = East::healthy();
     east.use_http();
