@@ -271,7 +271,7 @@ fn gossip_faults() -> Vec<ClusterFault> {
         ClusterFault {
             name: "a client agent is dead",
             plant: |cluster| cluster.datacenter.kill(CLIENT),
-            expected: vec![warning("member.failed", &["dc-c1 does not respond", "Restart it"])],
+            expected: vec![warning("member.failed", &["dc-c1 does not respond", "start it"])],
             gauges: &[],
             repair: |_| {},
         },
