@@ -125,6 +125,7 @@ pub(super) fn write_remedy(error: &str) -> &'static str {
     let remedies = [
         ("No space left", FREE),
         ("quota exceeded", FREE),
+        ("File too large", FREE),
         ("Read-only", MOUNT),
         ("Permission denied", ALLOW),
         ("not permitted", ALLOW),
