@@ -54,9 +54,14 @@ test("a report whose checks hang is withdrawn", async () => {
 
 test("the overview shows the servers only to a token that may read them", async () => {
   const page = await open();
+  const { SecretID } = await aclCluster.request("PUT", "/v1/acl/token", { Description: "no permissions" });
+  await logIn(page, aclCluster, { token: SecretID });
   await page.goto(aclCluster.page("overview"));
   await expect(page.getByRole("region", { name: "Servers" }).getByText("operator:read")).isVisible();
+  await expect(page.getByRole("region", { name: "Hosts" }).getByText("Join tokens are not shown: they need acl:read.")).isVisible();
   await expect(row(page, "server-03")).isHidden();
+  await page.getByRole("button", { name: "Log out" }).click();
+  await expect(page.getByLabel("Token", { exact: true })).isVisible();
   await logIn(page, aclCluster);
   await page.getByRole("link", { name: "Overview" }).click();
   await expect(row(page, "server-03").getByText("Healthy")).isVisible();
