@@ -163,22 +163,8 @@ pub(super) fn add_findings(
             None => {}
         }
     }
-    // Calls that fail before a proxy identifies the caller may or may not come from the peer.
     for export in in_mesh {
-        let verdict = flows.verdict(reader, input.leader, &(None, Some(export.clone())));
-        let seen = &verdict.assessment;
-        if seen.state == FlowState::Failing
-            && verdict.status() != Status::Ok
-            && failures.count < MAX_FINDINGS
-        {
-            failures.count += 1;
-            let services = vec![export.service.to_string().into()];
-            let reason = format!("among unidentified callers, {}", seen.summary());
-            let cause = verdict.finding(reader, input.leader);
-            let report = Report::new(cause.summary.clone()).with_cause(&services, &reason);
-            let finding = Finding::CallsUnchecked { services, reason };
-            found.add(finding, cause.is_broken(), report.merge(Report::of(&cause)));
-        }
+        failures.add_unidentified(input, &flows, export, found);
     }
     let silent = flows.unreported.iter().filter(|it| involved.contains(&folded(it))).count();
     let mut line = match (ages.len(), silent) {
@@ -241,6 +227,30 @@ struct Failures {
 }
 
 impl Failures {
+    /// Adds the calls to `export` that fail before a proxy identifies the caller. They may or may
+    /// not come from the peer.
+    fn add_unidentified(
+        &mut self,
+        input: &DiagnosisInput<'_>,
+        flows: &PairFlows,
+        export: FlowEnd,
+        found: &mut Findings<'_>,
+    ) {
+        let reader = &Reader::new(input.store);
+        let services: Vec<Str> = vec![export.service.to_string().into()];
+        let verdict = flows.verdict(reader, input.leader, &(None, Some(export)));
+        let seen = &verdict.assessment;
+        let fails = seen.state == FlowState::Failing && verdict.status() != Status::Ok;
+        if fails && self.count < MAX_FINDINGS {
+            self.count += 1;
+            let reason = format!("among unidentified callers, {}", seen.summary());
+            let cause = verdict.finding(reader, input.leader);
+            let report = Report::new(cause.summary.clone()).with_cause(&services, &reason);
+            let finding = Finding::CallsUnchecked { services, reason };
+            found.add(finding, cause.is_broken(), report.merge(Report::of(&cause)));
+        }
+    }
+
     fn add(
         &mut self,
         (source, destination): (&FlowEnd, &FlowEnd),
