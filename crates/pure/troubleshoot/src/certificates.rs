@@ -1,10 +1,13 @@
-//! Evaluates the dates of the certificates that the servers store.
+//! Evaluates the dates of certificates.
 
-use model::{Timestamp, certificate::MANUAL_NOTICE_SECONDS};
+use model::{
+    Timestamp,
+    certificate::{MANUAL_NOTICE_SECONDS, Validity},
+};
 use state::references::{CertificateRole, StoredCertificate};
 
 use crate::{
-    cluster::node::certificate_finding,
+    clock::{format_span, seconds_between},
     report::{Code, Finding, Status},
 };
 
@@ -24,5 +27,30 @@ pub fn finding(certificate: &StoredCertificate, now: Timestamp) -> Option<Findin
         Finding { code: Code::CertificateExpiring, ..found }.with_status(Status::Warning)
     } else {
         found
+    })
+}
+
+pub(crate) fn certificate_finding(
+    subject: &str,
+    validity: Validity,
+    now: Timestamp,
+    min_notice: i64,
+) -> Option<Finding> {
+    let Validity { not_before, not_after } = validity;
+    let invalid =
+        |state: String| Finding::new(Code::CertificateInvalid, format!("{subject} {state}"));
+    if now.0 > not_after.0 {
+        return Some(invalid(format!("expired on {not_after}")));
+    }
+    if now.0 < not_before.0 {
+        let finding = invalid(format!("is not valid before {not_before}"));
+        return Some(finding.detail(format!(
+            "The agent's clock shows {now}. If that is wrong, synchronize it with NTP."
+        )));
+    }
+    let remaining = seconds_between(now, not_after);
+    validity.is_expiring(now, min_notice).then(|| {
+        let summary = format!("{subject} expires in {}, on {not_after}", format_span(remaining));
+        Finding::new(Code::CertificateExpiring, summary)
     })
 }

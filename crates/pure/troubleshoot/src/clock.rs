@@ -1,6 +1,6 @@
-//! Recognizes the TLS errors about a certificate's dates, which may come from a wrong clock.
+//! Formats time spans, and recognizes the TLS errors that may come from a wrong clock.
 //!
-//! rustls and Envoy report them only as text, which is classified here, once.
+//! rustls and Envoy report those errors only as text, which is classified here, once.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DateError {
@@ -52,4 +52,19 @@ fn classifies_the_errors_of_rustls_and_envoy() {
     ] {
         assert_eq!(DateError::of(error), expected, "{error}");
     }
+}
+
+/// Formats a time span in one unit, rounded down.
+pub(crate) fn format_span(seconds: u64) -> String {
+    match seconds {
+        ..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} minutes", seconds / 60),
+        7_200..172_800 => format!("{} hours", seconds / 3_600),
+        _ => format!("{} days", seconds / 86_400),
+    }
+}
+
+/// Returns the whole seconds from `start` until `end`, or 0 if `end` comes first.
+pub(crate) fn seconds_between(start: model::Timestamp, end: model::Timestamp) -> u64 {
+    u64::try_from(end.0.saturating_sub(start.0) / 1_000_000_000).unwrap_or(0)
 }

@@ -36,7 +36,10 @@ use serde::{Deserialize, Serialize};
 
 use self::agents::Probe;
 pub use self::quorum::is_electing;
-use crate::report::{Finding, Status};
+use crate::{
+    clock::{format_span, seconds_between},
+    report::{Finding, Status},
+};
 
 /// Maximum number of members or tokens that are named for one condition.
 const MAX_LISTED: usize = 10;
@@ -200,19 +203,4 @@ pub fn list_names<T: AsRef<str>>(names: &[T]) -> String {
 /// Returns the flag that selects a partition, with a leading space, or nothing for the default.
 fn partition_flag(partition: &str) -> String {
     crate::commands::tenancy_flag("partition=", partition)
-}
-
-/// Formats a time span in one unit, rounded down.
-fn format_span(seconds: u64) -> String {
-    match seconds {
-        ..120 => format!("{seconds} s"),
-        120..7_200 => format!("{} minutes", seconds / 60),
-        7_200..172_800 => format!("{} hours", seconds / 3_600),
-        _ => format!("{} days", seconds / 86_400),
-    }
-}
-
-/// Returns the whole seconds from `start` until `end`, or 0 if `end` comes first.
-fn seconds_between(start: model::Timestamp, end: model::Timestamp) -> u64 {
-    u64::try_from(end.0.saturating_sub(start.0) / 1_000_000_000).unwrap_or(0)
 }

@@ -404,7 +404,7 @@ impl Query for TrafficQuery {
                     let has = |is_fault| explained.contains(&(destination.clone(), is_fault));
                     !(has(true) || (is_reset && has(false)))
                 }
-                // No call ever succeeds in this flow, but a proxy retries its accept until one does.
+                // No call succeeds in this flow, but a proxy retries its accept until one does.
                 (None, None) => {
                     verdict.assessment.latest.failed_for(Reason::FileLimit) > 0
                         && verdict.assessment.last_call_age <= Some(2 * LATEST_PERIOD)

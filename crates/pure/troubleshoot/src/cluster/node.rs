@@ -6,8 +6,9 @@ pub use model::certificate::Validity;
 use model::{Timestamp, certificate::MANUAL_NOTICE_SECONDS};
 use syntax::shell::quoted;
 
-use super::{error_cause::write_remedy, format_span, list_names, partition_flag, seconds_between};
+use super::{error_cause::write_remedy, format_span, list_names, partition_flag};
 use crate::{
+    certificates::certificate_finding,
     commands::{DNS_TOKEN_FLAGS, agent_token_command},
     report::{Code, Finding, Status},
 };
@@ -232,31 +233,6 @@ fn format_size(bytes: u64) -> String {
         10_485_760..10_737_418_240 => format!("{} MiB", bytes / MIB),
         _ => format!("{} GiB", bytes / GIB),
     }
-}
-
-pub(crate) fn certificate_finding(
-    subject: &str,
-    validity: Validity,
-    now: Timestamp,
-    min_notice: i64,
-) -> Option<Finding> {
-    let Validity { not_before, not_after } = validity;
-    let invalid =
-        |state: String| Finding::new(Code::CertificateInvalid, format!("{subject} {state}"));
-    if now.0 > not_after.0 {
-        return Some(invalid(format!("expired on {not_after}")));
-    }
-    if now.0 < not_before.0 {
-        let finding = invalid(format!("is not valid before {not_before}"));
-        return Some(finding.detail(format!(
-            "The agent's clock shows {now}. If that is wrong, synchronize it with NTP."
-        )));
-    }
-    let remaining = seconds_between(now, not_after);
-    validity.is_expiring(now, min_notice).then(|| {
-        let summary = format!("{subject} expires in {}, on {not_after}", format_span(remaining));
-        Finding::new(Code::CertificateExpiring, summary)
-    })
 }
 
 fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Finding> {
