@@ -91,8 +91,8 @@ fn repeat_request(interval: Duration, call: HttpCall, port: u16, status: u16) ->
     repeat(interval, send)
 }
 
-/// A caller in `west` and three services in `east`, all with one kind of sidecar: `api` has HTTP and
-/// JWT rules, `db` has only idle connections, and `vault` has never allowed the caller.
+/// A caller in `west` and three services in `east`, all with one kind of sidecar: `api` has HTTP
+/// and JWT rules, `db` has only idle connections, and `vault` has never allowed the caller.
 struct Path {
     calls: Vec<Traffic>,
     pool: Vec<TcpConnection>,
