@@ -217,7 +217,8 @@ impl Tokens {
         };
         for token in self.overrides.keys().filter(is_hidden) {
             let name = token.as_str();
-            tracing::warn!(
+            failures::notice!(
+                warn,
                 "\"{name}\" token present in both the configuration and persisted token store, using the persisted token"
             );
         }

@@ -104,6 +104,11 @@ pub(crate) fn at_local_gateway(reason: Reason, error: Option<&LastError>) -> Fin
         finding.code = Code::LocalGatewayCannotReach;
     } else if matches!(reason, Reason::NoRoute | Reason::NoHealthyEndpoint) {
         finding.code = Code::LocalGatewayNotForwarded;
+    } else if reason == Reason::Canceled {
+        return finding.detail(
+            "The peer's mesh gateway or its application is slow or frozen. Ask the peer to run \
+             consul doctor.",
+        );
     }
     finding.with_remedy()
 }
