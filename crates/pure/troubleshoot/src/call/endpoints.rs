@@ -211,6 +211,10 @@ fn without_instance(destination: &Target, member: &Member, facts: &Circumstances
 /// maintenance among the local ones.
 pub(super) fn with_failing_checks(mut finding: Finding, instances: &[CheckServiceNode]) -> Finding {
     finding.details.extend(failing_checks(instances, CheckStatus::Critical));
+    let mut checks = instances.iter().flat_map(|it| it.checks.iter());
+    if checks.any(|it| &*it.kind == "ttl" && it.status.or_critical() == CheckStatus::Critical) {
+        finding = finding.detail("Restart or repair the program that must update the TTL check.");
+    }
     let mut local = instances.iter().filter(|instance| instance.service.peer_name.is_empty());
     match local.find_map(|it| Some((&it.node.node, maintenance_command(it)?))) {
         Some((node, command)) => finding

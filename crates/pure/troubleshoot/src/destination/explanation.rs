@@ -64,8 +64,13 @@ impl Facts {
         }
         let listed = self.observations.listed.iter();
         let mut others = listed.filter(|it| it.kind == seen.kind && it.flow.key.source.is_some());
+        // One proxy has a flow for each service, and another for calls without a known source.
         if seen.flow.state() > FlowState::Degraded
-            && others.any(|it| it.flow.state() == FlowState::Succeeding)
+            && others.any(|it| {
+                it.flow.state() == FlowState::Succeeding
+                    && it.service == seen.service
+                    && (seen.flow.key.source.is_some() || it.node != seen.node)
+            })
         {
             let line =
                 "Other instances succeed. Restart this one, or take it out with `consul maint`.";

@@ -61,6 +61,12 @@ fn failure(
     }
     let mut finding = hop.failure(reason, hop.names(), seen.last_error.as_ref());
     finding.details.append(&mut lines);
+    if (hop, reason) == (Hop::Source, Reason::CallerTls) {
+        finding = finding.detail(
+            "HTTP_REQUEST in the error means that callers send plain HTTP. Make them use HTTPS, or \
+             disable TLS on the listener.",
+        );
+    }
     // A destination that reports all of its calls would also have seen the caller wait.
     let is_observed = !destinations.is_empty() && destinations.iter().all(|it| it.1.is_reporting());
     let arrivals = assess(destinations.iter().flat_map(|(_, facts)| facts.flows()));

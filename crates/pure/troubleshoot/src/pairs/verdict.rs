@@ -13,7 +13,7 @@ use state::{
 use super::{Pair, PairFlows, finding::explain, settings::Settings};
 use crate::{
     destination::{DestinationQuery, Facts, Subject, cached_peer_facts, is_forbidden},
-    report::{Finding, Status},
+    report::{Code, Finding, Status},
     traffic::{Assessment, Cause, Context, Hop, assess, assess_with},
 };
 
@@ -126,9 +126,16 @@ impl Verdict<'_> {
         }
         let destinations = self.destinations(reader, leader);
         let mut hops = destinations.iter().flat_map(|(subject, facts)| facts.findings(subject));
+        // A failed dial confirms the suspicion about a local sidecar's `bind_address`.
+        let is_dial = |it: Cause| it.hop != Hop::Destination && it.reason == Reason::ConnectFailed;
+        let is_refused = seen.cause.is_some_and(is_dial)
+            && self.at_peer.is_none()
+            && !seen.fails_at_local_gateway;
         if self.status() == Status::Broken
-            && let Some(mut broken) = hops.find(Finding::is_broken)
+            && let Some(mut broken) = hops
+                .find(|it| it.is_broken() || (is_refused && it.code == Code::SidecarBindAddress))
         {
+            broken.set_status(Status::Broken);
             broken.details.splice(..0, seen.count_failures());
             return broken;
         }

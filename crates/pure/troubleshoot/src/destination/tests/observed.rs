@@ -345,6 +345,23 @@ fn names_the_only_instance_that_fails() {
 }
 
 #[test]
+fn failed_dials_confirm_a_suspect_bind_address() {
+    let mut east = East::healthy();
+    east.add_sidecar("caller", "web", 21_001);
+    let proxy = json!({
+        "DestinationServiceName": "api", "LocalServicePort": 8080,
+        "Config": {"bind_address": "127.0.0.1"},
+    });
+    let sidecar = json!({
+        "Kind": "connect-proxy", "ID": "envoy-7", "Service": "api-sidecar-proxy", "Port": 21000,
+        "Proxy": proxy,
+    });
+    east.register(&sidecar, &[]);
+    east.2 = vec![("caller", flow(Outbound, "web", "api", Reason::ConnectFailed))];
+    assert_eq!(east.only_finding().unwrap().code.as_str(), "sidecar.bind-address");
+}
+
+#[test]
 fn tests_an_application_for_tls_only_if_its_requests_fail() {
     let mut east = East::healthy();
     assert!(!east.facts("").may_expect_tls());
