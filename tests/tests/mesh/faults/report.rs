@@ -157,7 +157,8 @@ pub(crate) fn wait_until_healthy(agent: &Agent, command: &str) -> Result<(), Str
     wait_until_healthy_except(agent, command, &[])
 }
 
-/// Like [`wait_until_healthy`], but also ignores the findings with one of `codes`.
+/// Like [`wait_until_healthy`], but also ignores the findings with one of `codes`, and the exit
+/// code that they cause.
 pub(crate) fn wait_until_healthy_except(
     agent: &Agent,
     command: &str,
@@ -166,7 +167,15 @@ pub(crate) fn wait_until_healthy_except(
     poll::until(STEP_TIMEOUT, || {
         let mut report = Report::run(agent, command, "")?;
         report.findings.retain(|finding| finding["Code"] != "disk.low");
-        report.findings.retain(|finding| codes.iter().all(|code| finding["Code"] != *code));
+        let is_ignored = |finding: &Value| codes.iter().any(|code| finding["Code"] == *code);
+        if report
+            .findings
+            .iter()
+            .any(|finding| is_ignored(finding) && finding["Status"] != "warning")
+        {
+            report.exit_code = Some(0);
+        }
+        report.findings.retain(|finding| !is_ignored(finding));
         report.expect_healthy()
     })
 }

@@ -40,7 +40,7 @@ pub(super) fn run(case: Case) {
     let mut system = System::start(case);
     steps.begin("check the calls, the health and the diagnosis before the event");
     system.change_intentions(Open::Db);
-    system.check_health_and_diagnosis();
+    system.check_health_and_diagnosis(&[]);
 
     steps.begin(&format!("cause the event: {:?}", case.event));
     system.cause_event();
@@ -54,7 +54,8 @@ pub(super) fn run(case: Case) {
     steps.begin("exchange the allowed and the denied calls");
     system.change_intentions(Open::Web);
     steps.begin("check the health and the diagnosis after the event");
-    system.check_health_and_diagnosis();
+    // The denial of calls that recently succeeded counts as a fault.
+    system.check_health_and_diagnosis(&["inbound.denied", "intention.denied", "intention.missing"]);
     system.workloads.assert_no_rejections();
     steps.begin("kill a sidecar");
     system.workloads.check_dead_sidecar(&system.east.cluster);
@@ -89,14 +90,14 @@ impl System {
         self.workloads.wait_for_calls(&self.east.cluster, open);
     }
 
-    fn check_health_and_diagnosis(&self) {
+    fn check_health_and_diagnosis(&self, expected: &[&str]) {
         self.workloads.check_health(&self.east.cluster, &self.west);
         let server = self.east.cluster.datacenter.agent(SERVER);
         if server.spec.binary == ours() {
             // Consul's client agents report neither their proxies nor their calls.
             let is_ours = self.case.agent == AgentKind::Ours;
             let gaps: &[&str] = if is_ours { &[] } else { &["mesh.not-checked"] };
-            wait_until_healthy_except(server, "doctor", gaps)
+            wait_until_healthy_except(server, "doctor", &[gaps, expected].concat())
                 .unwrap_or_else(|report| panic!("{report}"));
         } else {
             // Consul's servers cannot run `doctor`.
