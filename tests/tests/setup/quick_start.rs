@@ -129,7 +129,8 @@ fn verify_stopped_client_is_reported(setup: &QuickStart) {
     agent.wait_ready();
     server.eventually("consul doctor -format=json", r#""Left":[]"#);
     agent.interrupt();
-    server.eventually("consul doctor", "agent east-4 does not respond to gossip");
+    // The only instance of an exported service was on that node.
+    server.eventually("! consul doctor", "agent east-4 does not respond to gossip");
 }
 
 fn verify_trace(setup: &QuickStart) {
