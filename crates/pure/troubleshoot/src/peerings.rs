@@ -111,8 +111,12 @@ impl Findings<'_> {
 
     fn add_connection(&mut self, findings: impl IntoIterator<Item = Finding>) {
         for finding in findings {
-            let report = render_connection(&finding, self.context);
-            self.add(finding, true, report);
+            if let Finding::CompetingDialers { reason } = &finding {
+                shared_credentials::add_competing_dialers(reason, self);
+            } else {
+                let report = render_connection(&finding, self.context);
+                self.add(finding, true, report);
+            }
         }
     }
 }

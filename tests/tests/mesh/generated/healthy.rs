@@ -139,7 +139,7 @@ impl Path {
             repeat_request(second / 2, signed("/orders"), api_port, 200),
             repeat_request(second, signed("/admin"), api_port, 403),
             repeat_request(second * 3, HttpCall::get("/orders"), api_port, 403),
-            repeat(second, move || tcp(vault_port).err().map(drop).ok_or("allowed".to_owned())),
+            repeat(second, move || tcp(vault_port).err().map(drop).ok_or_else(|| "allowed".into())),
         ];
         Self { calls, pool, _sidecars: sidecars, _api: api_backend }
     }
