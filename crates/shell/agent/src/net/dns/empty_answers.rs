@@ -25,7 +25,7 @@ const RETENTION: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub(crate) struct EmptyAnswers {
-    /// By the name in wire format and lower case.
+    /// Keyed by the lowercase QNAME in DNS wire format.
     names: Mutex<BTreeMap<Vec<u8>, Lookups>>,
     /// Hashes of the questions that have had an answer. One can displace another, so that a
     /// successful lookup needs neither a lock nor memory.
