@@ -114,9 +114,8 @@ pub(super) fn add_findings(
         outgoing += usize::from(is_outgoing);
         involved.insert(source.clone());
         let mut verdict = flows.verdict(reader, input.leader, &pair);
-        // The doctor checks the token's read access only in the default namespace, so it gives
-        // neither causes nor addresses of other services.
-        let is_readable = [source, destination].iter().all(|it| &*it.service.namespace == DEFAULT);
+        let mut ends = [source, destination].into_iter().chain(flows.targets(destination));
+        let is_readable = ends.all(|it| is_authorized(it, partition));
         let status = verdict.status();
         verdict
             .assessment
@@ -193,6 +192,12 @@ pub(super) fn add_findings(
     activity
 }
 
+/// Returns `true` if the token may read the causes and addresses of `end`. The doctor checks its
+/// permissions only in the default namespace of the peering's partition.
+fn is_authorized(end: &FlowEnd, partition: &str) -> bool {
+    &*end.service.namespace == DEFAULT && &*end.partition == partition
+}
+
 /// Returns the broken hop of a trace for an upstream without current calls: at the caller's
 /// sidecar, which counts no call while it is down, or in the peer.
 fn predict(
@@ -238,13 +243,17 @@ impl Failures {
     ) {
         let reader = &Reader::new(input.store);
         let services: Vec<Str> = vec![export.service.to_string().into()];
+        let is_readable = is_authorized(&export, &input.row.peering.partition);
         let verdict = flows.verdict(reader, input.leader, &(None, Some(export)));
         let seen = &verdict.assessment;
         let fails = seen.state == FlowState::Failing && verdict.status() != Status::Ok;
         if fails && self.count < MAX_FINDINGS {
             self.count += 1;
             let reason = format!("among unidentified callers, {}", seen.summary());
-            let cause = verdict.finding(reader, input.leader);
+            let mut cause = verdict.finding(reader, input.leader);
+            if !is_readable {
+                cause = Hop::new(cause.code, reason.clone()).with_status(cause.status);
+            }
             let report = Report::new(cause.summary.clone()).with_cause(&services, &reason);
             let finding = Finding::CallsUnchecked { services, reason };
             found.add(finding, cause.is_broken(), report.merge(Report::of(&cause)));

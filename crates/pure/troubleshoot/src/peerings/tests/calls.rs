@@ -388,6 +388,30 @@ fn failures_of_a_removed_export_end_with_its_calls() {
 }
 
 #[test]
+fn cause_of_unidentified_calls_is_given_only_in_the_default_namespace() {
+    for namespace in ["default", "shop"] {
+        let mut fixture = Fixture::new();
+        let shop = json!({"Name": "shop", "Partition": "default", "ModifyIndex": 0});
+        fixture.apply(&json!({"NamespacePut": {"namespace": shop}}));
+        for mut row in [service("web"), sidecar("envoy", "")] {
+            row["Namespace"] = json!(namespace);
+            fixture.register_on(&node(), &row, &[]);
+        }
+        fixture.export_to("cluster-b", &[(namespace, "web")]);
+        let mut flow = crate::traffic::tests::healthy();
+        let destination = Some(FlowEnd::new(&"".into(), "default", namespace, "web"));
+        flow.key = FlowKey { direction: Direction::Inbound, source: None, destination };
+        flow.latest.failures = [(Reason::ConnectFailed, flow.latest.calls)].into();
+        fixture.leader.flows = vec![flow];
+        let found =
+            fixture.diagnose("cluster-b", PeeringState::Active, ConnectionProbe::Responsive);
+        let text = format!("{found:?}");
+        assert!(text.contains("among unidentified callers"), "{text}");
+        assert_eq!(text.contains("Seen by envoy"), namespace == "default", "{text}");
+    }
+}
+
+#[test]
 fn only_what_needs_action_is_a_finding_of_the_cluster() {
     let mut fixture = Fixture::exporting_web();
     for (check, expected) in [("passing", None), ("critical", Some(Status::Broken))] {
