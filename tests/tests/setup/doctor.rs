@@ -1,6 +1,7 @@
 //! `consul doctor` without a token, on a joined host whose calls fail.
 
 use std::net::{TcpListener, UdpSocket};
+use std::sync::mpsc;
 use std::time::Duration;
 
 use product_tests::hosts::{self, Host};
@@ -79,6 +80,53 @@ fn joined_host_reads_the_cause_of_failing_calls_but_no_log() {
         web.interrupt();
         let text = expect(&client, || (), 1, "web-sidecar-proxy on node client is disconnected");
         assert_contains(&text, &["Affects web -> api"]);
+    });
+}
+
+#[test]
+fn server_dials_no_endpoint_for_the_token_of_another_host() {
+    hosts::test(|network| {
+        let [server, client] = network.hosts(["server", "client"]);
+        let token = server.init("-service web").join_tokens().remove(0);
+        client.start(&format!("consul cluster join {token}")).wait_ready();
+        let endpoint = client.inside(|| TcpListener::bind("0.0.0.0:9200")).unwrap();
+        let (sender, callers) = mpsc::channel();
+        std::thread::spawn(move || {
+            while let Ok((_socket, caller)) = endpoint.accept() {
+                let _ = sender.send(caller.ip());
+            }
+        });
+        let has_server_dialed = || callers.try_iter().any(|ip| ip == server.address);
+        let admin =
+            server.run("consul acl token create -policy-name global-management -format=json");
+        let admin = admin.json();
+        let proxy = r#""Service": "api-sidecar-proxy", "Kind": "connect-proxy",
+            "Proxy": {"DestinationServiceName": "api"}"#;
+        for service in [r#""Service": "api""#, proxy] {
+            let node = format!(r#""Node": "outside", "Address": "{}""#, client.address);
+            let body = format!(r#"{{{node}, "Service": {{{service}, "Port": 9200}}}}"#);
+            server.api(admin["SecretID"].as_str(), "PUT", "/v1/catalog/register", &body).unwrap();
+        }
+        server.ok("consul intention create -allow web api");
+        let web = client.start("consul connect run web -upstream api:9100");
+        web.wait_ready();
+
+        expect(&client, || drop(client.get(9100, "/")), 1, "BROKEN");
+        let secret = client.ok("cat .config/consul/tokens/service-web.token");
+        let trace = format!("consul troubleshoot call -token {} web api", secret.trim());
+        assert_contains(&server.run(&trace).text(), &["api has endpoints"]);
+        let direct = server.run(&trace.replace("call", "call -dns")).text();
+        assert_contains(&direct, &["api was not dialed", "only a host's own agent dials"]);
+        assert!(!has_server_dialed());
+
+        // The host still dials from its own position, and the server for an operator.
+        assert_contains(&client.run(&trace).text(), &["from node client"]);
+        let dialed = poll::until(TIMEOUT, || {
+            drop(client.get(9100, "/"));
+            let output = server.run("consul doctor");
+            if has_server_dialed() { Ok(()) } else { Err(output.text()) }
+        });
+        dialed.unwrap();
     });
 }
 

@@ -62,6 +62,14 @@ impl Agent {
             && !matches(self.agent_tokens().caller(None))
     }
 
+    /// Returns `false` for a token of another host, which could otherwise scan this agent's network
+    /// through a diagnosis of the addresses that it has registered.
+    pub(crate) fn dials_for(&self, caller: &Caller) -> bool {
+        let own = self.local().node();
+        let identity = self.cluster().identify(caller);
+        identity.is_ok_and(|it| it.confine(&own.partition, &own.node).is_ok())
+    }
+
     /// Returns the authorizer for changes to this node's services and health checks.
     pub const fn registration_acl(&self) -> RegistrationAcl<'_> {
         RegistrationAcl { agent: self }

@@ -378,7 +378,7 @@ impl OperationRouter {
                 Outcome::InquireOfPeer(inquire_of_peer(&self.peerings, params).await)
             }
             Operation::DialFromGateways(params) => {
-                Outcome::DialFromGateways(params.run(&self.peerings).await)
+                Outcome::DialFromGateways(params.run(&self.peerings, host).await)
             }
             Operation::RetryPeering(params) => {
                 Outcome::RetryPeering(retry_peering(&self.peerings, params).await?)

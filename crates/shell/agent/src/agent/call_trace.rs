@@ -4,7 +4,8 @@
 //! them. Every read uses the caller's token. The plan and the leaf certificate of the source
 //! require `service:write` on it, so a trace reveals nothing that the token could not fetch itself.
 //! The only addresses that are dialed are the source's proxies, healthy endpoints from the catalog,
-//! and this agent's DNS listener.
+//! and this agent's DNS listener. A joined host chooses the addresses that it registers, so only
+//! its own agent dials them for its tokens.
 
 mod branch;
 pub(crate) mod dns;
@@ -38,6 +39,8 @@ const TIMEOUT: Duration = Duration::from_secs(45);
 /// Maximum number of traces that send a request at the same time.
 const MAX_SENDING_TRACES: usize = 8;
 
+const FOREIGN_TOKEN: &str = "only a host's own agent dials for its token";
+
 static SENDING_TRACES: Semaphore = Semaphore::const_new(MAX_SENDING_TRACES);
 /// Limits all traces, each of which dials endpoints. Further traces wait.
 static RUNNING_TRACES: Semaphore = Semaphore::const_new(32);
@@ -63,21 +66,30 @@ pub fn troubleshoot_call<'a>(
             let advice = "Select one of the source's nodes with -node, or run `consul doctor`.";
             tracer.trail.stop(Finding::new(Code::TraceTimeout, summary).detail(advice));
         }
-        Ok(tracer.trail.into_report(request))
+        let mut report = tracer.trail.into_report(request);
+        if !tracer.may_dial {
+            for hop in report.findings.iter_mut().filter(|it| it.code == Code::ReachSkipped) {
+                hop.details.push(format!("The reason: {FOREIGN_TOKEN}. Run the trace there."));
+            }
+        }
+        Ok(report)
     })
 }
 
-/// Returns the hops that a trace has checked by `deadline`, for `consul doctor`.
+/// Returns the hops that a trace has checked by `deadline`, for `consul doctor`. Without
+/// `may_dial`, it connects to no registered address.
 pub(crate) fn trace_until<'a>(
     agent: &'a Agent,
     caller: &'a Caller,
     request: &'a CallRequest,
     deadline: Instant,
+    may_dial: bool,
 ) -> BoxFuture<'a, Result<Vec<Finding>, RpcError>> {
     Box::pin(async move {
         let _ = timeout_at(deadline, agent.cluster().prepare(caller)).await;
         let mut tracer = Tracer::new(agent, caller, request)?;
         tracer.probes_source = false;
+        tracer.may_dial &= may_dial;
         let _ = timeout_at(deadline, Box::pin(trace(&mut tracer))).await;
         Ok(tracer.trail.into_report(request).findings)
     })

@@ -26,19 +26,21 @@ pub struct Observed {
 /// `caller` may not make, or that fails, is a finding with the status `Unknown`.
 ///
 /// With `peer`, the source is local and the destination's partition is that of the peering.
-/// Otherwise the source may be in a peer.
+/// Otherwise the source may be in a peer. Without `may_dial`, no agent of this cluster connects to
+/// the destination.
 pub fn observe<'a>(
     agent: &'a Agent,
     caller: &'a Caller,
     source: &'a intention::Caller,
     destination: &'a Service,
     peer: Option<&'a str>,
+    may_dial: bool,
 ) -> BoxFuture<'a, Observed> {
     Box::pin(async move {
         let peer = peer.unwrap_or_default().into();
         let subject = Subject { source: source.clone(), destination: destination.clone(), peer };
         let result = if subject.peer.is_local() {
-            Box::pin(diagnose_locally(agent, caller, &subject)).await.map(Ok)
+            Box::pin(diagnose_locally(agent, caller, &subject, may_dial)).await.map(Ok)
         } else {
             Box::pin(ask_peer(agent, caller, &subject)).await
         };
@@ -55,6 +57,7 @@ async fn diagnose_locally(
     agent: &Agent,
     caller: &Caller,
     subject: &Subject,
+    may_dial: bool,
 ) -> Result<Facts, RpcError> {
     let config = agent.config();
     let query = DestinationQuery {
@@ -65,6 +68,9 @@ async fn diagnose_locally(
     };
     let read = agent.cluster().query(caller, &query, ReadOptions::default()).await?;
     let mut facts = read.result.into_value();
+    if !may_dial {
+        return Ok(facts);
+    }
     let host =
         Host { node: config.node.name.as_str().into(), address: config.cluster.advertise_lan };
     dial_local_applications(&mut facts, &host).await;

@@ -221,6 +221,11 @@ async fn attempt(
         // These name intentions, and the agents that would not enforce them.
         pool.dependent_rules = cluster::pool::DependentRules::default();
     }
+    if !agent.dials_for(caller) {
+        for probe in &mut probes {
+            viewer.hide_error(&mut probe.outcome);
+        }
+    }
     probes.push(own);
     probes.sort_by(|a, b| a.name.cmp(&b.name));
     let is_electing = cluster::is_electing(&probes);

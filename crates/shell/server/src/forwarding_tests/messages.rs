@@ -67,6 +67,7 @@ async fn peering_and_mesh_operations_survive() {
             default_allow: true,
             is_dns_denied: false,
             is_dns_required: false,
+            skips_export_dials: false,
         };
         assert_eq!(run(cluster, diagnose).await.len(), 1);
     }

@@ -213,8 +213,9 @@ impl Executor {
     ) -> Result<Outcome, RpcError> {
         self.acl.require(caller, &operation.required_permissions(&self.replica.store()))?;
         // Fail if the token has vanished since that check, or the certificate would lack its host.
-        let is_signing = matches!(operation, Operation::SignLeaf(_));
-        let host = if is_signing { self.acl.resolve(caller)?.host() } else { None };
+        let needs_host =
+            matches!(operation, Operation::SignLeaf(_) | Operation::DialFromGateways(_));
+        let host = if needs_host { self.acl.resolve(caller)?.host() } else { None };
         if operation.one_time_credential().is_none() {
             return self.operations.operate(request, host, operation).await;
         }

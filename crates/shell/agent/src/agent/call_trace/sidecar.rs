@@ -34,6 +34,7 @@ use troubleshoot::{
 };
 
 use super::{
+    FOREIGN_TOKEN,
     branch::{self, Origin},
     dns, listener, probe,
     tracer::Tracer,
@@ -76,13 +77,14 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     };
     tracer.path.proxies.clone_from(&rows);
     let mut probes = Vec::new();
-    for row in &rows {
-        probes.push(Box::pin(probe::liveness(
-            probe_address(tracer, row).await,
-            gateway::is_caller(row),
-        )));
+    if tracer.may_dial {
+        for row in &rows {
+            let address = probe_address(tracer, row).await;
+            probes.push(Box::pin(probe::liveness(address, gateway::is_caller(row))));
+        }
     }
-    let responses = join_all(probes).await;
+    let mut responses = join_all(probes).await;
+    responses.resize_with(rows.len(), || Liveness::Unproven(FOREIGN_TOKEN.to_owned()));
     let reports = tracer.try_read(&query).await.unwrap_or_default();
     let mut traced = Vec::new();
     let mut agentless = Vec::new();
@@ -185,7 +187,7 @@ async fn trace_sidecar(
     tracer.path.upstreams.extend(found.upstream);
     if let Some(entrance) = &found.entrance {
         tracer.path.listener.get_or_insert_with(|| entrance.address.to_string());
-        if !origin.is_elsewhere {
+        if !origin.is_elsewhere && tracer.may_dial {
             Box::pin(listener::check(tracer, entrance, row.service.port)).await?;
         }
     }

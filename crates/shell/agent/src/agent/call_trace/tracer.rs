@@ -58,6 +58,9 @@ pub(super) struct Tracer<'t> {
     pub(super) path: Path,
     /// `false` if the agents of the source's proxies test whether those respond.
     pub(super) probes_source: bool,
+    /// `false` if a connection to a registered address would let the caller scan this agent's
+    /// network.
+    pub(super) may_dial: bool,
 }
 
 impl<'t> Tracer<'t> {
@@ -77,6 +80,7 @@ impl<'t> Tracer<'t> {
             destinations: BTreeMap::new(),
             path: Path::default(),
             probes_source: true,
+            may_dial: agent.dials_for(caller),
         })
     }
 
@@ -256,8 +260,14 @@ impl<'t> Tracer<'t> {
         let CallRequest { source, source_peer, .. } = self.request;
         let source = intention::Caller { peer: source_peer.into(), service: source.clone() };
         let peer = (!target.is_local()).then_some(&*target.peer);
-        let observed =
-            destination::observe(self.agent, self.caller, &source, &target.service, peer);
+        let observed = destination::observe(
+            self.agent,
+            self.caller,
+            &source,
+            &target.service,
+            peer,
+            self.may_dial,
+        );
         let observed = observed.await;
         let hops = observed.findings.clone();
         self.destinations.insert(target.clone(), observed);
@@ -296,6 +306,9 @@ impl<'t> Tracer<'t> {
     {
         let total = addresses.len();
         dial::select(&mut addresses);
+        if !self.may_dial {
+            addresses.clear();
+        }
         let outcomes = probe::dial_all(addresses, handshake).await;
         Dials {
             target,

@@ -63,6 +63,7 @@ pub(super) async fn survey(agent: &Agent, viewer: &Viewer, allow_cached: bool) -
     for (member, outcome) in outcomes.iter().filter(|(member, _)| is_visible(member)) {
         let name = member.name.to_string();
         let mut outcome = outcome.clone();
+        viewer.hide_client_error(&mut outcome);
         if let Outcome::Responded { report, .. } = &mut outcome {
             report
                 .udp_failures

@@ -113,7 +113,9 @@ async fn explain(
     let denied = |access| token(&target, node, access, true);
     // A local name that never had an answer may be a stray lookup, or hidden on purpose.
     let is_expected = name.was_answered || !target.is_local();
-    let cause = match call_trace::trace_until(agent, &caller, &request, deadline).await {
+    // No connection explains a missing answer, and any host's diagnosis can start this trace.
+    let may_dial = false;
+    let cause = match call_trace::trace_until(agent, &caller, &request, deadline, may_dial).await {
         Err(RpcError::TokenNotFound { .. }) => denied(DnsAccess::UnknownToken),
         Err(_) => return None,
         Ok(hops) if hops.iter().any(|hop| hop.code == Code::InstancesHidden) => {

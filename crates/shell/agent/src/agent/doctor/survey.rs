@@ -253,7 +253,10 @@ impl Survey<'_> {
             }
             let Some(request) = request(call) else { return };
             let caller = &self.viewer.reader;
-            let hops = call_trace::trace_until(self.agent, caller, &request, self.deadline).await;
+            let may_dial = self.viewer.host.is_none();
+            let hops =
+                call_trace::trace_until(self.agent, caller, &request, self.deadline, may_dial)
+                    .await;
             group.apply_trace(&hops.unwrap_or_default());
         })
     }
@@ -313,6 +316,7 @@ impl Survey<'_> {
                 // Each agent checks its own DNS token.
                 is_dns_denied: false,
                 is_dns_required: false,
+                skips_export_dials: self.viewer.host.is_some(),
             };
             let test = self.agent.cluster().operate(&self.viewer.reader, request);
             let diagnoses = timeout_at(self.deadline, test).await;

@@ -3,6 +3,7 @@
 //! A token with `operator:read` sees what its other permissions allow. A token of a joined host has
 //! almost none of them, so the agents read on its behalf, and reduce the result to what the host's
 //! administrator needs: faults and their remedies, but no log lines and no weak settings.
+//! A host chooses the addresses of its instances, so the servers dial none of them on its behalf.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ use state::{
     query::{PartitionList, host_tokens},
 };
 use troubleshoot::{
-    cluster::agents::AgentReport,
+    cluster::agents::{AgentReport, Outcome},
     report::{Code, Finding, Status},
 };
 
@@ -39,6 +40,9 @@ const HOST_TOPICS: [&str; 13] = [
 ];
 /// The first parts of the codes whose findings can name the services of any partition.
 const SERVICE_TOPICS: [&str; 4] = ["dns", "failure", "proxy", "upstream"];
+/// Replaces the error of a connection to a member. A host can announce a member at any address, and
+/// the error would show whether that port is open.
+const HIDDEN_ERROR: &str = "a host's token may not read the error";
 
 #[derive(Clone, Debug)]
 pub(super) struct Viewer {
@@ -96,8 +100,28 @@ impl Viewer {
         if self.host.is_some() {
             report.acl_settings = None;
             report.denies_calls_by_default = None;
+            for error in report.unreachable_servers.values_mut() {
+                HIDDEN_ERROR.clone_into(error);
+            }
             let findings = std::mem::take(&mut report.findings);
             report.findings = for_host(name, findings, self.sees_only_status());
+        }
+    }
+
+    /// Hides the reason why a server is unreachable, if the viewer is a host.
+    pub(super) fn hide_error(&self, outcome: &mut Outcome) {
+        if self.host.is_some()
+            && let Outcome::Unreachable(error) = outcome
+        {
+            HIDDEN_ERROR.clone_into(error);
+        }
+    }
+
+    /// Gives a host the same outcome for every client agent without a report, because any program
+    /// on a gossip port can cause the others.
+    pub(super) fn hide_client_error(&self, outcome: &mut Outcome) {
+        if self.host.is_some() && !matches!(outcome, Outcome::Responded { .. }) {
+            *outcome = Outcome::Unreachable(HIDDEN_ERROR.to_owned());
         }
     }
 }
@@ -146,6 +170,28 @@ fn for_host(name: &str, findings: Vec<Finding>, hides_services: bool) -> Vec<Fin
 pub(super) fn hidden(status: Status, subject: &str) -> Finding {
     let summary = format!("{subject} that a host's token may not read");
     Finding::new(Code::DoctorHidden, summary).with_status(status).with_remedy()
+}
+
+#[test]
+fn host_cannot_tell_a_closed_port_of_a_member_from_an_open_one() {
+    let scope = HostScope {
+        partition: "default".into(),
+        namespaces: BTreeSet::new(),
+        has_neighbors: false,
+    };
+    for (host, expected) in [(Some(scope), HIDDEN_ERROR), (None, "refused")] {
+        let viewer = Viewer { presented: Caller::Agent, reader: Caller::Agent, host };
+        let mut outcome = Outcome::Unreachable("refused".to_owned());
+        viewer.hide_error(&mut outcome);
+        assert!(matches!(outcome, Outcome::Unreachable(error) if error == expected));
+        let mut outcome = Outcome::Unsupported;
+        viewer.hide_client_error(&mut outcome);
+        assert_eq!(matches!(outcome, Outcome::Unreachable(_)), viewer.host.is_some());
+        let unreachable_servers = [("s2".to_owned(), "refused".to_owned())].into();
+        let mut report = AgentReport { unreachable_servers, ..AgentReport::default() };
+        viewer.reduce("s1", &mut report);
+        assert_eq!(report.unreachable_servers["s2"], expected);
+    }
 }
 
 #[test]

@@ -51,6 +51,9 @@ pub struct DiagnosePeerings {
     /// `true` if clients depend on that token.
     #[serde(default)]
     pub is_dns_required: bool,
+    /// `true` on behalf of a joined host, which may have chosen the addresses of exported proxies.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_export_dials: bool,
 }
 
 impl DiagnosePeerings {
@@ -127,7 +130,7 @@ async fn diagnose_peering(
             join3(
                 dial_imports(&peerings.replica, row),
                 ask_peer(peerings, row),
-                dial_exports(peerings, row),
+                dial_exports(peerings, params, row),
             )
             .await
         }
@@ -166,7 +169,14 @@ async fn diagnose_peering(
     })
 }
 
-async fn dial_exports(peerings: &PeeringManager, row: &StoredPeering) -> Option<Finding> {
+async fn dial_exports(
+    peerings: &PeeringManager,
+    params: &DiagnosePeerings,
+    row: &StoredPeering,
+) -> Option<Finding> {
+    if params.skips_export_dials {
+        return None;
+    }
     let options = peerings.replica.options();
     let dials = ExportDials::read(
         &peerings.replica.store(),

@@ -1,6 +1,6 @@
 //! Asks a peer for the state of a call's hops in its cluster.
 
-use model::{PeerName, Str, acl::Required};
+use model::{PeerName, Str, acl::Required, join::HostId};
 use serde::{Deserialize, Serialize};
 use state::{
     Reader,
@@ -41,7 +41,11 @@ impl DialFromGateways {
         Required::All(vec![self.0.required_permissions(KeyListPolicy::Disabled), catalog])
     }
 
-    pub(crate) async fn run(self, peerings: &PeeringManager) -> Reachability {
+    /// Tests nothing for a joined `host`, which could scan through the addresses of its proxies.
+    pub(crate) async fn run(self, peerings: &PeeringManager, host: Option<HostId>) -> Reachability {
+        if host.is_some() {
+            return Reachability::default();
+        }
         let store = peerings.replica.store();
         let (_, dials) =
             self.0.read_without_export_hints(&Reader::new(&store), &*peerings.leader_view());
