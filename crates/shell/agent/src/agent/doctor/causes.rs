@@ -12,7 +12,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use model::{PeerName, ServiceKind, Timestamp, mesh::traffic::FlowEnd, tenancy::DEFAULT};
+use model::{NodeName, PeerName, ServiceKind, Timestamp, mesh::traffic::FlowEnd, tenancy::DEFAULT};
 use serde::Deserialize;
 use syntax::shell::{quote_arguments, quoted};
 use troubleshoot::{
@@ -23,6 +23,11 @@ use troubleshoot::{
 
 /// Maximum number of calls that a finding names.
 const MAX_NAMED_CALLS: usize = 4;
+/// Maximum number of findings of one code that are moved before their effects. More could push
+/// the effects out of the printed lines.
+const MAX_LEADING: usize = 2;
+const INTERRUPTED: &str = "It passes no health check, and its service made calls in the last \
+    hour. Start it if it has stopped.";
 
 /// The calls from one service to another, which fail or would fail.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -173,6 +178,29 @@ impl Cause {
     }
 }
 
+/// The facts that tell a proxy whose status cannot be reported from one that has failed.
+#[derive(Debug, Default)]
+pub(super) struct Support {
+    /// The case-folded names of the nodes whose agent is Proconsul, and so reports its proxies.
+    pub(super) reporting_nodes: BTreeSet<NodeName>,
+    /// The services that made calls in the last hour, and have a proxy that passes no check.
+    pub(super) interrupted: BTreeSet<FlowEnd>,
+}
+
+impl Support {
+    /// Returns `true` if `code` says only that the proxy or its agent cannot report a status.
+    fn is_lacking(&self, proxy: &ProxyReport, code: &Code) -> bool {
+        let has_reporter = proxy.agentless || self.reporting_nodes.contains(&proxy.node.folded());
+        match code {
+            Code::ProxyUnmanaged | Code::ProxyUnconfirmed => true,
+            Code::ProxyUnreported => proxy.passes_checks || !has_reporter,
+            // The last report remains when a node returns to Consul.
+            Code::ProxySilent => !has_reporter,
+            _ => false,
+        }
+    }
+}
+
 /// The causes of one partition.
 #[derive(Debug, Default)]
 pub(super) struct Causes {
@@ -183,14 +211,21 @@ pub(super) struct Causes {
     gateway_outage: Option<usize>,
     /// The proxies whose status their agent or program cannot report.
     pub(super) unsupported: Vec<String>,
+    /// Those of `unsupported` that have a failing check, or no check.
+    pub(super) unverified: Vec<String>,
     /// The groups of the calls that no proxy's fault explains, worst first.
     pub(super) groups: Vec<Cause>,
 }
 
 impl Causes {
-    pub(super) fn new(proxies: &[ProxyReport], calls: Vec<Call>, now: Timestamp) -> Self {
+    pub(super) fn new(
+        proxies: &[ProxyReport],
+        support: &Support,
+        calls: Vec<Call>,
+        now: Timestamp,
+    ) -> Self {
         let mut causes = Self::default();
-        causes.add_proxies(proxies, now);
+        causes.add_proxies(proxies, support, now);
         let mut groups: BTreeMap<_, Cause> = BTreeMap::new();
         let names_file_limit =
             causes.proxies.iter().any(|it| it.finding.code == Code::TrafficFileLimit);
@@ -215,16 +250,11 @@ impl Causes {
         causes
     }
 
-    fn add_proxies(&mut self, proxies: &[ProxyReport], now: Timestamp) {
+    fn add_proxies(&mut self, proxies: &[ProxyReport], support: &Support, now: Timestamp) {
         let mut groups: BTreeMap<_, Vec<(&ProxyReport, Finding)>> = BTreeMap::new();
         let mut working = BTreeSet::new();
         for proxy in proxies {
-            let Some(worst) = proxy.findings(now).into_iter().next() else { continue };
-            let is_unsupported = proxy.passes_checks
-                && matches!(
-                    worst.code,
-                    Code::ProxyUnreported | Code::ProxyUnmanaged | Code::ProxyUnconfirmed
-                );
+            let Some(mut worst) = proxy.findings(now).into_iter().next() else { continue };
             if !worst.is_broken() && worst.code != Code::ProxyAgentFailed {
                 working.insert(service_of(proxy));
             }
@@ -234,9 +264,14 @@ impl Causes {
             if worst.status == Status::Ok || is_covered {
                 continue;
             }
-            if is_unsupported {
-                self.unsupported.push(format!("{} on node {}", proxy.id, proxy.node));
-                continue;
+            if support.is_lacking(proxy, &worst.code) {
+                if proxy.passes_checks || !support.interrupted.contains(&service_of(proxy)) {
+                    let name = format!("{} on node {}", proxy.id, proxy.node);
+                    self.unverified.extend((!proxy.passes_checks).then(|| name.clone()));
+                    self.unsupported.push(name);
+                    continue;
+                }
+                worst.details = vec![INTERRUPTED.to_owned()];
             }
             let is_of_node = matches!(worst.code, Code::ProxyAgentFailed | Code::ProxySilent);
             let owner =
@@ -379,6 +414,45 @@ pub(super) fn fold_into_frozen(agents: &mut [Finding], mesh: &mut Vec<Finding>) 
         // The last line names the calls.
         frozen.details.extend(effect.details.pop());
     }
+}
+
+/// Moves the findings about dead nodes before the first one that a dead node can cause, which is
+/// usually more severe.
+pub(super) fn lead_with_dead_nodes(findings: &mut Vec<Finding>) {
+    for cause in [Code::ProxyAgentFailed, Code::MemberFailed] {
+        let is_effect = |it: &Finding| it.code != cause && may_follow_dead_node(it);
+        let Some(first) = findings.iter().position(is_effect) else { continue };
+        let mut rest = findings.split_off(first);
+        findings.extend(rest.extract_if(.., |it| it.code == cause).take(MAX_LEADING));
+        findings.append(&mut rest);
+    }
+}
+
+fn may_follow_dead_node(finding: &Finding) -> bool {
+    let is_effect = matches!(finding.code.group(), Group::Dns | Group::Reach)
+        || matches!(
+            finding.code,
+            Code::ProxyAgentFailed
+                | Code::ProxySilent
+                | Code::EndpointsUnhealthy
+                | Code::InstancesUnhealthy
+                | Code::NodeDown
+                | Code::SidecarDown
+                | Code::SidecarUnreported
+                | Code::GatewayDown
+                | Code::GatewayUnreported
+                | Code::LocalGatewayUnhealthy
+                | Code::PeeringDown
+                | Code::PeeringDisconnected
+                | Code::PeeringProxiesCritical
+                | Code::TrafficCanceled
+                | Code::TrafficConnect
+                | Code::TrafficFailing
+                | Code::TrafficNoEndpoint
+                | Code::TrafficStale
+                | Code::TrafficUnanswered
+        );
+    is_effect && finding.actor.is_empty()
 }
 
 /// Returns `true` for a cause that lies beyond the proxies, and so remains when they are repaired.

@@ -21,6 +21,7 @@ use state::{
 };
 use troubleshoot::{
     observed::catalog_permissions,
+    proxies::ProxyReport,
     report::{Code, Finding, Status},
     topology::{Link, Links, Origin, ServiceRef},
 };
@@ -39,6 +40,8 @@ pub(super) struct Unobserved {
     pub(super) calls: Vec<Call>,
     /// The calls of every upstream, as source and destination.
     pub(super) declared: BTreeSet<(FlowEnd, FlowEnd)>,
+    /// The services that made calls in the last hour, and have a proxy that passes no check.
+    pub(super) interrupted: BTreeSet<FlowEnd>,
     /// `true` if ACLs may hide services or nodes.
     pub(super) is_partial: bool,
 }
@@ -75,7 +78,10 @@ impl Query for UnobservedQuery {
             calls.extend(lost_sidecars(leader, &instances));
         }
         let declared = links.iter().map(|it| (end(&it.source), end(upstream(it)))).collect();
-        Unobserved { calls, declared, is_partial }
+        let stopped = instances.iter().filter(|it| !ProxyReport::of(it, leader).passes_checks);
+        let mut interrupted: BTreeSet<FlowEnd> = stopped.filter_map(represented).collect();
+        interrupted.retain(|it| silent.contains(it) && !former_destinations(leader, it).is_empty());
+        Unobserved { calls, declared, interrupted, is_partial }
     }
 
     fn required_permissions(&self, _: KeyListPolicy) -> Required {

@@ -41,7 +41,9 @@ fn failing(source: &str, destination: &str) -> Call {
 }
 
 fn group(proxies: &[ProxyReport], calls: Vec<Call>) -> Causes {
-    Causes::new(proxies, calls, Timestamp::default())
+    let reporting_nodes = proxies.iter().map(|it| it.node.folded()).collect();
+    let support = Support { reporting_nodes, ..Support::default() };
+    Causes::new(proxies, &support, calls, Timestamp::default())
 }
 
 /// Returns the code, the status and the last detail of each finding.
@@ -153,4 +155,54 @@ fn proxy_that_passes_its_checks_without_a_status_is_no_fault() {
     let causes = group(&[silent], Vec::new());
     assert_eq!(causes.unsupported, ["web-proxy on node n1"]);
     assert!(describe(causes).is_empty());
+}
+
+fn stopped(service: &str, silence: Silence) -> [ProxyReport; 1] {
+    let proxy = proxy(service, "N1", ConfigState::NeverConnected);
+    [ProxyReport { last_report: None, silence: Some(silence), ..proxy }]
+}
+
+#[test]
+fn stopped_proxy_of_an_agent_that_cannot_report_is_only_unchecked() {
+    for service in ["batch", "mesh-gateway"] {
+        for silence in [Silence::NotReported, Silence::Expired] {
+            let proxies = stopped(service, silence);
+            let causes = Causes::new(&proxies, &Support::default(), vec![], Timestamp::default());
+            assert_eq!(causes.unverified, [format!("{service}-proxy on node N1")]);
+            assert_eq!(causes.unsupported, causes.unverified);
+            assert!(describe(causes).is_empty());
+            assert!(describe(group(&proxies, Vec::new()))[0].starts_with("UNKNOWN proxy."));
+        }
+    }
+}
+
+#[test]
+fn agent_that_cannot_report_hides_no_failure() {
+    let found = |silence, support: &Support, calls| {
+        describe(Causes::new(&stopped("api", silence), support, calls, Timestamp::default()))
+    };
+    let idle = Support::default();
+    let called = found(Silence::NotReported, &idle, vec![failing("web", "api")]);
+    assert_eq!(called, ["BROKEN traffic.connect: Affects web -> api."]);
+    let dead = found(Silence::AgentFailed, &idle, Vec::new());
+    assert!(dead[0].starts_with("UNKNOWN proxy.agent-failed"), "{dead:?}");
+    let busy = Support { interrupted: [end("api")].into(), ..Support::default() };
+    let calling = found(Silence::NotReported, &busy, Vec::new());
+    assert_eq!(calling, [format!("UNKNOWN proxy.unreported: {INTERRUPTED}")]);
+}
+
+#[test]
+fn dead_node_precedes_its_effects_but_no_other_fault() {
+    let order = |codes: &[Code]| {
+        let mut findings: Vec<_> = codes.iter().map(|it| Finding::new(it.clone(), "")).collect();
+        lead_with_dead_nodes(&mut findings);
+        findings.iter().map(|it| it.code.as_str()).collect::<Vec<_>>().join(" ")
+    };
+    let mixed =
+        [Code::IntentionDenied, Code::TrafficConnect, Code::ProxyAgentFailed, Code::MemberFailed];
+    assert_eq!(order(&mixed), "intention.denied member.failed proxy.agent-failed traffic.connect");
+    let unrelated = [Code::IntentionDenied, Code::MemberFailed];
+    assert_eq!(order(&unrelated), "intention.denied member.failed");
+    let many = [Code::TrafficConnect, Code::MemberFailed, Code::MemberFailed, Code::MemberFailed];
+    assert_eq!(order(&many), "member.failed member.failed traffic.connect member.failed");
 }
