@@ -13,6 +13,7 @@ mod lookups;
 mod mesh;
 mod pool;
 mod remote;
+mod shared_surveys;
 pub(super) mod stored_data;
 mod survey;
 pub(super) mod sync_monitor;
@@ -42,7 +43,7 @@ use troubleshoot::{
     report::{Code, Finding, Group, Status},
 };
 
-use self::{local::TokenLookup, survey::MeshSurvey, viewer::Viewer};
+use self::{local::TokenLookup, shared_surveys::SharedSurveys, survey::MeshSurvey, viewer::Viewer};
 use super::{Agent, Shared, call_trace::own_proxies};
 pub(super) use remote::ReportService;
 
@@ -70,6 +71,7 @@ pub(super) struct DoctorState {
     keys: pool::KeyCache,
     clients: clients::SurveyCache,
     survey_permits: Semaphore,
+    surveys: SharedSurveys,
     /// The last test of this agent's proxies and lookups, and the time at which it ended. The lock
     /// is held during a test, so that concurrent diagnoses share it.
     calls: tokio::sync::Mutex<Option<(Instant, Vec<Finding>)>>,
@@ -87,6 +89,7 @@ impl DoctorState {
             keys: pool::KeyCache::default(),
             clients: clients::SurveyCache::default(),
             survey_permits: Semaphore::new(MAX_SURVEYS),
+            surveys: SharedSurveys::default(),
             calls: tokio::sync::Mutex::default(),
             connection_error: Mutex::default(),
             created: Instant::now(),
@@ -104,7 +107,8 @@ impl DoctorState {
 }
 
 /// Diagnoses the agents, proxies, peerings and calls. With `allow_cached`, a recent result of the
-/// query for gossip keys, which every member must answer, is used again.
+/// query for gossip keys, which every member must answer, is used again, and so is a recent survey
+/// of the mesh for the same token.
 ///
 /// # Errors
 /// [`RpcError::TokenNotFound`], or [`RpcError::PermissionDenied`] unless the token has
@@ -140,9 +144,10 @@ async fn diagnose(
     let hold = agent.startup_config().performance.rpc_hold_timeout;
     let election_deadline = Instant::now() + hold.min(MAX_ELECTION_WAIT);
     let startup_deadline = agent.shared.node.doctor.created + STARTUP_WAIT;
+    let mut survey_age = allow_cached.then_some(shared_surveys::MAX_AGE);
     loop {
         let (mut report, is_electing) =
-            Box::pin(attempt(agent, caller, allow_cached, covers_calls)).await?;
+            Box::pin(attempt(agent, caller, allow_cached, survey_age, covers_calls)).await?;
         if report.leader.is_none() && admission_errors(agent).is_empty() {
             // Test the connection to the servers now, so that the report can explain the missing
             // leader. The connection may have failed since `sync_monitor` last tested it.
@@ -157,6 +162,8 @@ async fn diagnose(
             return Ok(report);
         }
         allow_cached = true;
+        // The survey of this attempt says only that there is no leader.
+        survey_age = survey_age.and(Some(Duration::ZERO));
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
@@ -166,6 +173,7 @@ async fn attempt(
     agent: &Agent,
     caller: &Caller,
     allow_cached: bool,
+    survey_age: Option<Duration>,
     covers_calls: bool,
 ) -> Result<(ClusterReport, bool), RpcError> {
     let name = agent.local().node().node.to_string();
@@ -191,6 +199,9 @@ async fn attempt(
         }
         authorized => authorized?,
     };
+    // Unresolved tokens share one identity, although the servers may tell them apart.
+    let survey_age = survey_age.filter(|_| !identity.is_unresolved());
+    let survey_key = (Arc::clone(identity.accessor()), identity.authorizer().cloned());
     let reader = &viewer.reader;
     let identity = agent.cluster().identify(reader)?;
     let own = async {
@@ -213,8 +224,13 @@ async fn attempt(
     let clients = remote::survey_clients(agent, &viewer, allow_cached);
     let running = remote::running_servers(agent);
     let removals = Box::pin(pool::excluded_hosts(agent, reader));
-    let mesh =
-        async { if covers_calls { Some(remote::survey_mesh(agent, &viewer).await) } else { None } };
+    let mesh = Box::pin(async {
+        let survey = covers_calls.then(|| remote::survey_mesh(agent, &viewer))?;
+        Some(match survey_age {
+            Some(age) => agent.shared.node.doctor.surveys.get(survey_key, age, survey).await,
+            None => survey.await,
+        })
+    });
     let (own, mut probes, mut pool, clients, running, removals, mesh) =
         tokio::join!(own, servers, pool, clients, running, removals, mesh);
     if viewer.host.is_some() {
@@ -253,6 +269,7 @@ fn with_mesh(mut report: ClusterReport, mesh: Option<MeshSurvey>) -> ClusterRepo
         let is_root = finding.is_broken() && ROOT_CAUSES.contains(&finding.code);
         Reverse((finding.status.severity(), is_root))
     });
+    causes::lead_with_dead_nodes(&mut report.findings);
     report.status = Status::of(&report.findings);
     report
 }

@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use futures_util::future::{BoxFuture, join_all};
 use mesh::DefaultPolicy;
 use model::{
-    PeerName, PeeringState, Str, Tenancy,
+    NodeName, PeerName, PeeringState, Str, Tenancy,
     intention::Service,
     mesh::traffic::FlowEnd,
     peering::{StoredPeering, Verdict},
@@ -28,7 +28,7 @@ use troubleshoot::{
 };
 
 use super::{
-    causes::{Call, Cause, Causes, service_of},
+    causes::{Call, Cause, Causes, Support, service_of},
     unobserved::{Unobserved, UnobservedQuery},
     viewer::{self, Viewer},
 };
@@ -49,7 +49,7 @@ const MAX_TESTED_PEERINGS: usize = 32;
 
 /// The response of a server. Agents of different releases exchange it, so every field has a
 /// default.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct MeshSurvey {
     pub(super) findings: Vec<Finding>,
@@ -212,7 +212,7 @@ impl Survey<'_> {
                 facts = self.read().await?;
             }
             let Facts { mut proxies, traffic, unobserved } = facts;
-            let Unobserved { calls: predicted, mut declared, is_partial } = unobserved;
+            let Unobserved { calls: predicted, mut declared, interrupted, is_partial } = unobserved;
             let now = self.agent.cluster().now();
             let mut calls = merge_calls(&traffic, predicted);
             let sees = |end: &FlowEnd| self.viewer.sees_service(end);
@@ -226,7 +226,8 @@ impl Survey<'_> {
                 hidden = hidden.worse(Status::of(&proxy.findings(now)));
             }
             declared.retain(|(source, _)| sees(source));
-            let mut causes = Causes::new(&proxies, calls, now);
+            let support = Support { reporting_nodes: reporting_nodes(self.agent), interrupted };
+            let mut causes = Causes::new(&proxies, &support, calls, now);
             let mut gaps = Vec::from_iter(gap(&causes, &traffic, &proxies, is_partial));
             if hidden != Status::Ok {
                 gaps.push(viewer::hidden(hidden, "other namespaces have findings"));
@@ -334,6 +335,12 @@ type Diagnosed = (Causes, BTreeSet<(FlowEnd, FlowEnd)>, Vec<Finding>);
 /// The finding about a peering, with `true` if it has no stream, or the reason why it is unknown.
 type PeeringResult = Result<Option<(Finding, bool)>, String>;
 
+fn reporting_nodes(agent: &Agent) -> BTreeSet<NodeName> {
+    let members = agent.pool().members();
+    let ours = members.values().filter(|it| it.is_proconsul());
+    ours.map(|it| NodeName::of(&it.name).folded()).collect()
+}
+
 /// Returns the failing pairs, followed by the `predicted` failures of other pairs.
 fn merge_calls(traffic: &TrafficList, predicted: Vec<Call>) -> Vec<Call> {
     let mut calls = Vec::new();
@@ -378,9 +385,14 @@ fn gap(
     }
     if !causes.unsupported.is_empty() {
         let subject = format!("the calls of {}", list_names(&causes.unsupported));
+        let health = if causes.unverified.is_empty() {
+            "They pass their health checks.".to_owned()
+        } else {
+            format!("No health check shows that these run: {}.", list_names(&causes.unverified))
+        };
         return Some(
             not_checked(&subject, "no agent reports their status")
-                .detail("They pass their health checks. See consul troubleshoot proxies."),
+                .detail(format!("{health} See consul troubleshoot proxies.")),
         );
     }
     // A faulty proxy does not report either, and has its own finding.
