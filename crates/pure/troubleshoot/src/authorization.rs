@@ -52,12 +52,6 @@ impl Verdict {
         }
     }
 
-    /// Returns the verdict of the first rule that matches `caller`, as the proxies do. `rules` are
-    /// the destination's intentions, in the order of precedence.
-    pub(crate) fn for_caller(rules: &[Rule], caller: &Caller) -> Self {
-        Self::of(rules.iter().find(|rule| rule.matches_caller(caller)))
-    }
-
     /// Returns `true` if this verdict, under the given default policy, allows at least some
     /// requests.
     pub(crate) const fn admits(self, allows_by_default: bool) -> bool {
@@ -95,5 +89,7 @@ pub(crate) fn admits_peer(rules: &[Rule], peer: &PeerName, allows_by_default: bo
         })
         .map(|rule| Caller::from_source(&rule.source, &rule.tenancy));
     let unnamed = Caller { peer: peer.clone(), service: Service::in_default_tenancy("*") };
-    named.chain([unnamed]).any(|it| Verdict::for_caller(rules, &it).admits(allows_by_default))
+    // As in the proxies, the first rule that matches decides.
+    let decide = |caller: Caller| Verdict::of(rules.iter().find(|it| it.matches_caller(&caller)));
+    named.chain([unnamed]).any(|caller| decide(caller).admits(allows_by_default))
 }

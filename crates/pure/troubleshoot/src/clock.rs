@@ -38,22 +38,6 @@ pub fn advice(error: &str) -> Option<&'static str> {
     })
 }
 
-#[test]
-fn classifies_the_errors_of_rustls_and_envoy() {
-    for (error, expected) in [
-        ("received fatal alert: CertificateExpired", Some(DateError::Rejected)),
-        ("OPENSSL_internal:SSLV3_ALERT_CERTIFICATE_EXPIRED", Some(DateError::Rejected)),
-        ("certificate not valid yet: verification time 1 (UNIX)", Some(DateError::NotYetValid)),
-        ("X509_verify_cert: certificate is not yet valid", Some(DateError::NotYetValid)),
-        ("certificate expired: verification time 9 (UNIX)", Some(DateError::Expired)),
-        ("X509_verify_cert: certificate has expired", Some(DateError::Expired)),
-        ("certificate not valid for name \"a\"", None),
-        ("received fatal alert: UnknownCA", None),
-    ] {
-        assert_eq!(DateError::of(error), expected, "{error}");
-    }
-}
-
 /// Formats a time span in one unit, rounded down.
 pub(crate) fn format_span(seconds: u64) -> String {
     match seconds {
@@ -67,4 +51,25 @@ pub(crate) fn format_span(seconds: u64) -> String {
 /// Returns the whole seconds from `start` until `end`, or 0 if `end` comes first.
 pub(crate) fn seconds_between(start: model::Timestamp, end: model::Timestamp) -> u64 {
     u64::try_from(end.0.saturating_sub(start.0) / 1_000_000_000).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn classifies_the_errors_of_rustls_and_envoy() {
+        for (error, expected) in [
+            ("received fatal alert: CertificateExpired", Some(DateError::Rejected)),
+            ("OPENSSL_internal:SSLV3_ALERT_CERTIFICATE_EXPIRED", Some(DateError::Rejected)),
+            ("certificate not valid yet: verification time 1 (UNIX)", Some(DateError::NotYetValid)),
+            ("X509_verify_cert: certificate is not yet valid", Some(DateError::NotYetValid)),
+            ("certificate expired: verification time 9 (UNIX)", Some(DateError::Expired)),
+            ("X509_verify_cert: certificate has expired", Some(DateError::Expired)),
+            ("certificate not valid for name \"a\"", None),
+            ("received fatal alert: UnknownCA", None),
+        ] {
+            assert_eq!(DateError::of(error), expected, "{error}");
+        }
+    }
 }

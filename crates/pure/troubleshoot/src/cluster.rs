@@ -109,12 +109,12 @@ pub struct ServerSummary {
 
 /// Evaluates the cluster.
 pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
-    let quorum::Quorum { leader, failure_tolerance, servers, mut findings } = quorum::assess(facts);
+    let quorum = quorum::assess(facts);
+    let ClusterReport { leader, servers, mut findings, .. } = quorum.clone();
     findings.extend(facts.probes.iter().flat_map(|probe| own_findings(probe, &facts.agent)));
     findings.extend(clients::findings(&facts.clients, &facts.agent));
     findings.extend(network::link_finding(&facts.probes));
-    findings.extend(clock::findings(&facts.probes, leader.as_deref()));
-    findings.extend(clock::client_findings(facts, leader.as_deref()));
+    findings.extend(clock::findings(facts, leader.as_deref()));
     let clients = facts.clients.probes.iter().filter(|probe| probe.name != facts.agent);
     let agents: Vec<Probe> = facts.probes.iter().chain(clients).cloned().collect();
     findings.extend(versions::finding(&agents));
@@ -140,10 +140,7 @@ pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
     }
     findings.sort_by_key(|finding| Reverse(finding.status.severity()));
     let status = Status::of(&findings);
-    let agent = facts.agent.clone();
-    let left = pool.left;
-    let calls = Vec::new();
-    ClusterReport { status, agent, leader, failure_tolerance, servers, left, findings, calls }
+    ClusterReport { status, agent: facts.agent.clone(), left: pool.left, findings, ..quorum }
 }
 
 /// Returns an agent's findings about itself. Their commands change the agent that the CLI talks to,

@@ -31,3 +31,15 @@ pub(crate) fn refer_to_peering_doctor(partition: &str, peer: &str) -> String {
     let flags = format!("{} -name={}", tenancy_flag("partition=", partition), quoted(peer));
     format!("For the cause and the fix, run `consul peering doctor{flags}`.")
 }
+
+/// Ends the maintenance of the node whose agent the CLI talks to.
+pub(crate) const END_MAINTENANCE: &str = "consul maint -disable";
+
+pub(crate) fn end_service_maintenance(namespace: &str, id: &str) -> String {
+    // `consul maint` has no flag for the namespace.
+    let environment = match namespace {
+        "" | DEFAULT => String::new(),
+        namespace => format!("CONSUL_NAMESPACE={} ", quoted(namespace)),
+    };
+    format!("{environment}{END_MAINTENANCE} -service {}", quoted(id))
+}

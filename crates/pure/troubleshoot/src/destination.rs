@@ -23,22 +23,20 @@ mod names;
 mod no_reply;
 mod observations;
 mod paths;
-mod peer_facts;
 mod proxies;
 mod reachability;
 mod wording;
 
 pub(crate) use access::is_forbidden;
 pub(crate) use delivery::delivery_findings;
-pub use disclosure::Inquiry;
+pub use disclosure::{Inquiry, cached_peer_facts};
 pub use export_dials::ExportDials;
 pub use facts::{Facts, Host};
 pub use gather::DestinationQuery;
 pub use no_reply::{NoReply, Unchecked};
-pub use peer_facts::cached_peer_facts;
 pub use reachability::{DialResult, GatewayDials, Reachability};
 pub use wording::Subject;
-pub(crate) use wording::service_name;
+pub(crate) use wording::{in_full, service_in, service_name};
 
 #[cfg(test)]
 mod tests;

@@ -16,29 +16,18 @@ use state::Reader;
 use crate::report::{Code, Finding};
 
 /// The filters that config entries give to one service's proxies.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Filters(Vec<EnvoyExtension>);
 
 impl Filters {
-    pub(crate) const NONE: &'static Self = &Self(Vec::new());
-
     pub(crate) fn read(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> Self {
         let global = reader.proxy_defaults(&tenancy.partition).map(|it| &it.envoy_extensions);
         let own = reader.service_defaults(tenancy, name).map(|it| &it.envoy_extensions);
         Self(global.into_iter().chain(own).flatten().filter(|it| can_refuse(it)).cloned().collect())
     }
 
-    /// Returns the names of the filters on the calls that `proxy` receives, if there are any.
-    pub(crate) fn inbound(&self, proxy: &NodeService) -> Option<String> {
-        self.names(proxy, Traffic::Inbound)
-    }
-
-    /// Like [`Self::inbound`], for the calls that `proxy` makes.
-    pub(crate) fn outbound(&self, proxy: &NodeService) -> Option<String> {
-        self.names(proxy, Traffic::Outbound)
-    }
-
-    fn names(&self, proxy: &NodeService, traffic: Traffic) -> Option<String> {
+    /// Returns the names of the filters on the calls that `proxy` receives or makes, if any.
+    pub(crate) fn names(&self, proxy: &NodeService, traffic: Traffic) -> Option<String> {
         let registered = proxy.proxy.envoy_extensions.iter().filter(|it| can_refuse(it));
         let applying = self.0.iter().chain(registered).filter(|it| match proxy.kind {
             ServiceKind::ConnectProxy => !it.is_for_api_gateways() && it.may_cover(traffic),

@@ -2,10 +2,15 @@
 
 use std::sync::Arc;
 
-use model::{CheckServiceNode, CheckStatus, HealthCheck, StoredStatus, peering::FailingCheck};
+use model::{
+    CheckServiceNode, CheckStatus, HealthCheck, Scope, ServiceName, StoredStatus, Str,
+    catalog::{NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX},
+    peering::FailingCheck,
+};
 use serde::{Deserialize, Serialize};
+use state::ServiceQuery;
 
-use crate::{maintenance::is_maintenance, report::Status};
+use crate::report::Status;
 
 /// Maximum length of a check's output in a finding, in characters.
 const MAX_OUTPUT_CHARS: usize = 500;
@@ -78,28 +83,28 @@ pub(crate) fn summarize_check(check: &HealthCheck) -> FailingCheck {
     FailingCheck { name: name.clone(), output }
 }
 
-/// The share of a service's instances or proxies that get mesh calls.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Availability {
-    pub(crate) in_service: usize,
-    pub(crate) total: usize,
+/// Returns the effect on calls if `in_service` of `total` instances or proxies get calls. Callers
+/// avoid an endpoint that is out of service, so it is only a warning while another remains.
+pub(crate) const fn availability(in_service: usize, total: usize) -> Status {
+    match in_service {
+        0 => Status::Broken,
+        _ if in_service < total => Status::Warning,
+        _ => Status::Ok,
+    }
 }
 
-impl Availability {
-    pub(crate) fn of(rows: &[CheckServiceNode]) -> Self {
-        let in_service = rows.iter().filter(|row| gets_calls(row, false)).count();
-        Self { in_service, total: rows.len() }
-    }
+/// Builds the query for a service's mesh endpoints: sidecars, Connect-native instances and
+/// terminating gateways.
+pub fn mesh_endpoints_query(scope: Scope, namespace: &Str, name: &ServiceName) -> ServiceQuery {
+    let namespace = namespace.clone();
+    ServiceQuery { scope, namespace, name: name.clone(), connect: true, tags: Vec::new() }
+}
 
-    /// Returns the effect on calls. Callers avoid an endpoint that is out of service, so it is only
-    /// a warning while another remains.
-    pub(crate) const fn status(self) -> Status {
-        if self.in_service == 0 {
-            Status::Broken
-        } else if self.in_service < self.total {
-            Status::Warning
-        } else {
-            Status::Ok
-        }
-    }
+/// Returns `true` if the instance is critical or in maintenance, so that DNS leaves it out.
+pub(crate) fn is_critical(instance: &CheckServiceNode) -> bool {
+    instance.status() >= CheckStatus::Critical
+}
+
+pub(crate) fn is_maintenance(check: &HealthCheck) -> bool {
+    check.check_id.starts_with(SERVICE_MAINTENANCE_PREFIX) || &*check.check_id == NODE_MAINTENANCE
 }

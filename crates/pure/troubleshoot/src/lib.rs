@@ -14,7 +14,6 @@ mod commands;
 pub mod destination;
 mod extensions;
 mod health;
-mod maintenance;
 pub mod migration;
 pub mod observed;
 pub mod pairs;

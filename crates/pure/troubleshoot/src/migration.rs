@@ -5,7 +5,6 @@
 
 mod agents;
 mod data;
-mod envoys;
 mod facts;
 mod mesh_rules;
 mod settings;
@@ -45,7 +44,7 @@ impl Readiness {
         findings.extend(settings::findings(facts));
         findings.extend(data::findings(facts, pause));
         findings.extend(mesh_rules::findings(facts));
-        findings.extend(envoys::finding(facts));
+        findings.extend(agents::old_envoys(facts));
         findings.extend(vault::findings(&facts.vault));
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.status.severity()));
         Self {

@@ -12,7 +12,7 @@ use model::{
 use state::{
     Reader,
     exports::terminating_gateways,
-    query::{LeaderView, is_allowed},
+    query::{InstancesOfKind, LeaderView, is_allowed},
 };
 
 const HIDDEN_ADDRESS: &str = "an address that ACLs hide";
@@ -133,4 +133,10 @@ fn takes_part(reader: &Reader<'_>, proxy: &NodeService, key: &FlowKey) -> bool {
         }
         _ => false,
     }
+}
+
+/// Returns the sidecars and gateways of a partition that the caller may read.
+pub(crate) fn all_proxies(reader: &Reader<'_>, partition: &str) -> Vec<CheckServiceNode> {
+    let of_kind = |kind| reader.query(&InstancesOfKind { scope: Scope::local(partition), kind });
+    [ServiceKind::ConnectProxy].into_iter().chain(ServiceKind::GATEWAYS).flat_map(of_kind).collect()
 }

@@ -20,16 +20,16 @@ use model::{
 use peering::used_resolvers;
 use serde::{Deserialize, Serialize};
 use state::{
-    Reader, ServiceQuery,
+    Reader,
     exports::export_chain,
-    query::{InstancesOfKind, KeyListPolicy, LeaderView, Query},
+    query::{KeyListPolicy, LeaderView, Query},
 };
 
 pub(crate) use self::finding::at_local_gateway;
 pub use self::{finding::explain, settings::Settings, verdict::Verdict};
 use crate::{
-    health::gets_calls,
-    observed::{is_stale, last_traffic},
+    health::{gets_calls, mesh_endpoints_query},
+    observed::{all_proxies, is_stale, last_traffic},
     proxies::ProxyStatusQuery,
     report::{Code, Finding, Status},
     traffic::{Assessment, Hop, assess},
@@ -74,11 +74,7 @@ impl PairFlows {
         datacenter: &Str,
     ) -> Self {
         let mut this = Self { datacenter: datacenter.clone(), ..Self::default() };
-        let of_kind =
-            |kind| reader.query(&InstancesOfKind { scope: Scope::local(partition), kind });
-        for proxy in
-            [ServiceKind::ConnectProxy].into_iter().chain(ServiceKind::GATEWAYS).flat_map(of_kind)
-        {
+        for proxy in all_proxies(reader, partition) {
             let row = &proxy.service;
             let traffic = last_traffic(reader, leader, &proxy);
             this.proxies += 1;
@@ -221,13 +217,8 @@ impl Targets {
             folded(&FlowEnd::new(&it.peer, partition, &name.namespace, &name.name))
         };
         let is_usable = |FlowEnd { partition, service, peer }: &FlowEnd| {
-            let query = ServiceQuery {
-                scope: Scope::peer(partition, peer),
-                namespace: service.namespace.clone(),
-                name: service.name.clone(),
-                connect: true,
-                tags: Vec::new(),
-            };
+            let scope = Scope::peer(partition, peer);
+            let query = mesh_endpoints_query(scope, &service.namespace, &service.name);
             reader.query_unfiltered(&query).iter().any(|row| gets_calls(row, false))
         };
         let with_failover = chain.targets.values().map(end).collect();

@@ -8,7 +8,6 @@
 mod access;
 mod addresses;
 mod calls;
-mod codes;
 mod exports;
 mod imports;
 mod instances;
@@ -26,15 +25,14 @@ use syntax::spelling::closest;
 pub use access::{AccessReport, AccessSubject};
 pub use addresses::{DialOutcome, ImportedEndpoint, imported_endpoints};
 pub use calls::inquiries;
-pub use codes::code;
 pub use report::{NO_GATEWAY_WARNING, peering_command};
-pub use status::{effect_on_calls, finding, label, status};
+pub use status::{code, effect_on_calls, finding, label, status};
 
 use crate::{
     commands::{DNS_TOKEN_FLAGS, agent_token_command},
     quota,
 };
-use report::{Report, join_names, render_connection, render_quota};
+use report::{Report, join_names, render_connection, render_quota, with_export_steps};
 use status::is_informational;
 
 /// Stored state, probe result and local settings from which a peering is diagnosed.
@@ -276,21 +274,6 @@ pub fn diagnose_unknown_peer(
 ) -> Diagnosis {
     let services = Reader::new(store).exports(partition).to_peer(name);
     let meant = closest(name, peerings.iter().map(|peering| &**peering));
-    let context = ReportContext {
-        store,
-        peer: name,
-        partition,
-        remote_partition: "",
-        local_name: "",
-        is_dialer: false,
-        is_peer_consul: false,
-        is_dns_denied: false,
-        broken_for_ms: None,
-        freshness: None,
-        now: Timestamp::default(),
-        imported: &[],
-        exported: &[],
-    };
     let names = join_names(services.iter());
     let hint = meant.map(|it| format!("; did you mean {it}?")).unwrap_or_default();
     let report = Report::new(match services.len() {
@@ -298,11 +281,10 @@ pub fn diagnose_unknown_peer(
         1 => format!("{names} is exported to it, but there is no such peering{hint}"),
         _ => format!("{names} are exported to it, but there is no such peering{hint}"),
     });
+    let generate = peering_command(store, "generate-token", partition, name);
     let Report { summary, details, steps } = match meant {
-        Some(peer) => context.with_export_steps(report, &services, peer),
-        None => {
-            report.with_step("To create the peering:", context.local_command("generate-token"), "")
-        }
+        Some(peer) => with_export_steps(report, store, partition, &services, peer),
+        None => report.with_step("To create the peering:", generate, ""),
     };
     let exported = services.iter().map(instances::shown).collect();
     Diagnosis {

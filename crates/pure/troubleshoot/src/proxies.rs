@@ -13,11 +13,11 @@ pub mod upstreams;
 use std::sync::Arc;
 
 use model::{
-    CheckServiceNode, CheckStatus, Elapsed, Node, NodeName, Scope, ServiceKind, ServiceName, Str,
-    Tenancy, Timestamp,
+    CheckServiceNode, CheckStatus, Elapsed, HealthCheck, Node, NodeName, Scope, ServiceKind,
+    ServiceName, Str, Tenancy, Timestamp,
     acl::{Access::Read, Permission, Required, Resource},
     agent::ScopedId,
-    catalog::{SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX},
+    catalog::SERF_HEALTH,
     mesh::{
         proxy_status::ProxyStatus,
         traffic::{LATEST_PERIOD, Reason, Traffic},
@@ -27,7 +27,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 use state::{
     Reader, ServiceQuery,
-    query::{InstancesOfKind, KeyListPolicy, LeaderView, NodeServices, Query},
+    query::{KeyListPolicy, LeaderView, NodeServices, Query},
     references::{StoredCertificate, gateway_certificates},
 };
 use syntax::shell::quoted;
@@ -35,7 +35,8 @@ use syntax::shell::quoted;
 pub use self::findings::Silence;
 use crate::{
     certificates,
-    observed::proxy_traffic,
+    health::{is_maintenance, mesh_endpoints_query},
+    observed::{all_proxies, proxy_traffic},
     report::{Code, Finding, Status},
 };
 
@@ -70,7 +71,7 @@ pub struct ProxyStatusQuery {
 }
 
 /// One sidecar or gateway, with the last report of its agent.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ProxyReport {
     pub node: NodeName,
@@ -120,21 +121,14 @@ impl ProxyReport {
     pub fn of(instance: &CheckServiceNode, leader: &dyn LeaderView) -> Self {
         let row = &instance.service;
         let reported = leader.proxy_status(instance);
-        let checks = || {
-            instance.checks.iter().map(|check| {
-                let status = check.status.or_critical();
-                (check, status == CheckStatus::Critical)
-            })
-        };
-        let has_failed = checks().any(|(check, fails)| fails && &*check.check_id == SERF_HEALTH);
+        let fails = |check: &HealthCheck| check.status.or_critical() == CheckStatus::Critical;
+        let has_failed = instance.checks.iter().any(|it| fails(it) && &*it.check_id == SERF_HEALTH);
         // A failing application or maintenance is no evidence that the proxy has stopped.
-        let own_checks = || {
-            checks().filter(|(check, _)| {
-                let is_maintenance = check.check_id.starts_with(SERVICE_MAINTENANCE_PREFIX);
-                !check.service_id.is_empty() && &*check.kind != ALIAS_CHECK && !is_maintenance
-            })
-        };
+        let mut own_checks = instance.checks.iter().filter(|check| {
+            !check.service_id.is_empty() && &*check.kind != ALIAS_CHECK && !is_maintenance(check)
+        });
         let agentless = is_agentless(instance, reported.as_ref().map(|it| &*it.status));
+        let is_checked = agentless || own_checks.clone().next().is_some();
         let silence = match &reported {
             _ if has_failed => Some(Silence::AgentFailed),
             Some(reported) => reported.is_expired.then_some(Silence::Expired),
@@ -153,14 +147,12 @@ impl ProxyReport {
             name: row.service.clone(),
             kind: row.kind.clone(),
             service: service.clone(),
-            passes_checks: (agentless || own_checks().next().is_some())
-                && own_checks().all(|(_, fails)| !fails),
+            passes_checks: is_checked && !own_checks.any(|check| fails(check)),
             agentless,
             reported_at: reported.as_ref().map(|reported| reported.reported_at),
             last_report: reported.map(|reported| reported.status),
             silence,
-            traffic: None,
-            certificates: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -202,7 +194,8 @@ impl ProxyReport {
     /// Evaluates the proxy, and returns its findings, the most severe first. A proxy without a
     /// fault gets one finding with the status OK.
     pub fn findings(&self, now: Timestamp) -> Vec<Finding> {
-        let subject = format!("{} {} on node {}", self.role(), self.id, self.node);
+        let role = if self.is_sidecar() { "sidecar" } else { "gateway" };
+        let subject = format!("{role} {} on node {}", self.id, self.node);
         let facts = findings::Facts {
             subject: &subject,
             last_report: self.last_report.as_deref(),
@@ -242,10 +235,6 @@ impl ProxyReport {
         let tenancy =
             Tenancy { partition: self.partition.clone(), namespace: self.namespace.clone() };
         cause::token_commands(&self.kind, &tenancy, &self.service)
-    }
-
-    fn role(&self) -> &'static str {
-        if self.is_sidecar() { "sidecar" } else { "gateway" }
     }
 
     /// Returns the arguments with which `consul connect envoy` runs this proxy.
@@ -309,13 +298,9 @@ impl ProxyStatusQuery {
                 name: name.into(),
                 kind: kind.into(),
                 service: service.into(),
-                passes_checks: false,
                 last_report: Some(reported.status),
                 reported_at: Some(reported.reported_at),
-                silence: None,
-                traffic: None,
-                agentless: false,
-                certificates: Vec::new(),
+                ..ProxyReport::default()
             })
         });
         reports.collect()
@@ -331,19 +316,12 @@ impl Query for ProxyStatusQuery {
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Self::Output {
         let scope = Scope::local(&self.tenancy.partition);
         let namespace = &self.tenancy.namespace;
-        let of_kind = |kind| reader.query(&InstancesOfKind { scope: scope.clone(), kind });
         let named = |name: &ServiceName, connect| {
-            let scope = scope.clone();
-            let namespace = namespace.clone();
-            let name = name.clone();
-            reader.query(&ServiceQuery { scope, namespace, name, connect, tags: Vec::new() })
+            let query = mesh_endpoints_query(scope.clone(), namespace, name);
+            reader.query(&ServiceQuery { connect, ..query })
         };
         let instances: Vec<CheckServiceNode> = match &self.service {
-            None => [ServiceKind::ConnectProxy]
-                .into_iter()
-                .chain(ServiceKind::GATEWAYS)
-                .flat_map(of_kind)
-                .collect(),
+            None => all_proxies(reader, &self.tenancy.partition),
             Some(name) => {
                 let sidecars = named(name, true).into_iter();
                 let sidecars = sidecars.filter(|one| one.service.kind == ServiceKind::ConnectProxy);

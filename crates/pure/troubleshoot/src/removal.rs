@@ -63,11 +63,6 @@ fn at_expiry(time: Timestamp) -> String {
     )
 }
 
-fn repeat_command(removal: &Removal) -> String {
-    let partition = tenancy_flag("partition", &removal.partition);
-    format!("consul cluster remove{partition} {}", quoted(&removal.node))
-}
-
 /// Lists the gaps that follow from the result of removing `node`.
 pub fn known_gaps(node: &str, result: &HostRemoval, now: Timestamp) -> Vec<Finding> {
     let record = result.record.as_deref();
@@ -169,7 +164,9 @@ fn recorded_gaps(removal: &Removal, now: Timestamp) -> Vec<Finding> {
             format!("The open connections of {node} to and from services are not closed"),
             "when either end closes them",
         );
-        findings.push(finding.command(repeat_command(removal)));
+        let partition = tenancy_flag("partition", &removal.partition);
+        findings
+            .push(finding.command(format!("consul cluster remove{partition} {}", quoted(node))));
     }
     findings
 }

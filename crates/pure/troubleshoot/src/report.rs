@@ -69,11 +69,17 @@ impl Finding {
         self
     }
 
+    #[must_use]
+    pub fn details(mut self, lines: impl IntoIterator<Item = String>) -> Self {
+        self.details.extend(lines);
+        self
+    }
+
     /// Adds the remedy of the table as a detail.
     #[must_use]
-    pub fn with_remedy(mut self) -> Self {
-        self.details.extend(Some(self.code.advice()).filter(|it| !it.is_empty()));
-        self
+    pub fn with_remedy(self) -> Self {
+        let advice = self.code.advice();
+        self.details(Some(advice).filter(|it| !it.is_empty()))
     }
 
     /// Returns the lines to show below the summary: the details, or the remedy of the table for a
@@ -101,6 +107,22 @@ impl Finding {
     pub fn is_broken(&self) -> bool {
         self.status == Status::Broken
     }
+}
+
+/// A finding in the words of the table: the first sentence of the meaning, and the remedy.
+impl From<Code> for Finding {
+    fn from(code: Code) -> Self {
+        let cause = code.meaning().split(". ").next().unwrap_or_default();
+        let summary = format!("{}; {}", clause(cause), clause(&code.advice()));
+        Self::new(code, summary)
+    }
+}
+
+/// Turns a sentence into a part of a summary.
+fn clause(sentence: &str) -> String {
+    let is_name = ["Consul", "Proconsul", "Vault"].iter().any(|it| sentence.starts_with(it));
+    let (first, rest) = sentence.split_at_checked(usize::from(!is_name)).unwrap_or(("", sentence));
+    first.to_lowercase() + rest.trim_end_matches('.')
 }
 
 #[cfg(test)]
@@ -165,5 +187,19 @@ mod tests {
         assert!(Code::ExportMissing.permits(Status::Unknown));
         assert!(!Code::ExportMissing.permits(Status::Warning));
         assert!(!Code::TraceStale.permits(Status::Unknown));
+    }
+
+    #[test]
+    fn code_alone_gives_the_cause_and_the_remedy_of_its_row() {
+        let summary = |code: Code| Finding::from(code).summary;
+        assert_eq!(
+            summary(Code::MigrationOldAgent),
+            "some agents are older than Consul 1.14; upgrade them"
+        );
+        assert_eq!(
+            summary(Code::MigrationDataLost),
+            "the import would lose data; change or delete it in Consul first"
+        );
+        assert!(summary(Code::MigrationVaultEnvironment).starts_with("Vault was reached"));
     }
 }

@@ -14,7 +14,7 @@ mod proxies;
 mod recent_calls;
 mod sidecars;
 
-pub use crate::health::Health;
+pub use crate::health::{Health, mesh_endpoints_query};
 pub use calls::{Call, Calls, DeliveryFault, Gateway, GatewayRole};
 pub use directory::{Directory, Listing, Party, Presence, ServiceRef, WILDCARD};
 pub use evaluation::{CallContext, CallState, Reason, evaluate};
@@ -22,4 +22,4 @@ pub use links::{Chains, Link, Links, Origin, ROUTING_KINDS, compile};
 pub use peer_decision::PeerDecision;
 pub use proxies::{ProxyFault, ProxyRow};
 pub use recent_calls::RecentCalls;
-pub use sidecars::{Sidecars, is_sidecar, mesh_endpoints_query};
+pub use sidecars::{Sidecars, is_sidecar};

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use syntax::shell::quoted;
 
 use super::target::Target;
-use crate::report::Finding;
+use crate::{pairs::settings::text, report::Finding};
 
 /// Maximum size of an entry in a command, in bytes of JSON.
 const MAX_ENTRY_BYTES: usize = 2_048;
@@ -102,10 +102,6 @@ impl DeadEnd<'_> {
             && is("Partition", &own.tenancy.partition, &dead.tenancy.partition)
             && ["Peer", "SamenessGroup"].iter().all(|field| text(reference, field).is_empty())
     }
-}
-
-fn text<'v>(object: &'v Value, field: &str) -> &'v str {
-    object.get(field).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// Returns a split's weight in hundredths of a percent, in which sums are exact.

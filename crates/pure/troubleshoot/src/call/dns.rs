@@ -1,7 +1,7 @@
 //! The hops of a call that finds its destination by DNS.
 
 use mesh::HostPort;
-use model::{CheckServiceNode, CheckStatus};
+use model::CheckServiceNode;
 
 use super::{
     endpoints::with_failing_checks,
@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     commands::{DNS_TOKEN_FLAGS, agent_token_command},
+    health::is_critical,
     report::{Code, Finding, Status},
 };
 
@@ -56,22 +57,17 @@ pub fn token(target: &Target, node: &str, access: DnsAccess, is_required: bool) 
 /// Returns the addresses that DNS answers with, for the instances that have a port.
 pub fn addresses(instances: &[CheckServiceNode]) -> Vec<HostPort> {
     let address = |instance: &CheckServiceNode| {
-        let CheckServiceNode { node, service, .. } = instance;
-        let address = if service.address.is_empty() { &node.address } else { &service.address };
-        HostPort { address: address.clone(), port: service.port }
+        let (address, port) = instance.dial_address(false);
+        HostPort { address: address.clone(), port }
     };
-    let healthy = instances.iter().filter(|instance| is_healthy(instance));
+    let healthy = instances.iter().filter(|instance| !is_critical(instance));
     healthy.map(address).filter(|address| address.port != 0).collect()
-}
-
-fn is_healthy(instance: &CheckServiceNode) -> bool {
-    matches!(instance.status(), CheckStatus::Passing | CheckStatus::Warning)
 }
 
 /// Evaluates the instances of the destination. `nearby.is_complete` must be set only if ACLs hide
 /// none of them.
 pub fn instances(target: &Target, instances: &[CheckServiceNode], nearby: &Nearby) -> Verdict {
-    let healthy = instances.iter().filter(|it| is_healthy(it)).count();
+    let healthy = instances.iter().filter(|it| !is_critical(it)).count();
     let total = instances.len();
     if healthy > 0 {
         let summary = format!("{target} has instances ({healthy} of {total} healthy)");
@@ -92,12 +88,9 @@ pub fn instances(target: &Target, instances: &[CheckServiceNode], nearby: &Nearb
             .detail("The peer must register the service, and export it to this cluster.");
         return Verdict::symptom(finding.actor(&*target.peer));
     }
-    let mut finding = nearby.unregistered(Code::DestinationMissing, target);
-    finding.details.extend(nearby.exporters.iter().map(|peer| {
-        format!(
-            "It is imported from {peer}: look up {}.service.{peer}.peer in the DNS domain.",
-            target.service.name
-        )
-    }));
-    Verdict::Final(finding)
+    let name = &target.service.name;
+    let hints = nearby.exporters.iter().map(|peer| {
+        format!("It is imported from {peer}: look up {name}.service.{peer}.peer in the DNS domain.")
+    });
+    Verdict::Final(nearby.unregistered(Code::DestinationMissing, target).details(hints))
 }

@@ -18,8 +18,8 @@ use super::{
 };
 use crate::{
     cluster::one_line,
+    commands::{END_MAINTENANCE, end_service_maintenance},
     health::summarize_check,
-    maintenance,
     report::{Code, Finding},
 };
 
@@ -136,8 +136,7 @@ pub fn unusable(
         }
         UpstreamError::NoLocalGateway => without_gateway(description, facts),
         UpstreamError::InvalidChain => {
-            let details = Vec::from_iter(facts.chain_error.clone());
-            Finding { details, ..plain(Code::RouteInvalid) }.with_remedy()
+            plain(Code::RouteInvalid).details(facts.chain_error.clone()).with_remedy()
         }
         UpstreamError::InvalidFilter => plain(Code::RouteInvalidFilter),
         UpstreamError::OtherDatacenter => plain(Code::RouteOtherDatacenter),
@@ -157,10 +156,7 @@ fn without_gateway(description: &str, facts: &Circumstances) -> Finding {
         return Finding { details, commands: fault.commands.clone(), ..finding };
     }
     let finding = with_failing_checks(finding, &facts.gateways);
-    if !finding.commands.is_empty() {
-        return finding;
-    }
-    finding.with_remedy()
+    if finding.commands.is_empty() { finding.with_remedy() } else { finding }
 }
 
 fn without_instance(destination: &Target, member: &Member, facts: &Circumstances) -> Verdict {
@@ -227,10 +223,10 @@ pub(super) fn with_failing_checks(mut finding: Finding, instances: &[CheckServic
 fn maintenance_command(instance: &CheckServiceNode) -> Option<String> {
     let has_check = |prefix: &str| instance.checks.iter().any(|it| it.check_id.starts_with(prefix));
     if has_check(NODE_MAINTENANCE) {
-        return Some(maintenance::END_FOR_NODE.to_owned());
+        return Some(END_MAINTENANCE.to_owned());
     }
     has_check(SERVICE_MAINTENANCE_PREFIX)
-        .then(|| maintenance::end_for_service(&instance.service.namespace, &instance.service.id))
+        .then(|| end_service_maintenance(&instance.service.namespace, &instance.service.id))
 }
 
 /// Describes the checks whose status is `failing` or worse.

@@ -59,7 +59,7 @@ pub struct GatewayFacts<'f> {
 impl GatewayFacts<'_> {
     /// Finds the routes that lead to the destination.
     pub fn find(&self) -> Option<Found> {
-        let source = self.source();
+        let source = Target::of_plan(self.plan);
         let destination = self.destination;
         let mut branches = Vec::new();
         let mut ways = Vec::new();
@@ -110,7 +110,7 @@ impl GatewayFacts<'_> {
     /// Reports that [`Self::find`] found no route to the destination. `is_complete` is set if ACLs
     /// cannot have removed the route from the plan.
     pub fn missing(&self, is_complete: bool) -> Finding {
-        let source = self.source();
+        let source = Target::of_plan(self.plan);
         let destination = self.destination;
         if !is_complete {
             let subject = format!("the route from {source} to {destination}");
@@ -132,10 +132,6 @@ impl GatewayFacts<'_> {
              to the peer."
         };
         with_lines(Finding::new(Code::GatewayNoRoute, summary), causes.collect()).detail(advice)
-    }
-
-    fn source(&self) -> Target {
-        Target::new("", self.plan.tenancy.clone(), &self.plan.service)
     }
 
     /// Adds the branches of those `clusters` that lead to the destination. Returns `true` if any
@@ -200,8 +196,6 @@ fn path(Route { matching, .. }: &Route) -> &str {
 
 fn with_lines(finding: Finding, mut details: Vec<String>) -> Finding {
     details.dedup();
-    let more = details.len().saturating_sub(MAX_LISTED);
-    details.truncate(MAX_LISTED);
-    details.extend((more > 0).then(|| format!("and {more} more")));
-    Finding { details, ..finding }
+    let more = details.split_off(details.len().min(MAX_LISTED)).len();
+    finding.details(details).details((more > 0).then(|| format!("and {more} more")))
 }

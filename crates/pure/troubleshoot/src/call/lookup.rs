@@ -122,8 +122,7 @@ impl Lookup<'_> {
         if self.only_passing && self.instances.iter().all(|it| it.status() != CheckStatus::Passing)
         {
             let details = failing_checks(self.instances, CheckStatus::Warning);
-            return Finding { details, ..Finding::new(Code::DnsOnlyPassing, summary) }
-                .with_remedy();
+            return Finding::new(Code::DnsOnlyPassing, summary).details(details).with_remedy();
         }
         Finding::new(Code::DnsEmpty, summary).with_remedy()
     }

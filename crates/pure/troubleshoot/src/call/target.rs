@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use mesh::plan::EndpointsQuery;
+use mesh::plan::{EndpointsQuery, Plan};
 use model::{
     PeerName, Scope, ServiceName, Str, Tenancy,
     catalog::SIDECAR_SUFFIX,
@@ -14,6 +14,7 @@ use syntax::spelling::closest;
 
 use crate::{
     commands::tenancy_flag,
+    destination::{in_full, service_name},
     report::{Code, Finding},
 };
 
@@ -33,6 +34,10 @@ impl Target {
 
     pub fn local(service: &Service) -> Self {
         Self { peer: PeerName::local(), service: service.clone() }
+    }
+
+    pub(super) fn of_plan(plan: &Plan) -> Self {
+        Self::new("", plan.tenancy.clone(), &plan.service)
     }
 
     pub fn of_chain(target: &ChainTarget) -> Self {
@@ -103,13 +108,8 @@ impl Target {
     }
 
     fn qualified_name(&self) -> String {
-        let Service { name, tenancy } = &self.service;
-        let partition = if self.is_local() { &*tenancy.partition } else { DEFAULT };
-        match (partition, &*tenancy.namespace) {
-            (DEFAULT, DEFAULT) => name.to_string(),
-            (DEFAULT, namespace) => format!("{namespace}/{name}"),
-            (partition, namespace) => format!("{partition}/{namespace}/{name}"),
-        }
+        let service = &self.service;
+        if self.is_local() { in_full(service) } else { service_name(service).to_string() }
     }
 }
 

@@ -22,15 +22,12 @@ use super::{
     target::{Nearby, Target},
     trail::{CallRequest, Verdict},
 };
-use crate::proxies::cause::Cause;
 use crate::{
+    cluster::list_names,
     extensions,
-    proxies::is_synthetic,
+    proxies::{cause::Cause, is_synthetic},
     report::{Code, Finding, Status},
 };
-
-/// Maximum number of upstreams that a finding lists.
-const MAX_LISTED: usize = 10;
 
 #[derive(Clone, Copy, Debug)]
 pub struct UpstreamFacts<'f> {
@@ -122,10 +119,6 @@ impl<'f> UpstreamFacts<'f> {
         })
     }
 
-    fn source(&self) -> Target {
-        Target::new("", self.plan.tenancy.clone(), &self.plan.service)
-    }
-
     fn outbound_chains(&self) -> Vec<OutboundChain<'f>> {
         let sidecar = Sidecar::from_registration(&self.sidecar.node, &self.sidecar.service);
         let upstreams = sidecar.map(|sidecar| sidecar.upstreams).unwrap_or_default();
@@ -154,7 +147,7 @@ impl<'f> UpstreamFacts<'f> {
     }
 
     fn found(&self, outbound_chain: &OutboundChain<'_>, branches: Vec<Branch>) -> Found {
-        let source = self.source();
+        let source = Target::of_plan(self.plan);
         let destination = self.destination;
         let way = match &outbound_chain.upstream {
             Some(query) if query.is_query => {
@@ -213,7 +206,7 @@ impl<'f> UpstreamFacts<'f> {
             // `other`, which has that name elsewhere.
             Some(other) if destination.is_local() && nearby.lacks(name) => {
                 let summary = format!("{destination} is not registered; the upstream is {other}");
-                let request = CallRequest::new(self.source().service, other.clone());
+                let request = CallRequest::new(Target::of_plan(self.plan).service, other.clone());
                 Finding::new(Code::DestinationOtherName, summary).command(request.command(""))
             }
             Some(other) => {
@@ -260,10 +253,8 @@ impl<'f> UpstreamFacts<'f> {
         if let Some(name) = closest(&service.name, names) {
             finding = finding.detail(format!("Its upstream {name} may be a misspelling."));
         } else if !listed.is_empty() {
-            let names: Vec<String> =
-                listed.iter().take(MAX_LISTED).map(Target::to_string).collect();
-            let more = if listed.len() > MAX_LISTED { ", and more" } else { "" };
-            finding = finding.detail(format!("Its upstreams are: {}{more}.", names.join(", ")));
+            let names: Vec<String> = listed.iter().map(Target::to_string).collect();
+            finding = finding.detail(format!("Its upstreams are: {}.", list_names(&names)));
         }
         if is_synthetic(&self.sidecar.node) {
             return finding.detail(

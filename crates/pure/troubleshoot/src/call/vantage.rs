@@ -6,12 +6,10 @@ use syntax::shell::quoted;
 use super::trail::CallRequest;
 use crate::{
     address::is_loopback,
+    cluster::list_names,
     proxies::is_synthetic,
     report::{Code, Finding},
 };
-
-/// Maximum number of nodes that a finding lists.
-const MAX_LISTED: usize = 5;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Vantage<'v> {
@@ -53,10 +51,8 @@ impl Vantage<'_> {
         names.sort_unstable();
         names.dedup();
         let plural = if names.len() == 1 { "" } else { "s" };
-        let more = if names.len() > MAX_LISTED { ", and more" } else { "" };
-        names.truncate(MAX_LISTED);
         let summary =
-            format!("the network from node{plural} {}{more} was not tested", names.join(", "));
+            format!("the network from node{plural} {} was not tested", list_names(&names));
         let finding = Finding::new(Code::ReachOtherNode, summary);
         let with_agent = others.iter().filter(|it| !is_synthetic(it) && !agentless.contains(it));
         let Some(first) = with_agent.map(|node| node.node.as_str()).min() else {
@@ -68,12 +64,12 @@ impl Vantage<'_> {
         };
         let flag =
             if request.uses_dns { "-dns".to_owned() } else { format!("-node={}", quoted(first)) };
-        let mut finding = finding.detail(format!(
+        let finding = finding.detail(format!(
             "The connections were made from node {}, which a firewall may treat differently.",
             self.node
         ));
         let advice = "Repeat this trace while the source makes calls there.";
-        finding.details.extend((!request.uses_dns).then(|| advice.to_owned()));
+        let finding = finding.details((!request.uses_dns).then(|| advice.to_owned()));
         let finding = finding.detail(format!(
             "To test without a call, run the command below on node {first}. With ACLs, it needs \
              the source's token."

@@ -79,9 +79,7 @@ impl AdmissionErrors {
         for (step, error) in [("join", &self.join), ("auto_encrypt request", &self.auto_encrypt)] {
             let Some(error) = error else { continue };
             let cause = match (may_read, JoinCause::of(error)) {
-                (true, _) => {
-                    format!(": {}", one_line(error))
-                }
+                (true, _) => format!(": {}", one_line(error)),
                 (false, Some(cause)) => format!(": {}", cause.describe()),
                 (false, None) => ".".to_owned(),
             };

@@ -24,12 +24,9 @@ pub fn findings(store: &Store, is_allowed: &dyn Fn(&Required) -> bool) -> Vec<Fi
     }
     let mut unused = Vec::new();
     for GatewayId { tenancy, service, node, id } in unverified_gateways(store) {
+        let partition = Tenancy::of_partition(&tenancy.partition);
         if may_read(Resource::Service, &tenancy, service.as_shared())
-            && may_read(
-                Resource::Node,
-                &Tenancy::of_partition(&tenancy.partition),
-                node.as_shared(),
-            )
+            && may_read(Resource::Node, &partition, node.as_shared())
         {
             unused.push(format!("{id:?} on node {node:?} in partition {}", tenancy.partition));
         }

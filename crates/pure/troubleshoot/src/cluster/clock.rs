@@ -37,30 +37,21 @@ impl<'a> Reading<'a> {
 }
 
 /// Reports the agents that disagree with the majority. A tie is decided in favor of the leader.
-pub(super) fn findings(probes: &[Probe], leader: Option<&str>) -> Vec<Finding> {
-    let readings: Vec<Reading<'_>> = probes.iter().filter_map(Reading::of).collect();
-    let Some(reference) = majority(&readings, leader) else { return Vec::new() };
-    readings.iter().filter_map(|reading| finding(reading, reference)).collect()
-}
-
-/// Compares the clocks of the client agents, except the diagnosing one, with the majority of the
-/// servers.
 ///
-/// The readings are relative to the server that collected them, so that server's own offset is
-/// added to each.
-pub(super) fn client_findings(facts: &ClusterFacts, leader: Option<&str>) -> Vec<Finding> {
+/// The readings of the client agents are relative to the server that collected them, so that
+/// server's own offset is added to each. Only the other readings decide the majority.
+pub(super) fn findings(facts: &ClusterFacts, leader: Option<&str>) -> Vec<Finding> {
     let readings: Vec<Reading<'_>> = facts.probes.iter().filter_map(Reading::of).collect();
+    let Some(reference) = majority(&readings, leader) else { return Vec::new() };
     let server = readings.iter().find(|it| it.probe.name == facts.clients.server);
-    let Some((server, reference)) = server.zip(majority(&readings, leader)) else {
-        return Vec::new();
-    };
     let others = facts.clients.probes.iter().filter(|probe| probe.name != facts.agent);
     let compare = |reading: Reading<'_>| {
-        let offset_ms = reading.offset_ms.saturating_add(server.offset_ms);
-        let error_ms = reading.error_ms.saturating_add(server.error_ms);
+        let offset_ms = reading.offset_ms.saturating_add(server?.offset_ms);
+        let error_ms = reading.error_ms.saturating_add(server?.error_ms);
         finding(&Reading { offset_ms, error_ms, ..reading }, reference)
     };
-    others.filter_map(Reading::of).filter_map(compare).take(MAX_LISTED).collect()
+    let clients = others.filter_map(Reading::of).filter_map(compare).take(MAX_LISTED);
+    readings.iter().filter_map(|reading| finding(reading, reference)).chain(clients).collect()
 }
 
 fn majority<'a>(readings: &'a [Reading<'a>], leader: Option<&str>) -> Option<&'a Reading<'a>> {

@@ -36,10 +36,8 @@ pub(super) fn link_finding(probes: &[Probe]) -> Option<Finding> {
     }
     let names = list_names(&Vec::from_iter(names));
     let summary = format!("the RPC connections between the servers {names} fail");
-    let mut finding = Finding::new(Code::ServerLink, summary);
-    finding.details.extend(lines.into_iter().take(MAX_LISTED));
-    finding.details.extend(remedies.into_iter().map(str::to_owned));
-    (!finding.details.is_empty()).then_some(finding)
+    let lines = lines.into_iter().take(MAX_LISTED).chain(remedies.into_iter().map(str::to_owned));
+    Some(Finding::new(Code::ServerLink, summary).details(lines)).filter(|it| !it.details.is_empty())
 }
 
 /// Returns the number of `working` voters that may fail, whichever they are, while one of the rest

@@ -3,7 +3,7 @@
 //! The findings also feed the `doctor.findings` gauge, so that alerts and `consul doctor` agree.
 
 pub use model::certificate::Validity;
-use model::{Timestamp, certificate::MANUAL_NOTICE_SECONDS};
+use model::{Timestamp, byte_size::ByteSize, certificate::MANUAL_NOTICE_SECONDS};
 use syntax::shell::quoted;
 
 use super::{error_cause::write_remedy, format_span, list_names, partition_flag};
@@ -198,8 +198,7 @@ fn disk_finding(name: &str, disk: Disk) -> Option<Finding> {
     let min_bytes = (total_bytes / 10).min(2 * GIB).max((total_bytes / 50).min(20 * GIB));
     let has_no_inode = total_inodes > 0 && available_inodes == 0;
     let (is_exhausted, remainder) = if available_bytes < min_bytes && !has_no_inode {
-        let available = format_size(available_bytes);
-        let total = format_size(total_bytes);
+        let [available, total] = [available_bytes, total_bytes].map(ByteSize);
         (available_bytes < MIB, format!("{available} of {total} are free"))
     } else if has_no_inode || available_inodes < (total_inodes / 50).min(10_000) {
         (has_no_inode, format!("{available_inodes} of {total_inodes} inodes are free"))
@@ -227,14 +226,6 @@ fn open_files_finding(name: &str, OpenFiles { used, limit }: OpenFiles) -> Optio
     Some(finding.with_status(status).with_remedy())
 }
 
-fn format_size(bytes: u64) -> String {
-    match bytes {
-        ..10_485_760 => format!("{} KiB", bytes >> 10),
-        10_485_760..10_737_418_240 => format!("{} MiB", bytes / MIB),
-        _ => format!("{} GiB", bytes / GIB),
-    }
-}
-
 fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Finding> {
     let name = &node.name;
     let now = node.now;
@@ -249,25 +240,21 @@ fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Findin
     }
     for it in &facts.certificate_defects {
         let summary = format!("the certificate of {name} in {} {}", it.file, it.defect);
-        let finding = if it.is_conclusive {
-            Finding::new(Code::CertificateInvalid, summary)
-        } else {
-            Finding::new(Code::CertificateOtherCa, summary)
-        };
+        let code =
+            if it.is_conclusive { Code::CertificateInvalid } else { Code::CertificateOtherCa };
         let remedy = format!("First {} this command. Then run consul reload on {name}.", it.remedy);
-        findings.push(finding.detail(remedy).command(&it.command));
+        findings.push(Finding::new(code, summary).detail(remedy).command(&it.command));
     }
     findings.extend(facts.tokens.iter().filter_map(|(kind, it)| token_finding(node, kind, *it)));
     if facts.is_node_denied {
         let summary = format!("the agent token of {name} lacks node:write on {name}");
-        let mut finding = Finding::new(Code::AgentTokenDenied, summary)
+        let finding = Finding::new(Code::AgentTokenDenied, summary)
             .detail("Changes to its node, and the status of its proxies, reach no server.")
             .detail(format!(
                 "Set acl.tokens.agent to a token with the node identity {name}:{}.",
                 node.datacenter
             ));
-        finding.details.extend(super::sync::partition_advice(&node.partition));
-        findings.push(finding);
+        findings.push(finding.details(super::sync::partition_advice(&node.partition)));
     }
     if facts.is_dns_denied {
         let summary = format!("DNS on {name} finds no services: its token cannot read them");

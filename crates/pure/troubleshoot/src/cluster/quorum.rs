@@ -3,7 +3,7 @@
 use model::autopilot::failure_tolerance;
 
 use super::{
-    ClusterFacts, ServerSummary,
+    ClusterFacts, ClusterReport, ServerSummary,
     admission::connection_remedy,
     agents::{Outcome, Probe, RaftProblem, RaftServer, RaftView},
     error_cause::{RejectedCertificate, is_refused, known_remedy},
@@ -16,14 +16,6 @@ use crate::report::{Code, Finding, Status};
 /// on a healthy server.
 const MIN_LAG_SECONDS: u64 = 2;
 
-#[derive(Debug, Default)]
-pub(super) struct Quorum {
-    pub(super) leader: Option<String>,
-    pub(super) failure_tolerance: Option<usize>,
-    pub(super) servers: Vec<ServerSummary>,
-    pub(super) findings: Vec<Finding>,
-}
-
 /// The reported Raft configuration against which all servers are compared.
 #[derive(Clone, Copy)]
 struct Reference<'a> {
@@ -32,10 +24,6 @@ struct Reference<'a> {
 }
 
 impl Reference<'_> {
-    fn contains(&self, probe: &Probe) -> bool {
-        self.view.servers.iter().any(|server| server.node_id == probe.node_id)
-    }
-
     fn leader(&self) -> Option<&str> {
         let followed = || self.view.servers.iter().find(|server| server.is_leader);
         if self.view.is_leader {
@@ -64,7 +52,7 @@ pub fn is_electing(probes: &[Probe]) -> bool {
     !probes.iter().any(may_lead) && probes.iter().filter_map(Probe::raft).any(has_quorum)
 }
 
-pub(super) fn assess(facts: &ClusterFacts) -> Quorum {
+pub(super) fn assess(facts: &ClusterFacts) -> ClusterReport {
     let ClusterFacts { agent, probes, .. } = facts;
     let views = probes.iter().filter_map(|source| Some(Reference { source, view: source.raft()? }));
     // Of two clusters in one gossip pool, the larger one is taken for the intended one.
@@ -96,7 +84,11 @@ pub(super) fn no_servers(agent: &str) -> Finding {
         .detail("Its retry_join must name a server, and its encrypt and tls settings must match.")
 }
 
-fn assess_without_configuration(agent: &str, probes: &[Probe], has_response: bool) -> Quorum {
+fn assess_without_configuration(
+    agent: &str,
+    probes: &[Probe],
+    has_response: bool,
+) -> ClusterReport {
     let servers: Vec<&Probe> = probes.iter().filter(|probe| probe.address.is_some()).collect();
     let finding = if servers.iter().all(|probe| probe.is_unreachable()) {
         no_servers(agent)
@@ -106,21 +98,22 @@ fn assess_without_configuration(agent: &str, probes: &[Probe], has_response: boo
         Finding::new(Code::QuorumNotChecked, "the quorum is unknown: no server described it")
             .with_remedy()
     };
-    let mut quorum = Quorum { findings: vec![finding], ..Quorum::default() };
+    let mut quorum = ClusterReport { findings: vec![finding], ..ClusterReport::default() };
     for probe in servers {
         quorum.add(summarize(probe, "unknown"), response_finding(agent, probe, false));
     }
     quorum
 }
 
-fn assess_configuration(facts: &ClusterFacts, reference: Reference<'_>) -> Quorum {
+fn assess_configuration(facts: &ClusterFacts, reference: Reference<'_>) -> ClusterReport {
     let ClusterFacts { agent, probes, running, pool, .. } = facts;
     // Followers still name a leader that has lost its lease.
     let is_deposed = |name: &&str| {
         probes.iter().any(|it| it.name == *name && it.raft().is_some_and(|view| !view.is_leader))
     };
     let leader = reference.leader().filter(|name| !is_deposed(name));
-    let mut quorum = Quorum { leader: leader.map(str::to_owned), ..Quorum::default() };
+    let mut quorum =
+        ClusterReport { leader: leader.map(str::to_owned), ..ClusterReport::default() };
     let mut voters = 0;
     let mut failing = Vec::new();
     let mut working = Vec::new();
@@ -172,7 +165,8 @@ fn assess_configuration(facts: &ClusterFacts, reference: Reference<'_>) -> Quoru
         quorum.add(summarize(probe, role), findings);
     }
     // A failed server that Raft has already removed is only a failed member.
-    let outsiders = probes.iter().filter(|it| it.address.is_some() && !reference.contains(it));
+    let is_listed = |id: &str| reference.view.servers.iter().any(|server| server.node_id == id);
+    let outsiders = probes.iter().filter(|it| it.address.is_some() && !is_listed(&it.node_id));
     for probe in outsiders.filter(|probe| !probe.is_unreachable()) {
         let finding = leader.map(|leader| outsider_finding(probe, leader));
         let findings = finding.into_iter().chain(response_finding(agent, probe, false));
@@ -193,7 +187,7 @@ fn assess_configuration(facts: &ClusterFacts, reference: Reference<'_>) -> Quoru
     quorum
 }
 
-impl Quorum {
+impl ClusterReport {
     fn add(&mut self, mut server: ServerSummary, findings: impl IntoIterator<Item = Finding>) {
         for finding in findings {
             server.status = server.status.worse(finding.status);

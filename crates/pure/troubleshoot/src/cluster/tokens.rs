@@ -34,14 +34,11 @@ pub fn finding<'a>(tokens: impl IntoIterator<Item = &'a Token>, now: Timestamp) 
         1 => format!("an ACL token expires in {span}"),
         count => format!("{count} ACL tokens expire soon, the first in {span}"),
     };
-    let mut finding = Finding::new(Code::TokenExpiring, summary);
-    for (remaining, token) in expiring.iter().take(MAX_LISTED) {
+    let lines = expiring.iter().take(MAX_LISTED).map(|(remaining, token)| {
         let Token { accessor_id, description, partition, namespace, .. } = token;
         let description: String = description.chars().take(80).collect();
-        finding.details.push(format!(
-            "Accessor ID {accessor_id} ({description:?}) in {partition}/{namespace}: in {}",
-            format_span(*remaining)
-        ));
-    }
-    Some(finding.with_remedy())
+        let span = format_span(*remaining);
+        format!("Accessor ID {accessor_id} ({description:?}) in {partition}/{namespace}: in {span}")
+    });
+    Some(Finding::new(Code::TokenExpiring, summary).details(lines).with_remedy())
 }

@@ -51,15 +51,11 @@ fn evaluate(
     let rule = all.iter().find(|rule| rule.matches_caller(source));
     let effect = authorization::Verdict::of(rule).effect(allows_by_default);
     let Some(rule) = rule else {
-        return if effect == Some(Effect::Allow) {
-            Access { verdict: Verdict::AllowedByDefault, needs_jwt: false, evidence: Vec::new() }
-        } else {
-            Access {
-                verdict: Verdict::DeniedByDefault,
-                needs_jwt: false,
-                evidence: near_misses(reader, source, destination),
-            }
+        let (verdict, evidence) = match effect {
+            Some(Effect::Allow) => (Verdict::AllowedByDefault, Vec::new()),
+            _ => (Verdict::DeniedByDefault, near_misses(reader, source, destination)),
         };
+        return Access { verdict, needs_jwt: false, evidence };
     };
     let permissions = &rule.source.permissions;
     let verdict = match effect {

@@ -3,6 +3,7 @@
 use model::{
     Tenancy,
     config_entry::{Entries, ServiceDefaults, TerminatingGateway},
+    envoy_extension::Traffic,
     intention::Service,
     mesh::traffic::Reason,
 };
@@ -175,7 +176,8 @@ impl Config<'_, '_> {
     }
 
     fn extensions(&self) -> Option<Clue> {
-        let names = Filters::read(self.reader, self.service).inbound(&self.proxy.row.service)?;
+        let names = Filters::read(self.reader, self.service)
+            .names(&self.proxy.row.service, Traffic::Inbound)?;
         let global = self.reader.proxy_defaults(&self.service.tenancy.partition);
         let origin = if self.defaults.is_some_and(|it| !it.envoy_extensions.is_empty()) {
             Origin::ServiceDefaults

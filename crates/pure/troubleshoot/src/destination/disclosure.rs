@@ -9,19 +9,24 @@
 use mesh::DefaultPolicy;
 use model::{
     PeerName, QualifiedName, Str, Tenancy,
+    acl::{Access::Read, Permission, Required, Resource},
     intention::{Caller, Service},
     tenancy::default_name,
 };
 use serde::{Deserialize, Serialize};
-use state::{Reader, Store, query::LeaderView};
+use state::{
+    Reader, Store,
+    query::{LeaderView, PeeringGet},
+};
 
 use super::{
     facts::{Access, Facts, MAX_PATHS, MAX_TARGETS, Path, PathKind, Paths, Target},
     gather::DestinationQuery,
     names::{MAX_NAME_BYTES, plain_name},
     reachability::GatewayDials,
-    wording::Subject,
+    wording::{Subject, service_in},
 };
+use crate::observed::catalog_permissions;
 
 /// Maximum size of a reply, in bytes.
 pub(super) const MAX_REPLY_BYTES: usize = 64 << 10;
@@ -51,6 +56,14 @@ impl Inquiry {
         }
     }
 
+    /// Returns the permissions for seeing a peer's reply: `peering:read`, and read access to all
+    /// services and nodes, because a reply names instances and nodes of the peer.
+    pub fn required_permissions(partition: &Str) -> Required {
+        let peering =
+            Permission::unnamed(Resource::Peering, Read, &Tenancy::of_partition(partition));
+        Required::All(vec![peering, catalog_permissions(partition)])
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).unwrap_or_default()
     }
@@ -75,12 +88,8 @@ impl Inquiry {
         datacenter: Str,
         default: DefaultPolicy,
     ) -> (Facts, GatewayDials) {
-        let service = |partition, QualifiedName { namespace, name }| Service {
-            name,
-            tenancy: Tenancy { partition, namespace },
-        };
-        let source = Caller { peer, service: service(default_name(), self.source) };
-        let destination = service(partition, self.destination);
+        let source = Caller { peer, service: service_in(&default_name(), &self.source) };
+        let destination = service_in(&partition, &self.destination);
         DestinationQuery { source, destination, datacenter, default }
             .read_without_export_hints(&Reader::new(store), leader)
     }
@@ -132,6 +141,23 @@ impl Facts {
             hints: Vec::new(),
         }
     }
+}
+
+/// Returns the facts in the peer's latest reply about a call. The server repeats the inquiry for as
+/// long as queries ask for the reply, since a query cannot wait for the peer.
+///
+/// Returns `None` before the first reply, and if the peer cannot be asked or ACLs forbid it.
+pub fn cached_peer_facts(
+    reader: &Reader<'_>,
+    leader: &dyn LeaderView,
+    subject: &Subject,
+) -> Option<Facts> {
+    let partition = subject.destination.tenancy.partition.clone();
+    if reader.missing_permission(&Inquiry::required_permissions(&partition)).is_some() {
+        return None;
+    }
+    let row = reader.query_unfiltered(&PeeringGet { partition, name: subject.peer.clone() })?;
+    Facts::from_reply(&leader.peer_reply(&row.peering.id, &Inquiry::about(subject, true).encode())?)
 }
 
 /// Keeps only the names that the peer imports anyway: those of the export's own instances and their

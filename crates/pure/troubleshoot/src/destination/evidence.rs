@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::{
-    QualifiedName, Tenancy,
+    PeerName,
     intention::{Caller, Service},
     mesh::traffic::{Direction, Flow, FlowEnd, Reason},
 };
@@ -15,6 +15,7 @@ use super::{
     observations::{Observation, Observations},
     proxies::{PathKind, Proxies, Proxy},
     reachability::{GatewayDials, Reachability},
+    wording::service_in,
 };
 use crate::{
     observed::{may_read, proxy_traffic},
@@ -96,9 +97,8 @@ impl Facts {
         let mut is_complete = may_read(reader, &source);
         for (target, proxies) in self.targets.iter().zip(&proxies.targets) {
             is_complete &= !target.paths.is_hidden;
-            let Some(QualifiedName { namespace, name }) = target.name.clone() else { continue };
-            let service =
-                Service { name, tenancy: Tenancy { partition: self.partition.clone(), namespace } };
+            let Some(name) = &target.name else { continue };
+            let service = service_in(&self.partition, name);
             for proxy in proxies {
                 let is_admitted = is_local || target.admits_source();
                 let (seen, is_reporting) =
@@ -130,8 +130,7 @@ impl Observer<'_, '_> {
             return (Vec::new(), false);
         };
         let Service { name, tenancy } = service;
-        let end =
-            FlowEnd::new(&model::PeerName::local(), &tenancy.partition, &tenancy.namespace, name);
+        let end = FlowEnd::new(&PeerName::local(), &tenancy.partition, &tenancy.namespace, name);
         let flows = traffic.flows.into_iter().filter(|flow| {
             let is_wanted = match &flow.key.source {
                 Some(source) => source.matches(self.source),

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::{
-    Str, Tenancy,
-    intention::Service,
+    Str,
     peering::{Finding, Peering},
 };
 use state::{Reader, Store, query::LeaderView};
@@ -12,6 +11,7 @@ use state::{Reader, Store, query::LeaderView};
 use super::{
     gather::DestinationQuery,
     reachability::{GatewayDials, Reachability},
+    wording::service_in,
 };
 
 #[derive(Debug, Default)]
@@ -36,11 +36,7 @@ impl ExportDials {
         let mut gateways = Vec::new();
         let mut proxies = Vec::new();
         for export in reader.exports(&peering.partition).to_peer(&peering.name) {
-            let tenancy = Tenancy {
-                partition: peering.partition.clone(),
-                namespace: export.namespace.clone(),
-            };
-            let service = Service { name: export.name.clone(), tenancy };
+            let service = service_in(&peering.partition, &export);
             let query = DestinationQuery::for_any_caller(&peering.name, service, datacenter);
             let (_, found) = query.read_paths(&reader, leader);
             if found.gateways.is_empty() {

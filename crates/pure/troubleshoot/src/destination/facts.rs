@@ -22,7 +22,7 @@ pub(super) const MAX_PATHS: usize = 8;
 const MAX_DIALS: usize = 8;
 
 /// The state of the hops at one destination, for one source.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Facts {
     /// The destination cluster's name for the source's peer. Empty for a local source.
@@ -51,7 +51,7 @@ pub struct Facts {
     pub(super) reachability: Reachability,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Target {
     /// `None` if the name is withheld.
@@ -87,7 +87,7 @@ pub(super) struct Paths {
 }
 
 /// One proxy, and the application behind it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Path {
     pub(super) kind: PathKind,

@@ -1,15 +1,15 @@
 //! Turns the facts about a destination into findings, in the order of a call's path.
 
-use model::{QualifiedName, Tenancy, intention::Service, tenancy::DEFAULT};
+use model::{QualifiedName, Tenancy, tenancy::DEFAULT};
 use syntax::shell::{quote_arguments, quoted};
 
 use super::{
     facts::{Access, Facts, Fault, Path, PathKind, Paths, Target, Verdict},
-    wording::{Owner, Subject, describe_fault, qualified, service_name},
+    wording::{Owner, Subject, describe_fault, in_full, qualified, service_in, service_name},
 };
 use crate::{
     commands::tenancy_flag,
-    health::Availability,
+    health::availability,
     report::{Code, Finding, Status},
 };
 
@@ -29,7 +29,14 @@ impl Facts {
     }
 
     pub(super) fn pointer_to_details(&self, subject: &Subject) -> Option<String> {
-        View { facts: self, subject }.pointer_to_details().filter(|_| !subject.peer.is_local())
+        let Subject { peer, destination, .. } = subject;
+        let arguments = View { facts: self, subject }.arguments(&service_name(destination))?;
+        (!peer.is_local()).then(|| {
+            format!(
+                "A peer is not told check output, reasons or near misses. To see them, run in \
+                 {peer}: consul troubleshoot call {arguments}"
+            )
+        })
     }
 }
 
@@ -94,23 +101,13 @@ impl View<'_> {
 
     /// Returns the source and `destination` as the arguments of a command.
     fn arguments(self, destination: &QualifiedName) -> Option<String> {
-        let QualifiedName { namespace, name } = destination.clone();
-        let partition = self.facts.partition.clone();
+        let partition = &self.facts.partition;
         let source = &self.subject.source.service;
-        if ![&*partition, &*name, &*source.name].iter().all(|name| is_one_name(name)) {
+        if ![&**partition, &*destination.name, &*source.name].iter().all(|name| is_one_name(name)) {
             return None;
         }
-        let destination = in_full(&Service { name, tenancy: Tenancy { partition, namespace } });
+        let destination = in_full(&service_in(partition, destination));
         Some(quote_arguments(&[&self.source_argument()?, &destination]))
-    }
-
-    fn pointer_to_details(self) -> Option<String> {
-        Some(format!(
-            "A peer is not told check output, reasons or near misses. To see them, run in {}: \
-             consul troubleshoot call {}",
-            self.subject.peer,
-            self.arguments(&service_name(&self.subject.destination))?
-        ))
     }
 
     fn export(self, name: &str) -> Finding {
@@ -123,9 +120,8 @@ impl View<'_> {
             return Finding::new(Code::Export, format!("{exporter} exports {name} to {consumer}"));
         }
         let summary = format!("{name} is not exported by {exporter} to {consumer}");
-        let mut finding = Finding::new(Code::ExportMissing, summary);
-        finding.details.extend(facts.hints.iter().cloned());
-        finding.details.push("Check the name too: `*` exports only registered services.".into());
+        let finding = Finding::new(Code::ExportMissing, summary).details(facts.hints.clone());
+        let finding = finding.detail("Check the name too: `*` exports only registered services.");
         let names: [&str; 3] = [&facts.consumer, &facts.partition, &subject.destination.name];
         if !names.iter().all(|name| is_one_name(name)) {
             return finding;
@@ -209,7 +205,7 @@ impl View<'_> {
             peer => format!("{} of peer {peer}", qualified(&self.subject.source.service)),
         };
         let call = format!("{source} to call {label}");
-        let (mut finding, advice) = match access.verdict {
+        let (code, summary, advice) = match access.verdict {
             Verdict::Allowed => {
                 return Finding::new(Code::Intention, format!("an intention allows {call}"));
             }
@@ -217,7 +213,8 @@ impl View<'_> {
                 return Finding::new(Code::Intention, format!("the default policy allows {call}"));
             }
             Verdict::DeniedByDefault => (
-                Finding::new(Code::IntentionMissing, format!("no intention allows {call}")),
+                Code::IntentionMissing,
+                format!("no intention allows {call}"),
                 if self.crosses_peering() {
                     "An intention matches a peer's service only if its Peer names the peer."
                 } else {
@@ -225,38 +222,34 @@ impl View<'_> {
                 },
             ),
             Verdict::Denied => (
-                Finding::new(Code::IntentionDenied, format!("an intention forbids {call}")),
+                Code::IntentionDenied,
+                format!("an intention forbids {call}"),
                 "If that is not intended, allow this source.",
             ),
             Verdict::NoRequestAllowed => (
-                Finding::new(
-                    Code::IntentionL7Denied,
-                    format!("an L7 intention allows no request from {source} to {label}"),
-                ),
+                Code::IntentionL7Denied,
+                format!("an L7 intention allows no request from {source} to {label}"),
                 "Add a permission that allows the requests to the service-intentions entry, before \
                  those that deny them.",
             ),
             Verdict::PerRequest if access.needs_jwt => (
-                Finding::new(Code::IntentionJwt, format!("an intention requires a JWT for {call}")),
+                Code::IntentionJwt,
+                format!("an intention requires a JWT for {call}"),
                 "A request that needs a JWT gets status 403 without a valid one, or if the sidecar \
                  cannot load the provider's keys. Neither is checked.",
             ),
             Verdict::PerRequest => (
-                Finding::new(
-                    Code::IntentionL7,
-                    format!("an L7 intention decides each request from {source} to {label}"),
-                ),
+                Code::IntentionL7,
+                format!("an L7 intention decides each request from {source} to {label}"),
                 "A denied request gets status 403. Test one with `consul intention explain`.",
             ),
             Verdict::Other => (
-                Finding::new(
-                    Code::IntentionUnchecked,
-                    format!("the intention for {label} is unknown"),
-                ),
+                Code::IntentionUnchecked,
+                format!("the intention for {label} is unknown"),
                 "The peer gave a verdict that this version does not know.",
             ),
         };
-        finding.details.extend(access.evidence.iter().cloned());
+        let mut finding = Finding::new(code, summary).details(access.evidence.clone());
         // An allow would override L7 permissions, and with them every request that they deny.
         let is_l4 = matches!(access.verdict, Verdict::Denied | Verdict::DeniedByDefault);
         let arguments = name.filter(|_| is_l4).and_then(|name| self.arguments(name));
@@ -299,10 +292,9 @@ fn evaluate(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
         _ => format!("{ratio} {}s of {} are healthy", kind.label(), owner.label),
     };
     let mut findings = vec![Finding::new(kind.select(Code::Sidecar, Code::Gateway), healthy)];
-    let status = Availability { in_service: paths.in_service, total: paths.total }.status();
     // Report a proxy that is out of service as at least a warning. The counts alone may give OK,
     // because they may come from a peer and contradict the listed fault.
-    let status = status.worse(Status::Warning);
+    let status = availability(paths.in_service, paths.total).worse(Status::Warning);
     findings.extend(idle.map(|finding| finding.with_status(status)));
     if paths.stale > 0 {
         let summary = format!("{subject} is stale for {} of {} proxies", paths.stale, paths.total);
@@ -321,12 +313,4 @@ fn evaluate(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
 /// Returns `false` for a name that a command would read as a wildcard, a list or a qualified name.
 fn is_one_name(name: &str) -> bool {
     !name.is_empty() && name != "*" && !name.contains([',', '/']) && !name.starts_with("peer:")
-}
-
-/// Formats `[[partition/]namespace/]name`.
-fn in_full(service: &Service) -> String {
-    match &*service.tenancy.partition {
-        DEFAULT => qualified(service),
-        partition => format!("{partition}/{}/{}", service.tenancy.namespace, service.name),
-    }
 }

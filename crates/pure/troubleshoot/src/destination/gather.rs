@@ -27,11 +27,10 @@ use syntax::spelling::closest;
 use super::{
     access,
     facts::{Facts, Fault, MAX_TARGETS, Path, PathKind, Paths, Target},
-    observations::Observations,
     paths::Rows,
     proxies::{Proxies, Proxy},
-    reachability::{GatewayDials, Reachability},
-    wording::service_name,
+    reachability::GatewayDials,
+    wording::{service_in, service_name},
 };
 use crate::{
     address::ServerMachines,
@@ -110,8 +109,7 @@ impl DestinationQuery {
         for target in &mut facts.targets {
             // A target has no name if the token may not read it.
             let Some(name) = &target.name else { continue };
-            let service =
-                Service { name: name.name.clone(), tenancy: self.tenancy(&name.namespace) };
+            let service = service_in(self.partition(), name);
             target.access = Some(access::read(reader, &self.source, &service, self.default));
             if !target.is_registered && !target.paths.is_hidden {
                 target.hints.splice(0..0, self.registration_hint(reader, name));
@@ -125,20 +123,8 @@ impl DestinationQuery {
     }
 
     fn unexported(&self) -> Facts {
-        Facts {
-            consumer: self.source.peer.clone(),
-            partition: self.partition().clone(),
-            is_exported: false,
-            cannot_write: false,
-            gateways: Paths::default(),
-            targets: Vec::new(),
-            is_routed: false,
-            has_more_targets: false,
-            has_rewrite: false,
-            observations: Observations::default(),
-            reachability: Reachability::default(),
-            hints: Vec::new(),
-        }
+        let consumer = self.source.peer.clone();
+        Facts { consumer, partition: self.partition().clone(), ..Facts::default() }
     }
 
     /// Reads the gateways, proxies and applications. Assumes that the destination is exported, and
@@ -165,11 +151,22 @@ impl DestinationQuery {
             (facts.targets, proxies.targets) = [target].into_iter().unzip();
             return (facts, proxies);
         }
-        let diagnose = |proxy| diagnose(Rows { servers, ..Rows::of_proxy(proxy, leader) });
+        let extensions = &Filters::default();
+        let diagnose = |proxy| {
+            diagnose(Rows {
+                kind: PathKind::MeshGateway,
+                proxy,
+                application: None,
+                servers,
+                leader,
+                only_passing: false,
+                extensions,
+            })
+        };
         facts.gateways = if self.may_read_all(reader, &gateways) {
             let paths;
             (paths, proxies.gateways) = gateways.iter().map(diagnose).unzip();
-            sample(paths, &proxies.gateways)
+            Paths::sample(paths, &proxies.gateways)
         } else {
             Paths { is_hidden: true, ..Paths::default() }
         };
@@ -197,25 +194,16 @@ impl DestinationQuery {
         Tenancy { partition: self.partition().clone(), namespace: namespace.clone() }
     }
 
-    fn may_read(
-        &self,
-        reader: &Reader<'_>,
-        resource: Resource,
-        namespace: &Str,
-        name: &Str,
-    ) -> bool {
-        let required = Permission::named(resource, Read, &self.tenancy(namespace), name);
+    fn may_read(&self, reader: &Reader<'_>, kind: Resource, namespace: &Str, name: &Str) -> bool {
+        let required = Permission::named(kind, Read, &self.tenancy(namespace), name);
         reader.missing_permission(&required).is_none()
     }
 
     fn may_read_all(&self, reader: &Reader<'_>, rows: &[CheckServiceNode]) -> bool {
         rows.iter().all(|CheckServiceNode { node, service, .. }| {
-            self.may_read(
-                reader,
-                Resource::Service,
-                &service.namespace,
-                service.service.as_shared(),
-            ) && self.may_read(reader, Resource::Node, &service.namespace, node.node.as_shared())
+            let may_read = |kind, name: &Str| self.may_read(reader, kind, &service.namespace, name);
+            may_read(Resource::Service, service.service.as_shared())
+                && may_read(Resource::Node, node.node.as_shared())
         })
     }
 
@@ -267,20 +255,13 @@ impl DestinationQuery {
         subset: &Subset,
         servers: Option<&ServerMachines>,
     ) -> (Target, Vec<Proxy>) {
-        let mut target = Target {
-            name: None,
-            is_destination: name.case_folded() == service_name(&self.destination).case_folded(),
-            is_registered: false,
-            is_empty_subset: false,
-            is_closed_by_jwt: false,
-            paths: Paths { is_hidden: true, ..Paths::default() },
-            access: None,
-            hints: Vec::new(),
-        };
+        let is_destination = name.case_folded() == service_name(&self.destination).case_folded();
+        let paths = Paths { is_hidden: true, ..Paths::default() };
+        let mut target = Target { is_destination, paths, ..Target::default() };
         if !self.may_read(reader, Resource::Service, &name.namespace, name.name.as_shared()) {
             return (target, Vec::new());
         }
-        let service = Service { name: name.name.clone(), tenancy: self.tenancy(&name.namespace) };
+        let service = service_in(self.partition(), name);
         target.name = Some(name.clone());
         if let Some(problem) = InboundPolicy::read(reader, &service).jwt_problem {
             target.is_closed_by_jwt = true;
@@ -331,7 +312,7 @@ impl DestinationQuery {
         target.is_empty_subset = paths.is_empty()
             && !subset.filter.is_empty()
             && (has_sidecars || (target.is_registered && best.is_none()));
-        target.paths = sample(paths, &proxies);
+        target.paths = Paths::sample(paths, &proxies);
         for path in &mut target.paths.listed {
             self.explain_closed_listener(reader, &service.tenancy, path);
         }
@@ -416,23 +397,11 @@ fn diagnose(rows: Rows<'_>) -> (Path, Proxy) {
     (path, proxy)
 }
 
-fn sample(paths: Vec<Path>, proxies: &[Proxy]) -> Paths {
-    let stale = proxies.iter().filter(|it| it.is_in_service && it.row.is_health_stale()).count();
-    Paths { stale, ..Paths::sample(paths) }
-}
-
 /// Returns the sidecars that their agents keep out of the catalog, filtered by ACLs.
 fn withdrawn_sidecars(reader: &Reader<'_>, leader: &dyn LeaderView, of: &Service) -> Vec<Path> {
     let query = ProxyStatusQuery { tenancy: of.tenancy.clone(), service: Some(of.name.clone()) };
-    let path = |report: ProxyReport| Path {
-        kind: PathKind::Sidecar,
-        node: report.node,
-        instance: Str::default(),
-        is_in_service: false,
-        fault: Some(Fault::Withdrawn),
-        cause: None,
-        internal: None,
-    };
+    let fault = Some(Fault::Withdrawn);
+    let path = |report: ProxyReport| Path { node: report.node, fault, ..Path::default() };
     query.withdrawn(reader, leader).into_iter().filter(ProxyReport::is_sidecar).map(path).collect()
 }
 

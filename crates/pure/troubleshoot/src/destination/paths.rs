@@ -4,16 +4,16 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use model::{
     CheckServiceNode, CheckStatus, HealthCheck, catalog::NODE_MAINTENANCE,
-    mesh::proxy_status::ConfigState, peering::FailingCheck,
+    envoy_extension::Traffic, mesh::proxy_status::ConfigState, peering::FailingCheck,
 };
 use state::query::LeaderView;
 
 use super::facts::{Application, Fault, Internal, MAX_PATHS, Path, PathKind, Paths};
+use super::proxies::Proxy;
 use crate::{
-    address::{ServerMachines, is_loopback, shares_node_address},
+    address::{ServerMachines, is_loopback, parse_ip, shares_node_address},
     extensions::Filters,
-    health::{failing_status, gets_calls, summarize_check},
-    maintenance::is_maintenance,
+    health::{failing_status, gets_calls, is_maintenance, summarize_check},
     proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, ProxyReport, cause::Cause, is_agentless},
 };
 
@@ -38,7 +38,7 @@ impl Paths {
     /// Selects at most [`MAX_PATHS`] paths. Failing paths that get calls come first, so the sample
     /// has the same verdict as the full list. Up to half of it is reserved for paths that get no
     /// calls.
-    pub(super) fn sample(mut all: Vec<Path>) -> Self {
+    pub(super) fn sample(mut all: Vec<Path>, proxies: &[Proxy]) -> Self {
         all.sort_by_key(|path| {
             (path.fault.is_none_or(Fault::is_inconclusive), path.fault.is_none())
         });
@@ -48,24 +48,12 @@ impl Paths {
         listed.truncate(MAX_PATHS - idle.len().min(MAX_PATHS / 2));
         listed.extend(idle);
         listed.truncate(MAX_PATHS);
-        Self { total, in_service, listed, ..Self::default() }
+        let stale = proxies.iter().filter(|it| it.is_in_service && it.row.is_health_stale());
+        Self { total, in_service, listed, is_hidden: false, stale: stale.count() }
     }
 }
 
 impl<'r> Rows<'r> {
-    /// Describes a mesh gateway, which has no application behind it.
-    pub(super) fn of_proxy(proxy: &'r CheckServiceNode, leader: &'r dyn LeaderView) -> Self {
-        Self {
-            kind: PathKind::MeshGateway,
-            proxy,
-            application: None,
-            servers: None,
-            leader,
-            only_passing: false,
-            extensions: Filters::NONE,
-        }
-    }
-
     pub(super) fn diagnose(self) -> Path {
         let is_in_service = self.gets_calls(self.proxy)
             && (self.kind != PathKind::TerminatingGateway
@@ -185,8 +173,7 @@ impl<'r> Rows<'r> {
     fn bound_to_loopback(self) -> Option<Found<'r>> {
         let bound = self.proxy.service.proxy.config.get("bind_address")?.as_str()?;
         let (address, port) = self.proxy.dial_address(false);
-        let ip = bound.trim_matches(['[', ']']).parse::<IpAddr>();
-        let is_wildcard = ip.is_ok_and(|ip| ip.is_unspecified());
+        let is_wildcard = parse_ip(bound).is_some_and(|ip| ip.is_unspecified());
         (is_loopback(bound) && !is_wildcard && !is_loopback(address)).then(|| {
             let evidence = format!("bind_address is {bound}, and callers dial {address}:{port}.");
             (Fault::BoundToLoopback, self.proxy, evidence)
@@ -240,7 +227,7 @@ impl<'r> Rows<'r> {
     }
 
     fn extension(self) -> Option<Found<'r>> {
-        let names = self.extensions.inbound(&self.proxy.service)?;
+        let names = self.extensions.names(&self.proxy.service, Traffic::Inbound)?;
         Some((Fault::Extension, self.proxy, format!("It runs {names}.")))
     }
 

@@ -4,8 +4,9 @@
 use model::CheckServiceNode;
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum PathKind {
+    #[default]
     Sidecar,
     Native,
     TerminatingGateway,

@@ -1,7 +1,7 @@
 //! Describes the fault of one path, with its remedy.
 
 use model::{
-    PeerName, QualifiedName, ServiceKind, Tenancy,
+    PeerName, QualifiedName, ServiceKind, Str, Tenancy,
     intention::{Caller, Service},
     mesh::traffic::FlowEnd,
     tenancy::DEFAULT,
@@ -9,7 +9,7 @@ use model::{
 
 use super::facts::{Fault, Path, PathKind};
 use crate::{
-    maintenance,
+    commands::{END_MAINTENANCE, end_service_maintenance},
     proxies::cause::{Cause, token_commands},
     report::{Code, Finding, Status},
 };
@@ -30,10 +30,7 @@ pub struct Subject {
 impl Subject {
     /// Returns the subject for the calls between two ends, of which at most one is at a peer.
     pub fn between(source: &FlowEnd, destination: &FlowEnd) -> Self {
-        let service = |FlowEnd { partition, service, .. }: &FlowEnd| Service {
-            name: service.name.clone(),
-            tenancy: Tenancy { partition: partition.clone(), namespace: service.namespace.clone() },
-        };
+        let service = |end: &FlowEnd| service_in(&end.partition, &end.service);
         Self {
             source: Caller { peer: source.peer.clone(), service: service(source) },
             destination: service(destination),
@@ -143,6 +140,7 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (Code, String, Option<S
         _ => format!("the {kind} of {service}"),
     };
     let application = format!("the application of {service}{on_node}");
+    let of_application = |code: Code, text: &str| (code, format!("{application} {text}"));
     let is_agentless = path.internal.as_ref().is_some_and(|it| it.is_agentless);
     let control = if is_agentless { "the servers" } else { "its agent" };
     let of_proxy = |sidecar, gateway, text: &str| {
@@ -186,19 +184,15 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (Code, String, Option<S
         Fault::Maintenance => {
             (Code::ApplicationMaintenance, format!("{service}{on_node} is in maintenance"))
         }
-        Fault::ApplicationDown => {
-            (Code::ApplicationDown, format!("{application} fails its health check"))
-        }
-        Fault::Refused => (Code::ApplicationRefused, format!("{application} is not listening")),
-        Fault::NodeAddressOnly => (Code::ApplicationRefused, format!("{application} {AT_NODE}")),
-        Fault::ExpectsTls => (Code::ApplicationTls, format!("{application} expects TLS")),
+        Fault::ApplicationDown => of_application(Code::ApplicationDown, "fails its health check"),
+        Fault::Refused => of_application(Code::ApplicationRefused, "is not listening"),
+        Fault::NodeAddressOnly => of_application(Code::ApplicationRefused, AT_NODE),
+        Fault::ExpectsTls => of_application(Code::ApplicationTls, "expects TLS"),
         Fault::NotServed => config("has a token that lacks service:write on that service"),
         Fault::WrongPort => {
             only(Code::ApplicationPort, "forwards to a closed port that is not the instance's")
         }
-        Fault::NoCheck => {
-            (Code::ApplicationUnchecked, format!("{application} has no health check"))
-        }
+        Fault::NoCheck => of_application(Code::ApplicationUnchecked, "has no health check"),
         Fault::OtherAddress => only(
             Code::ApplicationUnchecked,
             "forwards to an address that no check is known to cover",
@@ -243,12 +237,12 @@ fn advise(fault: Fault, node: &str, is_agentless: bool) -> Option<String> {
 
 fn maintenance_command(path: &Path, fault: Fault, namespace: &str) -> Option<String> {
     let id = match fault {
-        Fault::NodeMaintenance => return Some(maintenance::END_FOR_NODE.to_owned()),
+        Fault::NodeMaintenance => return Some(END_MAINTENANCE.to_owned()),
         Fault::Maintenance => &path.instance,
         Fault::ProxyMaintenance => &path.internal.as_ref()?.proxy_id,
         _ => return None,
     };
-    (!id.is_empty()).then(|| maintenance::end_for_service(namespace, id))
+    (!id.is_empty()).then(|| end_service_maintenance(namespace, id))
 }
 
 /// Formats `[namespace/]name`.
@@ -258,4 +252,17 @@ pub(super) fn qualified(service: &Service) -> String {
 
 pub(crate) fn service_name(Service { name, tenancy }: &Service) -> QualifiedName {
     QualifiedName { namespace: tenancy.namespace.clone(), name: name.clone() }
+}
+
+pub(crate) fn service_in(partition: &Str, name: &QualifiedName) -> Service {
+    let tenancy = Tenancy { partition: partition.clone(), namespace: name.namespace.clone() };
+    Service { name: name.name.clone(), tenancy }
+}
+
+/// Formats `[[partition/]namespace/]name`.
+pub(crate) fn in_full(service: &Service) -> String {
+    match &*service.tenancy.partition {
+        DEFAULT => qualified(service),
+        partition => format!("{partition}/{}/{}", service.tenancy.namespace, service.name),
+    }
 }

@@ -19,11 +19,8 @@ pub(super) fn findings(facts: &Facts, pause_secs: u64) -> Vec<Finding> {
     let Restored { store, warnings, losses, .. } = &facts.restored;
     let tables = facts.tables();
     let on_servers = facts.servers.iter().flat_map(|server| {
-        let services = tables.services.below(&Key::of(&[
-            DEFAULT,
-            "",
-            &model::NodeName::of(&server.node).key(),
-        ]));
+        let node = model::NodeName::of(&server.node).key().into_owned();
+        let services = tables.services.below(&Key::of(&[DEFAULT, "", &node]));
         let services = services.into_iter().filter(|service| !service.service.is_consul());
         services.map(move |service| format!("{} on {}", service.service, server.node))
     });
@@ -42,48 +39,29 @@ pub(super) fn findings(facts: &Facts, pause_secs: u64) -> Vec<Finding> {
         .checks
         .rows()
         .filter(|check| &*check.kind == "alias" && !check.name.starts_with(SIDECAR_ALIAS_PREFIX));
+    let sessions = || tables.sessions.rows();
+    let on_server = sessions().filter(|it| facts.is_server(&it.node));
+    let short = sessions().filter(|it| it.ttl().is_some_and(|ttl| ttl.as_secs() <= pause_secs));
     let found = [
-        listing(
-            Finding::new(Code::MigrationDataLost, "the import would lose data; change or delete it in Consul first"),
-            losses,
-        ),
+        listing(Code::MigrationDataLost, losses),
         (!facts.is_ca_usable || expired_root.is_some_and(|end| end < facts.now)).then(|| {
-            Finding::new(Code::MigrationCaUnusable, "the CA's root has expired, or has a key that Proconsul cannot use, such as P-224; rotate it")
-                .command("consul connect ca set-config")
+            Finding::from(Code::MigrationCaUnusable).command("consul connect ca set-config")
         }),
+        listing(Code::MigrationChainInvalid, state::chain_warnings(store)),
         listing(
-            Finding::new(Code::MigrationChainInvalid, "some discovery chains would not compile; change their config entries"),
-            state::chain_warnings(store),
-        ),
-        listing(
-            Finding::new(Code::MigrationDataChanged, "some data will behave differently after the import"),
+            Code::MigrationDataChanged,
             warnings.iter().filter(|warning| !losses.contains(warning)),
         ),
+        listing(Code::MigrationNodeLocality, located.map(|node| &node.node)),
         listing(
-            Finding::new(Code::MigrationNodeLocality, "Consul's snapshot omits the Locality of these external nodes; register them again after the migration"),
-            located.map(|node| &node.node),
-        ),
-        listing(
-            Finding::new(Code::MigrationAliasCheck, "any of these alias checks that names another node turns critical once its agent runs Proconsul; remove AliasNode first"),
+            Code::MigrationAliasCheck,
             aliases.map(|check| format!("{} on {}", check.check_id, check.node)),
         ),
-        listing(
-            Finding::new(Code::MigrationIntentionSpelling, "intentions will ignore letter case, so a rule for one of these spellings can decide the calls of the other; use one"),
-            source_spellings(facts),
-        ),
+        listing(Code::MigrationIntentionSpelling, source_spellings(facts)),
         rollback(facts),
-        listing(
-            Finding::new(Code::MigrationServerService, "services on server nodes are unavailable or unchecked until the cutover; move them to client agents"),
-            on_servers,
-        ),
-        listing(
-            Finding::new(Code::MigrationServerSession, "sessions on server nodes can end, and release their locks, when those restart; move their holders to client agents"),
-            tables.sessions.rows().filter(|session| facts.is_server(&session.node)).map(describe),
-        ),
-        listing(
-            Finding::new(Code::MigrationSessionTtl, "some sessions have a TTL no longer than the pause, so their holders may give up their locks; raise the TTL"),
-            tables.sessions.rows().filter(|session| session.ttl().is_some_and(|ttl| ttl.as_secs() <= pause_secs)).map(describe),
-        ),
+        listing(Code::MigrationServerService, on_servers),
+        listing(Code::MigrationServerSession, on_server.map(describe)),
+        listing(Code::MigrationSessionTtl, short.map(describe)),
     ];
     found.into_iter().flatten().collect()
 }
@@ -119,9 +97,7 @@ fn rollback(facts: &Facts) -> Option<Finding> {
     };
     let error = Export::new(&facts.restored.store, &options).err()?;
     if error.protective.is_empty() {
-        let summary = "a rollback would need -omit-unsupported, and leave out this data";
-        return listing(Finding::new(Code::MigrationRollbackPartial, summary), error.unsupported);
+        return listing(Code::MigrationRollbackPartial, error.unsupported);
     }
-    let summary = "a rollback would be refused; change or delete this data first";
-    listing(Finding::new(Code::MigrationRollbackRefused, summary), error.protective)
+    listing(Code::MigrationRollbackRefused, error.protective)
 }

@@ -137,9 +137,9 @@ impl Facts {
 
 /// Adds each of `names` to `finding` once. Returns `None` if there are none.
 pub(super) fn listing(
-    finding: Finding,
+    finding: impl Into<Finding>,
     names: impl IntoIterator<Item = impl ToString>,
 ) -> Option<Finding> {
     let names: BTreeSet<String> = names.into_iter().map(|name| name.to_string()).collect();
-    (!names.is_empty()).then(|| names.into_iter().fold(finding, Finding::detail))
+    (!names.is_empty()).then(|| names.into_iter().fold(finding.into(), Finding::detail))
 }

@@ -43,43 +43,17 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
             && it.peer_name.is_local()
     });
     let spellings = state::spelling::mixed_spellings(&facts.restored.store);
+    let with_jwt = intentions.values().filter(|entry| !entry.jwt_providers().is_empty());
     let found = [
+        listing(Code::MigrationJwtEnforced, with_jwt.map(|entry| &entry.name)),
+        listing(Code::MigrationIntentionPrecedence, overridden_calls(&intentions)),
         listing(
-            Finding::new(
-                Code::MigrationJwtEnforced,
-                "calls to these services will be denied wherever Consul ignores their JWT rules: under a default policy of allow, over TCP, and behind terminating gateways",
-            ),
-            intentions
-                .values()
-                .filter(|entry| !entry.jwt_providers().is_empty())
-                .map(|entry| &entry.name),
-        ),
-        listing(
-            Finding::new(
-                Code::MigrationIntentionPrecedence,
-                "Consul's Envoy admits these calls, although a denial for the destination takes precedence; add an intention for each that is wanted",
-            ),
-            overridden_calls(&intentions),
-        ),
-        listing(
-            Finding::new(
-                Code::MigrationGatewayPermission,
-                "a mesh gateway that registers again is used only if its token has a mesh permission; make sure that these have mesh:write",
-            ),
+            Code::MigrationGatewayPermission,
             gateways.filter(|_| may_have_acls).map(|gateway| &gateway.service),
         ),
+        listing(Code::MigrationForwardedHeaders, edges.map(|gateway| &gateway.service)),
         listing(
-            Finding::new(
-                Code::MigrationForwardedHeaders,
-                "these gateways will append to x-forwarded-for and overwrite x-forwarded-proto; behind a load balancer, set envoy_gateway_xff_num_trusted_hops",
-            ),
-            edges.map(|gateway| &gateway.service),
-        ),
-        listing(
-            Finding::new(
-                Code::MigrationNameSpelling,
-                "these services differ only in letter case, and a write will need permission on each spelling; use one",
-            ),
+            Code::MigrationNameSpelling,
             spellings.iter().filter(|_| may_have_acls).map(|(_, names)| names.join(", ")),
         ),
     ];
@@ -145,14 +119,8 @@ fn peer_calls(facts: &Facts, intentions: &Intentions<'_>) -> [Option<Finding>; 2
         }
     }
     [
-        listing(
-            Finding::new(Code::MigrationPeerIntention, "Proconsul denies calls from peers that match no intention; add one that allows or denies each of these").with_status(status),
-            uncovered,
-        ),
-        listing(
-            Finding::new(Code::MigrationPeerIntentionPartial, "calls from these peers will be denied unless an intention names the caller and matches the request"),
-            partial,
-        ),
+        listing(Finding::from(Code::MigrationPeerIntention).with_status(status), uncovered),
+        listing(Code::MigrationPeerIntentionPartial, partial),
     ]
 }
 
@@ -199,20 +167,8 @@ fn proxy_features(facts: &Facts) -> [Option<Finding>; 2] {
         }
     }
     [
-        listing(
-            Finding::new(
-                Code::MigrationProxyUnsupported,
-                "proxies that the servers configure would lose these settings, or close their listeners; remove the settings",
-            ),
-            on_servers,
-        ),
-        listing(
-            Finding::new(
-                Code::MigrationProxyNeedsConsul,
-                "these proxy settings work only on Consul's client agents; remove them before replacing those",
-            ),
-            on_clients,
-        ),
+        listing(Code::MigrationProxyUnsupported, on_servers),
+        listing(Code::MigrationProxyNeedsConsul, on_clients),
     ]
 }
 

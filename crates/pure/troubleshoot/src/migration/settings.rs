@@ -48,51 +48,42 @@ pub(super) fn findings(facts: &Facts) -> Vec<Finding> {
         .iter()
         .flat_map(|(_, warnings)| warnings)
         .partition(|warning| is_missing_feature(warning));
+    let unchecked = "the certificates were not checked; run the check on the server, as a user who \
+                     may read them";
+    let unchecked = Finding::new(Code::MigrationCertificate, unchecked);
+    let joining = config.filter(|_| facts.servers.len() > 1);
     let found = [
         listing(
-            Finding::new(Code::MigrationLeaveOnTerminate, "a stopped server would leave, and so shrink Consul's quorum; remove leave_on_terminate and restart it"),
+            Code::MigrationLeaveOnTerminate,
             matching(|it| it.leave_on_term, |it| it.leave.on_terminate),
         ),
+        listing(Code::MigrationDevMode, matching(|it| it.dev_mode, |it| it.dev)),
         listing(
-            Finding::new(Code::MigrationDevMode, "a server in -dev mode has no data directory; restore its snapshot into a new cluster instead"),
-            matching(|it| it.dev_mode, |it| it.dev),
+            Code::MigrationPeeringDisabled,
+            matching(|it| !it.peering_enabled, |it| it.peering != PeeringEnabled::On)
+                .filter(|_| has_peerings),
         ),
         listing(
-            Finding::new(Code::MigrationPeeringDisabled, "the cluster has peerings, and Proconsul does not enable peering by default; set peering { enabled = true } on every server"),
-            matching(|it| !it.peering_enabled, |it| it.peering != PeeringEnabled::On).filter(|_| has_peerings),
-        ),
-        listing(
-            Finding::new(Code::MigrationSettingsUnknown, "the settings of some servers were not read; run the check there, or add -server-http-addr for each (needs agent:read)"),
+            Code::MigrationSettingsUnknown,
             unread.chain(facts.settings.iter().filter_map(|settings| settings.as_ref().err())),
         ),
-        facts.is_raft_mounted.then(|| {
-            Finding::new(Code::MigrationRaftMounted, "the cutover renames the raft directory, which is on its own mount; mount that at data_dir instead")
-        }),
+        facts.is_raft_mounted.then(|| Finding::from(Code::MigrationRaftMounted)),
         match &facts.files {
-            None => Some(Finding::new(Code::MigrationFilesUnknown, "no configuration files were checked; run the check on a server with -config-dir")),
-            Some(Err(cause)) => Some(Finding::new(Code::MigrationConfigInvalid, "Proconsul would not start with these configuration files").detail(cause)),
+            None => Some(Finding::from(Code::MigrationFilesUnknown)),
+            Some(Err(cause)) => Some(Finding::from(Code::MigrationConfigInvalid).detail(cause)),
             Some(Ok(_)) => None,
         },
-        listing(
-            Finding::new(Code::MigrationSettingUnsupported, "the configuration uses features that Proconsul lacks; replace or remove these settings"),
-            lacking,
-        ),
+        listing(Code::MigrationSettingUnsupported, lacking),
         match &facts.certificate_problems {
-            Ok(problems) => listing(
-                Finding::new(Code::MigrationCertificate, "Proconsul would reject these certificates or keys; replace them while Consul runs"),
-                problems,
-            ),
-            Err(cause) => Some(Finding::new(Code::MigrationCertificate, "the certificates were not checked; run the check on the server, as a user who may read them").with_status(Status::Unknown).detail(cause)),
+            Ok(problems) => listing(Code::MigrationCertificate, problems),
+            Err(cause) => Some(unchecked.with_status(Status::Unknown).detail(cause)),
         },
         value_limit(facts, config),
-        listing(Finding::new(Code::MigrationSettingWarning, "Proconsul will warn about these settings"), ignored),
-        config.filter(|config| facts.servers.len() > 1 && needs_approval(config)).map(|_| {
-            Finding::new(Code::MigrationAdmission, "with ACLs, servers that share no gossip key, server certificate or initial management token must be approved when they join")
-                .command("consul operator raft approve-peer")
+        listing(Code::MigrationSettingWarning, ignored),
+        joining.filter(|it| needs_approval(it)).map(|_| {
+            Finding::from(Code::MigrationAdmission).command("consul operator raft approve-peer")
         }),
-        config.filter(|config| facts.servers.len() > 1 && !authenticates_servers(config)).map(|_| {
-            Finding::new(Code::MigrationUnprotected, "any host that reaches the gossip and RPC ports can pose as a server, obtain your token and take over the standbys; set encrypt, or verify_incoming and verify_server_hostname, or restrict those ports")
-        }),
+        joining.filter(|it| !authenticates_servers(it)).map(|_| Code::MigrationUnprotected.into()),
     ];
     found.into_iter().flatten().collect()
 }
@@ -109,15 +100,11 @@ fn value_limit(facts: &Facts, config: Option<&AgentConfig>) -> Option<Finding> {
         let size = agent.kv_max_value_size.filter(|size| *size > limit)?;
         Some(format!("{} allows {size} bytes", agent.node_name))
     });
-    listing(
-        Finding::new(
-            Code::MigrationValueLimit,
-            format!(
-                "the servers will reject KV values above {limit} bytes, also from agents that allow more; raise limits.kv_max_value_size on every server"
-            ),
-        ),
-        agents.chain(stored),
-    )
+    let summary = format!(
+        "the servers will reject KV values above {limit} bytes, also from agents that allow more; \
+         raise limits.kv_max_value_size on every server"
+    );
+    listing(Finding::new(Code::MigrationValueLimit, summary), agents.chain(stored))
 }
 
 fn is_missing_feature(warning: &Warning) -> bool {

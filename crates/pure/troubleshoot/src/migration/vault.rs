@@ -23,24 +23,14 @@ pub enum VaultTrial {
 pub(super) fn findings(trial: &VaultTrial) -> Vec<Finding> {
     match trial {
         VaultTrial::NotNeeded => Vec::new(),
-        VaultTrial::Skipped => vec![
-            Finding::new(Code::MigrationVaultUnknown, "the CA's Vault was not tried; run the check on a server with -config-dir"),
-        ],
-        VaultTrial::Failed(cause) => vec![
-            Finding::new(Code::MigrationVaultFailed, "the CA could not sign with Vault; fix the cause, or run the check with the server's user, VAULT_* and proxy variables")
-                .detail(cause),
-        ],
+        VaultTrial::Skipped => vec![Finding::from(Code::MigrationVaultUnknown)],
+        VaultTrial::Failed(cause) => vec![Finding::from(Code::MigrationVaultFailed).detail(cause)],
         VaultTrial::Signed { variables, can_renew } => {
-            let found = [
-                (!variables.is_empty()).then(|| {
-                    Finding::new(Code::MigrationVaultEnvironment, "Vault was reached with these variables; keep those that Consul's servers have")
-                        .detail(variables.join(", "))
-                }),
-                (!can_renew).then(|| {
-                    Finding::new(Code::MigrationVaultRoot, "the intermediate could not be renewed, because the default issuer at RootPKIPath in Vault is not the cluster's root; restore it")
-                }),
-            ];
-            found.into_iter().flatten().collect()
+            let environment = (!variables.is_empty()).then(|| {
+                Finding::from(Code::MigrationVaultEnvironment).detail(variables.join(", "))
+            });
+            let root = (!can_renew).then(|| Finding::from(Code::MigrationVaultRoot));
+            environment.into_iter().chain(root).collect()
         }
     }
 }

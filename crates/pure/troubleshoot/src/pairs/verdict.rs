@@ -12,7 +12,8 @@ use state::{
 
 use super::{Pair, PairFlows, finding::explain, settings::Settings};
 use crate::{
-    destination::{DestinationQuery, Facts, Subject, cached_peer_facts, is_forbidden},
+    destination::{DestinationQuery, Facts, Subject, cached_peer_facts, is_forbidden, service_in},
+    health::mesh_endpoints_query,
     report::{Code, Finding, Status},
     traffic::{Assessment, Cause, Context, Hop, assess, assess_with},
 };
@@ -175,21 +176,18 @@ impl Verdict<'_> {
 
     fn settings(&self, reader: &Reader<'_>) -> Settings {
         let Some(caller) = &self.pair.0 else { return Settings::default() };
-        let source = Subject::between(caller, caller).destination;
+        let source = service_in(&caller.partition, &caller.service);
         let called = self.pair.1.iter().map(|end| Subject::between(caller, end));
         let called: Vec<Subject> = called.collect();
         let local = called.iter().filter(|it| it.peer.is_local()).map(|it| &it.destination);
         let mut queries = Settings::queries(&source, local);
         let mut proxies = Vec::new();
         if caller.peer.is_local() {
+            let scope = Scope::local(&caller.partition);
+            let query =
+                mesh_endpoints_query(scope, &caller.service.namespace, &caller.service.name);
             for connect in [true, false] {
-                let rows = reader.query(&ServiceQuery {
-                    scope: Scope::local(&caller.partition),
-                    namespace: caller.service.namespace.clone(),
-                    name: caller.service.name.clone(),
-                    connect,
-                    tags: Vec::new(),
-                });
+                let rows = reader.query(&ServiceQuery { connect, ..query.clone() });
                 proxies.extend(rows.into_iter().take(1).map(|row| row.service));
             }
         } else {

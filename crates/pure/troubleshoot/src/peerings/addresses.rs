@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use mesh::HostPort;
 use model::{
     CheckServiceNode, Scope, ServiceKind, ServiceName, Str,
     peering::{Finding, StoredPeering},
@@ -14,10 +15,13 @@ use syntax::shell::quoted;
 
 use super::{
     Findings, imports,
-    instances::{host_port, is_critical, shown},
+    instances::shown,
     report::{Report, pluralize, split_host_port},
 };
-use crate::address::{ServerMachines, is_link_local, parse_ip, shares_node_address};
+use crate::{
+    address::{ServerMachines, is_link_local, parse_ip, shares_node_address},
+    health::is_critical,
+};
 
 /// Maximum number of addresses that one finding names.
 const MAX_ADDRESSES: usize = 5;
@@ -117,7 +121,7 @@ pub fn imported_endpoints(
 pub(super) fn add_findings(dials: &[(ImportedEndpoint, DialOutcome)], found: &mut Findings<'_>) {
     let mut results = BTreeMap::<_, (Vec<Str>, bool)>::new();
     for (endpoint, outcome) in dials {
-        let address = host_port(&endpoint.host, endpoint.port);
+        let address = HostPort { address: endpoint.host.clone(), port: endpoint.port }.to_string();
         let (services, has_caller) = results.entry((address, outcome)).or_default();
         services.push(endpoint.service.clone());
         *has_caller |= endpoint.has_caller_on_leader;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    CheckServiceNode, QualifiedName, Scope, ServiceKind, Str, Tenancy,
+    CheckServiceNode, QualifiedName, Scope, ServiceKind, Str,
     catalog::{CONSUL_SERVICE_NAME, SIDECAR_SUFFIX},
     intention::Service,
     peering::{
@@ -22,14 +22,14 @@ use state::{
 use syntax::spelling::closest;
 
 use super::{
-    DiagnosisInput, Findings,
+    DiagnosisInput, Findings, ReportContext,
     instances::{MAX_INSTANCES, describe, if_down, shown, unhealthy},
-    report::{MAX_NAMES, Report, join_names, merge_reports, pluralize, ratio},
+    report::{MAX_NAMES, Report, join_names, merge_reports, pluralize, ratio, with_export_steps},
 };
 use crate::{
     address::{ServerMachines, has_loopback, is_loopback},
     authorization::admits_peer,
-    destination::delivery_findings,
+    destination::{delivery_findings, service_in},
     proxies::{ALIAS_CHECK, ProxyReport, ProxyStatusQuery},
     report::{Code, Finding as Hop, Status},
 };
@@ -142,20 +142,13 @@ pub(super) fn add_findings(
     survey.report_setup(exports.len(), found);
 }
 
-fn service_of(input: &DiagnosisInput<'_>, name: &QualifiedName) -> Service {
-    let partition = input.row.peering.partition.clone();
-    Service {
-        name: name.name.clone(),
-        tenancy: Tenancy { partition, namespace: name.namespace.clone() },
-    }
-}
-
 /// Returns `true` if a service of the peer may call `name`. With `only_own`, neither wildcard
 /// intentions nor the default policy count.
 fn admits(input: &DiagnosisInput<'_>, name: &QualifiedName, only_own: bool) -> bool {
-    let mut rules = mesh::rules_for(&Reader::new(input.store), &service_of(input, name));
+    let Peering { partition, name: peer, .. } = &input.row.peering;
+    let mut rules = mesh::rules_for(&Reader::new(input.store), &service_in(partition, name));
     rules.retain(|rule| !only_own || &*rule.destination != "*");
-    admits_peer(&rules, &input.row.peering.name, input.default_allow && !only_own)
+    admits_peer(&rules, peer, input.default_allow && !only_own)
 }
 
 impl Survey {
@@ -167,8 +160,8 @@ impl Survey {
         works: bool,
     ) {
         let reader = Reader::new(input.store);
-        let peer = &input.row.peering.name;
-        let service = service_of(input, name);
+        let Peering { partition, name: peer, .. } = &input.row.peering;
+        let service = service_in(partition, name);
         let mut hops =
             delivery_findings(&reader, input.leader, peer, service, &input.local_name.into());
         hops.retain(|hop| !works || hop.status != Status::Unknown);
@@ -187,7 +180,7 @@ impl Survey {
             let mut proxies = reader.sidecars(partition, target);
             proxies.extend(terminating_gateways(&reader, partition, target));
             is_cut_off |= self.add_proxies(input, &proxies);
-            let Service { name, tenancy } = service_of(input, target);
+            let Service { name, tenancy } = service_in(partition, target);
             let query = ProxyStatusQuery { tenancy, service: Some(name) };
             for report in query.withdrawn(&reader, input.leader) {
                 let node = report.node.clone().into();
@@ -256,9 +249,9 @@ impl Survey {
         if !services.is_empty() {
             corrected.retain(|it| !exports.contains_key(it));
             let report = Report::new(ratio(services.len(), total, "export", "service"));
-            let context = found.context;
+            let ReportContext { store, partition, peer, .. } = *found.context;
             let report =
-                context.with_export_steps(report.with_lines(lines), &corrected, context.peer);
+                with_export_steps(report.with_lines(lines), store, partition, &corrected, peer);
             found.add(Finding::ExportsUnregistered { total, services }, true, report);
         }
         if !self.critical.is_empty() {

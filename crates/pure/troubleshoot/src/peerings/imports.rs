@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
     CheckServiceNode, QualifiedName, Scope, Str, Tenancy,
-    intention::Service,
     peering::{Finding, Peering, ServiceHealth},
     tenancy::{ALL_NAMESPACES, DEFAULT},
 };
@@ -18,7 +17,8 @@ use super::{
 };
 use crate::{
     address::ServerMachines,
-    health::Availability,
+    destination::service_in,
+    health::{availability, gets_calls},
     quota,
     report::Status,
     topology::{Link, Links, Origin},
@@ -102,7 +102,8 @@ pub(super) fn add_findings(
         if dialed.iter().any(|it| machines.is_misdirected(it, input.row)) {
             loopback.push(shown(name));
         }
-        match (if_down(name, instances), Availability::of(proxies).status()) {
+        let in_service = proxies.iter().filter(|it| gets_calls(it, false)).count();
+        match (if_down(name, instances), availability(in_service, proxies.len())) {
             (Some(service), _) => critical.push(service),
             (None, Status::Broken) if !proxies.is_empty() => uncallable.push(shown(name)),
             (None, Status::Warning) => degraded.push(shown(name)),
@@ -157,17 +158,16 @@ pub(super) fn add_upstreams(input: &DiagnosisInput<'_>, links: &[Link], found: &
     let mut outside_mesh = Vec::new();
     let mut not_imported = Vec::new();
     for (namespace, name) in names.collect::<BTreeSet<_>>() {
-        let tenancy = Tenancy { partition: partition.clone(), namespace: namespace.clone() };
-        let service = Service { name: name.clone(), tenancy };
+        let name = QualifiedName { namespace: namespace.clone(), name: name.clone() };
+        let service = service_in(partition, &name);
         // The advice to export the service would be wrong if the import quota may reject it.
         let hop =
             input.row.live.as_ref().and_then(|it| quota::import_hop(it, peer, &service, false));
         if hop.is_some_and(|hop| hop.status != Status::Warning)
-            || !reader.mesh_registrations(&scope, namespace, name).is_empty()
+            || !reader.mesh_registrations(&scope, namespace, &name.name).is_empty()
         {
             continue;
         }
-        let name = QualifiedName { namespace: namespace.clone(), name: service.name };
         let is_imported = input.store.has_imported(partition, peer, &name);
         let list = if is_imported { &mut outside_mesh } else { &mut not_imported };
         list.push(shown(&name));

@@ -1,11 +1,12 @@
 //! Summarizes the instances of imported and exported services.
 
+use mesh::HostPort;
 use model::{
     CheckServiceNode, CheckStatus, HealthCheck, QualifiedName, Str,
     peering::{FailingCheck, ServiceHealth, UnhealthyInstance, UnhealthyService},
 };
 
-use crate::health::summarize_check;
+use crate::health::{is_critical, summarize_check};
 
 /// Maximum number of critical instances reported per service.
 pub(super) const MAX_INSTANCES: usize = 5;
@@ -17,12 +18,6 @@ pub(super) fn shown(name: &QualifiedName) -> Str {
 pub(super) fn health(name: &QualifiedName, all: &[CheckServiceNode], dns: Str) -> ServiceHealth {
     let healthy = all.iter().filter(|it| !is_critical(it)).count();
     ServiceHealth { name: shown(name), healthy, instances: all.len(), dns }
-}
-
-/// Returns `true` if the instance is critical or in maintenance. DNS responses exclude such
-/// instances.
-pub(super) fn is_critical(instance: &CheckServiceNode) -> bool {
-    instance.status() >= CheckStatus::Critical
 }
 
 /// Describes a service that has instances, all of which are critical.
@@ -43,13 +38,9 @@ pub(super) fn unhealthy(
     let failing = checks.iter().filter(|it| fails(it) && is_wanted(it));
     UnhealthyInstance {
         node: node.node.clone().into(),
-        address: host_port(host, service.port).into(),
+        address: HostPort { address: host.clone(), port: service.port }.to_string().into(),
         checks: failing.map(|it| summarize_check(it)).collect(),
     }
-}
-
-pub(super) fn host_port(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// Returns one line for each instance of `services`, with its failing checks.

@@ -17,8 +17,8 @@ use super::{
 };
 use crate::report;
 
-pub(super) use commands::partition_flag;
 pub use commands::peering_command;
+pub(super) use commands::{partition_flag, with_export_steps};
 pub use connection::NO_GATEWAY_WARNING;
 pub(super) use connection::{render_finding as render_connection, split_host_port};
 pub(super) use quota::render_finding as render_quota;
@@ -86,18 +86,11 @@ impl Report {
         self
     }
 
-    pub(super) fn with_step_at(
-        mut self,
-        purpose: &str,
-        location: &str,
-        command: impl Into<String>,
-    ) -> Self {
-        self.steps.push(Step {
-            purpose: purpose.to_owned(),
-            location: location.to_owned(),
-            command: command.into(),
-            remark: String::new(),
-        });
+    /// Names the cluster in which the last step runs.
+    pub(super) fn at(mut self, location: &str) -> Self {
+        if let Some(step) = self.steps.last_mut() {
+            step.location = location.to_owned();
+        }
         self
     }
 
@@ -206,11 +199,8 @@ fn describe_freshness(context: &ReportContext<'_>) -> Option<String> {
 /// Joins up to [`MAX_NAMES`] names with commas and appends the number of omitted names.
 pub(super) fn join_names(names: impl ExactSizeIterator<Item = impl fmt::Display>) -> String {
     let omitted = names.len().saturating_sub(MAX_NAMES);
-    let mut text = names.take(MAX_NAMES).map(|it| it.to_string()).collect::<Vec<_>>().join(", ");
-    if omitted > 0 {
-        text += &format!(" and {omitted} more");
-    }
-    text
+    let text = names.take(MAX_NAMES).map(|it| it.to_string()).collect::<Vec<_>>().join(", ");
+    if omitted > 0 { format!("{text} and {omitted} more") } else { text }
 }
 
 /// Formats a count followed by the singular or plural word: `1 service`, `2 services`.

@@ -85,7 +85,8 @@ pub(super) fn add_competing_dialers(reason: &str, found: &mut Findings<'_>) {
     };
     let report = Report::new("two clusters appear to use this peering's secret".into())
         .with_detail(format!("Reason: {reason}."))
-        .with_step_at("For a new token:", &location, generate);
+        .with_step("For a new token:", generate, "")
+        .at(&location);
     found.add_with_remedy(Finding::CompetingDialers { reason: reason.to_owned() }, true, report);
 }
 

@@ -3,19 +3,10 @@
 //! A row has the variant, its released text, its statuses, its meaning and, unless it is always OK,
 //! its remedy. The first status is the default. Meanings and remedies are Markdown, with links
 //! relative to `docs/reference/findings.md`, which is generated from them.
-//!
-//! An enum must come from one macro call, so each file of the table is a macro that adds its rows
-//! and passes them all to the next.
 
-#[macro_use]
-mod calls;
-#[macro_use]
-mod cluster;
-#[macro_use]
-mod destination;
-#[macro_use]
-mod operations;
 mod remedies;
+#[macro_use]
+mod table;
 
 use std::{cmp::Ordering, fmt};
 
@@ -23,17 +14,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::status::Status;
 
-macro_rules! or_empty {
-    () => {
-        ""
-    };
-    ($text:expr) => {
-        $text
-    };
-}
-
 macro_rules! declare {
-    ([] $($section:literal {
+    ($($section:literal {
         $($name:ident $text:literal $($status:ident)|+, $meaning:literal $(, $remedy:expr)?;)*
     })*) => {
         /// The condition that a finding reports. Scripts match on its text, `hop.condition`. A
@@ -69,7 +51,7 @@ macro_rules! declare {
                     $($(Self::$name => &Row {
                         statuses: &[$(Status::$status),+],
                         meaning: $meaning,
-                        remedy: or_empty!($($remedy)?),
+                        remedy: ($($remedy,)? "",).0,
                     },)*)*
                     Self::Unlisted(_) => &UNLISTED,
                 }
@@ -78,7 +60,7 @@ macro_rules! declare {
     };
 }
 
-calls! { [destination cluster operations declare] }
+table!(declare);
 
 struct Row {
     statuses: &'static [Status],
@@ -97,7 +79,8 @@ const UNLISTED: Row = Row {
 pub struct Unlisted(Box<str>);
 
 /// The hop that a code is about, for the rules that apply to all of a hop's codes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Group {
     Application,
     Certificate,
@@ -151,23 +134,8 @@ impl Code {
 
     /// Returns the group. It follows from the text, so that an unlisted code has one too.
     pub fn group(&self) -> Group {
-        match self.as_str().split('.').next().unwrap_or_default() {
-            "application" => Group::Application,
-            "certificate" => Group::Certificate,
-            "destination" => Group::Destination,
-            "dns" => Group::Dns,
-            "export" => Group::Export,
-            "inbound" => Group::Inbound,
-            "intention" => Group::Intention,
-            "proxy" => Group::Proxy,
-            "reach" => Group::Reach,
-            "request" => Group::Request,
-            "sidecar" => Group::Sidecar,
-            "source" => Group::Source,
-            "traffic" => Group::Traffic,
-            "upstream" => Group::Upstream,
-            _ => Group::Other,
-        }
+        let hop = self.as_str().split('.').next().unwrap_or_default();
+        serde_json::from_value(hop.into()).unwrap_or(Group::Other)
     }
 }
 
@@ -191,14 +159,6 @@ impl PartialOrd for Code {
     }
 }
 
-/// Lets this crate's tests assert the released text. Product code must name the variant.
-#[cfg(test)]
-impl PartialEq<&str> for Code {
-    fn eq(&self, text: &&str) -> bool {
-        self.as_str() == *text
-    }
-}
-
 impl fmt::Display for Code {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
@@ -214,5 +174,15 @@ impl Serialize for Code {
 impl<'de> Deserialize<'de> for Code {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer).map(|text| Self::decode(&text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    /// Lets this crate's tests assert the released text. Product code must name the variant.
+    impl PartialEq<&str> for super::Code {
+        fn eq(&self, text: &&str) -> bool {
+            self.as_str() == *text
+        }
     }
 }

@@ -7,6 +7,7 @@ use model::{
     acl::{Access, Names, Permission, Required, Resource},
     catalog::selectors::InstanceFilter,
     config_entry::{Entries, Subset},
+    envoy_extension::Traffic,
     intention::Service,
     mesh::{discovery_chain::ChainTarget, traffic::FlowEnd},
 };
@@ -15,12 +16,12 @@ use state::{Reader, ServiceQuery, query::LeaderView, references::gateway_certifi
 
 use super::{
     proxies::{ProxyFault, ProxyRow},
-    sidecars::{Sidecars, is_sidecar, mesh_endpoints_query},
+    sidecars::{Sidecars, is_sidecar},
 };
 use crate::{
     certificates,
     extensions::Filters,
-    health::{Availability, Health, gets_calls},
+    health::{Health, availability, gets_calls, mesh_endpoints_query},
     pairs::folded,
     report::{Finding, Status},
 };
@@ -98,10 +99,7 @@ impl ServiceRef {
     }
 
     pub fn scope(&self) -> Scope {
-        match &*self.peer {
-            "" => Scope::local(&self.partition),
-            peer => Scope::peer(&self.partition, peer),
-        }
+        Scope::peer(&self.partition, &self.peer)
     }
 
     /// Returns `true` if the token may read the service. Imported services have no rules of their
@@ -111,12 +109,8 @@ impl ServiceRef {
             return self.permits(reader, Resource::Service, Access::Read, Names::Every)
                 || self.permits(reader, Resource::Service, Access::Write, Names::Any);
         }
-        let read = Permission::named(
-            Resource::Service,
-            Access::Read,
-            &self.tenancy(),
-            self.name.as_shared(),
-        );
+        let name = self.name.as_shared();
+        let read = Permission::named(Resource::Service, Access::Read, &self.tenancy(), name);
         reader.missing_permission(&read).is_none()
     }
 
@@ -232,9 +226,7 @@ impl Presence {
     /// Returns the effect of the instances' health on calls.
     pub(super) const fn status(self) -> Status {
         match self {
-            Self::Known { healthy, instances, .. } => {
-                Availability { in_service: healthy, total: instances }.status()
-            }
+            Self::Known { healthy, instances, .. } => availability(healthy, instances),
             Self::Absent => Status::Broken,
             Self::Hidden | Self::Untracked => Status::Unknown,
         }
@@ -369,7 +361,8 @@ fn read(
         });
         let own = Service { name: service.name.clone(), tenancy: service.tenancy() };
         let filters = Filters::read(reader, &own);
-        party.outbound_extensions = proxies.clone().find_map(|it| filters.outbound(&it.service));
+        party.outbound_extensions =
+            proxies.clone().find_map(|it| filters.names(&it.service, Traffic::Outbound));
         let rows = proxies.map(|proxy| ProxyRow::new(reader, proxy, leader));
         party.proxy_fault = ProxyFault::of(rows.chain(withdrawn.cloned()));
         if party.kind == ServiceKind::ApiGateway {

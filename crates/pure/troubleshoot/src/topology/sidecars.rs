@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::{CheckServiceNode, NodeName, Scope, ServiceKind, ServiceName, Str};
-use state::ServiceQuery;
+use model::{CheckServiceNode, NodeName, ServiceKind, ServiceName};
 
 use crate::health::gets_calls;
 
@@ -68,12 +67,4 @@ fn index_key(
 
 pub fn is_sidecar(instance: &CheckServiceNode) -> bool {
     instance.service.kind == ServiceKind::ConnectProxy
-}
-
-/// Builds the query for a service's mesh endpoints: sidecars, Connect-native instances and
-/// terminating gateways.
-pub fn mesh_endpoints_query(scope: Scope, namespace: &Str, name: &ServiceName) -> ServiceQuery {
-    let namespace = namespace.clone();
-    let name = name.clone();
-    ServiceQuery { scope, namespace, name, connect: true, tags: Vec::new() }
 }

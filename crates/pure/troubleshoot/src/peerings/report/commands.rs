@@ -53,35 +53,31 @@ impl ReportContext<'_> {
             ),
         }
     }
+}
 
-    /// Appends steps that export `services` and remove a misspelled export. The removal edits the
-    /// config entry, which also covers a name that is exported to a sameness group.
-    pub(in crate::peerings) fn with_export_steps(
-        &self,
-        mut report: Report,
-        services: &[QualifiedName],
-        peer: &str,
-    ) -> Report {
-        for service in services.iter().take(MAX_NAMES) {
-            report = report.with_step("", self.export_command(service, peer), "");
-        }
-        let flag = partition_flag(self.store, self.partition);
-        let entry = format!("-kind exported-services -name {}", self.partition);
-        let read = format!("consul config read{flag} {entry} > exports.json");
-        report
-            .with_step("To remove a wrong name:", read, "then delete the name from that file")
-            .with_step("", format!("consul config write{flag} exports.json"), "")
-    }
-
-    fn export_command(&self, service: &QualifiedName, peer: &str) -> String {
-        let partition = partition_flag(self.store, self.partition);
-        let namespaces = query::NamespaceList { partition: self.partition.into() };
-        let namespace = match (self.store.query(&namespaces), &*service.namespace) {
-            (all, DEFAULT) if all.len() == 1 => String::new(),
-            (_, namespace) => format!(" -namespace {}", quoted(namespace)),
+/// Appends steps that export `services` and remove a misspelled export. The removal edits the
+/// config entry, which also covers a name that is exported to a sameness group.
+pub(in crate::peerings) fn with_export_steps(
+    mut report: Report,
+    store: &Store,
+    partition: &str,
+    services: &[QualifiedName],
+    peer: &str,
+) -> Report {
+    let flag = partition_flag(store, partition);
+    let namespaces = store.query(&query::NamespaceList { partition: partition.into() });
+    for service in services.iter().take(MAX_NAMES) {
+        let namespace = match &*service.namespace {
+            DEFAULT if namespaces.len() == 1 => String::new(),
+            namespace => format!(" -namespace {}", quoted(namespace)),
         };
-        let name = quoted(&service.name);
-        let peer = quoted(peer);
-        format!("consul services export{partition}{namespace} -name {name} -consumer-peers {peer}")
+        let names = format!("-name {} -consumer-peers {}", quoted(&service.name), quoted(peer));
+        report =
+            report.with_step("", format!("consul services export{flag}{namespace} {names}"), "");
     }
+    let entry = format!("-kind exported-services -name {partition}");
+    let read = format!("consul config read{flag} {entry} > exports.json");
+    report
+        .with_step("To remove a wrong name:", read, "then delete the name from that file")
+        .with_step("", format!("consul config write{flag} exports.json"), "")
 }

@@ -3,13 +3,13 @@
 use std::net::IpAddr;
 
 use model::{
-    CheckServiceNode, CheckStatus, Elapsed, Scope, ServiceKind, Timestamp, peering::Finding,
-    tenancy::DEFAULT,
+    CheckServiceNode, Elapsed, Scope, ServiceKind, Timestamp, peering::Finding, tenancy::DEFAULT,
 };
 use state::{Reader, query::InstancesOfKind};
 use syntax::shell::quoted;
 
 use super::{Report, ReportContext, join_names, pluralize};
+use crate::health::is_critical;
 
 /// Warning for servers that should peer through mesh gateways, but have none.
 pub const NO_GATEWAY_WARNING: &str = "PeerThroughMeshGateways has no effect, because no mesh gateway is registered, so the servers peer directly; start one with `consul connect proxy -gateway=mesh -register`, or remove the setting from the mesh config entry";
@@ -135,7 +135,12 @@ pub(in crate::peerings) fn render_finding(
             Report::default().with_detail(format!("Unless external addresses were given, {reason}."))
         }
         Finding::LocalGatewayFailed { address, reason } => render_gateway_failure(address, reason, context),
-        Finding::ProxyFailed { address, proxy, reason } => render_proxy_failure(address, proxy, reason),
+        Finding::ProxyFailed { address, proxy, reason } => {
+            Report::new(format!("the proxy {proxy} opens no tunnel to {address} ({reason})"))
+                .with_detail("HTTPS_PROXY names this proxy in the leader's environment. Status 407 means wrong or missing credentials,")
+                .with_detail("403 that the proxy forbids the address or port, and 502 to 504 that it cannot reach the peer.")
+                .with_detail("To connect directly, add the address to NO_PROXY on the servers and restart them.")
+        }
         Finding::NoMeshGateway => Report::default().with_detail(format!("Warning: {NO_GATEWAY_WARNING}.")),
         Finding::GatewayBypassed { reason } => {
             Report::new("the stream does not pass through a mesh gateway".to_owned())
@@ -160,15 +165,11 @@ fn has_address(proxy: &CheckServiceNode, address: &str, from_peer: bool) -> bool
     split_host_port(address) == (&**host, port.to_string().as_str())
 }
 
-fn is_down(gateway: &CheckServiceNode) -> bool {
-    gateway.status() >= CheckStatus::Critical
-}
-
 fn render_absent_dialer(context: &ReportContext<'_>) -> Report {
     let peer = context.peer;
     let reader = Reader::new(context.store);
     let gateways = reader.mesh_gateways(DEFAULT);
-    if reader.peers_through_gateways() && !gateways.is_empty() && gateways.iter().all(is_down) {
+    if reader.peers_through_gateways() && !gateways.is_empty() && gateways.iter().all(is_critical) {
         let nodes = join_names(gateways.iter().map(|gateway| gateway.node.node.as_str()));
         // The caller may read the nodes of only the peering's own partition.
         let nodes = if context.partition == DEFAULT { nodes } else { "its node".to_owned() };
@@ -193,28 +194,19 @@ fn render_gateway_failure(address: &str, reason: &str, context: &ReportContext<'
     let report = Report::new(summary).with_detail(format!("Error: {reason}."));
     let gateways = Reader::new(context.store).mesh_gateways(DEFAULT);
     let gateway = gateways.iter().find(|it| has_address(it, address, false));
-    let (detail, is_beyond) = match gateway {
-        Some(gateway) if is_down(gateway) => ("The gateway is down.".to_owned(), false),
+    let here = || "Here:".to_owned();
+    let (detail, place) = match gateway {
+        Some(gateway) if is_critical(gateway) => ("The gateway is down.".to_owned(), here()),
         Some(gateway) if gateway.checks.iter().any(|check| !check.service_id.is_empty()) => {
-            let rest = "are down, or a firewall blocks them";
+            let rest = format!("the servers of {peer} are down, or a firewall blocks them");
             (
-                format!(
-                    "The gateway passes its checks. The gateway or the servers of {peer} {rest}."
-                ),
-                true,
+                format!("The gateway passes its checks. The gateway or {rest}."),
+                format!("On {peer}:"),
             )
         }
-        _ => (format!("The gateway is not running, or it cannot reach {peer}."), false),
+        _ => (format!("The gateway is not running, or it cannot reach {peer}."), here()),
     };
-    let place = if is_beyond { format!("On {peer}:") } else { "Here:".to_owned() };
     report.with_detail(detail).with_step(&place, "consul doctor", "names a gateway that is down")
-}
-
-fn render_proxy_failure(address: &str, proxy: &str, reason: &str) -> Report {
-    Report::new(format!("the proxy {proxy} opens no tunnel to {address} ({reason})"))
-        .with_detail("HTTPS_PROXY names this proxy in the leader's environment. Status 407 means wrong or missing credentials,")
-        .with_detail("403 that the proxy forbids the address or port, and 502 to 504 that it cannot reach the peer.")
-        .with_detail("To connect directly, add the address to NO_PROXY on the servers and restart them.")
 }
 
 /// Returns a notice about new addresses if no address leads to the peer, which then has no way to
@@ -268,24 +260,20 @@ fn render_connection_timeout(address: &str, on_peer: &str) -> Report {
 /// Appends the steps to delete or re-establish a peering that has ended.
 fn with_reestablish_steps(report: Report, context: &ReportContext<'_>) -> Report {
     let ReportContext { peer, local_name, .. } = context;
-    let on_peer = format!("on {peer}");
+    let generate =
+        format!("{} -name {local_name} > token", context.remote_command("generate-token"));
     report
         .with_step("To remove it:", context.local_command("delete"), "")
-        .with_step_at(
-            "To peer again:",
-            &on_peer,
-            format!("{} -name {local_name} > token", context.remote_command("generate-token")),
-        )
-        .with_step_at("", "here", context.local_command("establish") + " -peering-token @token")
+        .with_step("To peer again:", generate, "")
+        .at(&format!("on {peer}"))
+        .with_step("", context.local_command("establish") + " -peering-token @token", "")
+        .at("here")
 }
 
 fn describe_remaining_imports(context: &ReportContext<'_>) -> String {
-    match context.imported.len() {
-        0 => "No services imported from it are served here.".to_owned(),
-        _ => {
-            let names = context.imported.iter().map(|service| &*service.name);
-            format!("Services imported from it are still served here: {}.", join_names(names))
-        }
+    match join_names(context.imported.iter().map(|service| &*service.name)).as_str() {
+        "" => "No services imported from it are served here.".to_owned(),
+        names => format!("Services imported from it are still served here: {names}."),
     }
 }
 

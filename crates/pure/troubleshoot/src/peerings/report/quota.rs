@@ -91,12 +91,10 @@ fn with_limits(
 /// Refers the operator to the doctor on the peer. The command that raises the limit needs the
 /// peer's name for this cluster and its total limits, which only the peer knows.
 fn refer_to_peer(report: Report, context: &ReportContext<'_>) -> Report {
-    let location = format!("on {}", context.peer);
-    report.with_step_at(
-        "For the command that raises the limit:",
-        &location,
-        context.remote_command("doctor"),
-    )
+    let purpose = "For the command that raises the limit:";
+    report
+        .with_step(purpose, context.remote_command("doctor"), "")
+        .at(&format!("on {}", context.peer))
 }
 
 /// Returns the flag that raises `limit` to 1.5 times the needed amount, so that the usage also

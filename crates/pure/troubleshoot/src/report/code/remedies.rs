@@ -1,6 +1,5 @@
 //! The remedies that several rows share.
 
-pub(super) const ADD_CONFIG_DIR: &str = "Add `-config-dir`.";
 pub(super) const ADD_PERMISSION: &str =
     "Compare the request with the listed permissions, and add one.";
 pub(super) const ASK_PEERS: &str = "To close it sooner, ask their operators to deny the host's services with intentions, or block the host in the network.";
@@ -20,8 +19,6 @@ pub(super) const FIX_TARGET: &str =
 pub(super) const FIX_UPSTREAM: &str = "Correct the upstream.";
 pub(super) const FOLLOW_DETAILS: &str = "Follow the steps in the finding.";
 pub(super) const GRANT: &str = "Use a token with the permission that the finding names.";
-pub(super) const GRANT_OPERATOR: &str = "Grant `node:read` and `operator:read`.";
-pub(super) const HEALTHY_VOTERS: &str = "Make the servers an odd number of healthy voters.";
 pub(super) const LIST_PROXIES: &str = "Run `consul troubleshoot proxies`.";
 pub(super) const MAKE_CALL: &str = "Make a call, and repeat the trace.";
 pub(super) const NEW_TOKEN: &str =
@@ -48,4 +45,3 @@ pub(super) const SEND_JWT: &str =
 pub(super) const SET_AGENT_TOKEN: &str =
     "Create a token, and pass it to `consul acl set-agent-token`.";
 pub(super) const TRACE_TARGET: &str = "Run `consul troubleshoot call` for that target.";
-pub(super) const UPGRADE_CONSUL: &str = "Upgrade Consul first.";
