@@ -14,6 +14,9 @@ use crate::{
 };
 
 const ALL: CheckConfiguration = CheckConfiguration { partition: None };
+/// Only the structure up to the dates, which are the first days of 2020 and 2021.
+const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----\n\
+    MCkwJwIBBzAAMAAwHhcNMjAwMTAxMDAwMDAwWhcNMjEwMTAxMDAwMDAwWg==\n-----END CERTIFICATE-----";
 
 fn problems(reader: &Reader<'_>, references: Vec<Reference>) -> String {
     let missing = CheckReferences { references }.read(reader);
@@ -168,9 +171,7 @@ fn stored_references_are_bounded_and_filtered_by_acls() {
 
 #[test]
 fn inline_certificate_is_served_once_a_registered_gateway_names_it() {
-    // Only the structure up to the dates, which are the first days of 2020 and 2021.
-    let certificate = "-----BEGIN CERTIFICATE-----\n\
-        MCkwJwIBBzAAMAAwHhcNMjAwMTAxMDAwMDAwWhcNMjEwMTAxMDAwMDAwWg==\n-----END CERTIFICATE-----";
+    let certificate = CERTIFICATE;
     let mut cluster = Cluster::new();
     cluster.write_config_entry(&json!({"Kind": "inline-certificate", "Name": "site",
         "Certificate": certificate, "PrivateKey": certificate.replace("CERTIFICATE", "PRIVATE KEY")}));
@@ -189,6 +190,20 @@ fn inline_certificate_is_served_once_a_registered_gateway_names_it() {
     let instance = json!({"ID": "edge", "Service": "edge", "Kind": "api-gateway"});
     cluster.register("node-1", &instance, "passing");
     assert_eq!(roles(&cluster), [(CertificateRole::Served, "2021-01-01T00:00:00Z".to_owned())]);
+}
+
+#[test]
+fn ca_of_a_jwt_provider_is_spare_until_an_entry_names_the_provider() {
+    let mut cluster = Cluster::new();
+    let tls = json!({"TLSCertificates": {"TrustedCA": {"InlineString": CERTIFICATE}}});
+    cluster.write_config_entry(&json!({"Kind": "jwt-provider", "Name": "sso", "Issuer": "sso",
+        "JSONWebKeySet": {"Remote": {"URI": "https://sso.example/keys", "JWKSCluster": tls}}}));
+    let role = |cluster: &Cluster| ALL.read(&cluster.reader()).certificates[0].role;
+    assert_eq!(role(&cluster), CertificateRole::Spare);
+    cluster.write_config_entry(&json!({"Kind": "api-gateway", "Name": "edge",
+        "Listeners": [{"Name": "main", "Port": 80, "Protocol": "http",
+            "Default": {"JWT": {"Providers": [{"Name": "sso"}]}}}]}));
+    assert_eq!(role(&cluster), CertificateRole::TrustedCa);
 }
 
 #[test]

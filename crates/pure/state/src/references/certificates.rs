@@ -10,7 +10,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 use syntax::decoder::is_spelling_of;
 
-use super::list::{referenced_tenancy, tenancy_of};
+use super::list::{Reference, referenced_tenancy, tenancy_of};
 use crate::{Key, Reader, keys::name_prefix};
 
 /// Maximum number of certificates in a result. Those that expire first are kept.
@@ -23,7 +23,7 @@ const CA_SETTINGS: [&str; 3] = ["CACert", "JWKSCACert", "OIDCDiscoveryCACert"];
 pub enum CertificateRole {
     /// A listener of an API gateway presents it.
     Served,
-    /// Nothing presents it, or clients may not need it: a CA certificate in a served chain.
+    /// Nothing uses it, or clients may not need it: a CA certificate in a served chain.
     Spare,
     /// The newest CA root of a peer.
     PeerRoot,
@@ -106,6 +106,7 @@ pub(super) fn stored_certificates(
     reader: &Reader<'_>,
     prefix: &Key,
     entries: &[&ConfigEntry],
+    is_referenced: impl Fn(&Reference) -> bool,
 ) -> Vec<StoredCertificate> {
     let mut all: Vec<StoredCertificate> = Vec::new();
     let mut served: Vec<&InlineCertificate> = Vec::new();
@@ -126,7 +127,12 @@ pub(super) fn stored_certificates(
             {
                 all.extend(StoredCertificate::of_inline(inline, None));
             }
-            ConfigEntry::JwtIssuer(provider) => all.extend(provider_ca(provider)),
+            ConfigEntry::JwtIssuer(provider) => {
+                let tenancy = Tenancy::of_partition(&tenancy_of(entry).partition);
+                let name = entry.name().clone();
+                let own = Reference::Entry { tenancy, kind: JwtIssuer::KIND.into(), name };
+                all.extend(provider_ca(provider, is_referenced(&own)));
+            }
             _ => {}
         }
     }
@@ -166,10 +172,11 @@ pub(super) fn stored_certificates(
     all
 }
 
-fn provider_ca(provider: &JwtIssuer) -> Option<StoredCertificate> {
+fn provider_ca(provider: &JwtIssuer, is_used: bool) -> Option<StoredCertificate> {
     let cluster = provider.key_set.as_ref()?.remote.as_ref()?.cluster.as_ref()?;
     let trusted = cluster.tls_certificates.as_ref()?.trusted_ca.as_ref()?;
     let name = sanitize_name(&provider.name);
     let subject = format!("the TrustedCA of the jwt-provider \"{name}\"");
-    StoredCertificate::of_bundle(subject, CertificateRole::TrustedCa, &trusted.inline_string)
+    let role = if is_used { CertificateRole::TrustedCa } else { CertificateRole::Spare };
+    StoredCertificate::of_bundle(subject, role, &trusted.inline_string)
 }

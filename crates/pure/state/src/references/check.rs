@@ -180,7 +180,7 @@ impl CheckConfiguration {
         ConfigurationFacts {
             missing: checker.missing,
             totals: checker.totals.into_iter().collect(),
-            certificates: stored_certificates(reader, &prefix, &entries),
+            certificates: stored_certificates(reader, &prefix, &entries, |it| all.contains_key(it)),
         }
     }
 }
