@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 use troubleshoot::report::{Code, Status};
 
-const REPORTING_CRATES: [&str; 4] =
-    ["pure/troubleshoot", "shell/agent", "shell/cli", "shell/server"];
+const REPORTING_CRATES: [&str; 5] =
+    ["shell/proxy-config", "pure/troubleshoot", "shell/agent", "shell/cli", "shell/server"];
 
 fn rows() -> impl Iterator<Item = &'static Code> {
     Code::SECTIONS.iter().flat_map(|(_, codes)| codes.iter())

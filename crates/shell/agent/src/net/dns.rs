@@ -216,6 +216,9 @@ impl Shared {
             });
         if misses.is_empty() {
             self.measure(packet, &step, started);
+            if let (Some(answers), Step::Reply(reply)) = (&self.empty_answers, &step) {
+                answers.record(packet, reply, started);
+            }
         }
         Attempt { step, misses, context, started }
     }
@@ -224,9 +227,6 @@ impl Shared {
         let Some(name) = metric::query_metric(packet, step) else { return };
         if let Some(metrics) = self.source.metrics() {
             metrics.measure_since(name, started);
-        }
-        if let (Some(answers), Step::Reply(reply)) = (&self.empty_answers, step) {
-            answers.record(packet, reply, started);
         }
     }
 
@@ -240,6 +240,24 @@ impl Shared {
     /// Fetches the missing results, queries the recursors, and returns the reply for the client.
     /// The caller must hold a permit from [`Self::admit`].
     async fn complete(
+        &self,
+        attempt: Attempt,
+        packet: &[u8],
+        origin: QueryOrigin,
+    ) -> Option<Vec<u8>> {
+        let is_forwarded = matches!(attempt.step, Step::Forward(_));
+        let reply = self.wait_for_reply(attempt, packet, origin).await?;
+        match &self.empty_answers {
+            Some(answers) if is_forwarded => {
+                answers.record_external(packet, &reply, Instant::now())
+            }
+            Some(answers) => answers.record(packet, &reply, Instant::now()),
+            None => {}
+        }
+        Some(reply)
+    }
+
+    async fn wait_for_reply(
         &self,
         attempt: Attempt,
         packet: &[u8],

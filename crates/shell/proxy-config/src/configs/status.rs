@@ -9,6 +9,7 @@
 //! A proxy of another node gets no check, because a controller owns its rows in the catalog. Its
 //! problem is only a part of its status.
 
+mod lost_listeners;
 mod traffic;
 
 use std::{
@@ -108,6 +109,7 @@ struct Record {
     /// The streams that wait for a leaf certificate, with the error of its last request.
     awaited_leaves: BTreeMap<u64, String>,
     calls: mesh::traffic::Window,
+    listeners: lost_listeners::Listeners,
 }
 
 /// A rejection of the proxy's token that is not published yet, because the proxy may reconnect with
@@ -331,6 +333,7 @@ impl Reporter {
         if let Some(plan) = &update.plan {
             self.service = Some((plan.tenancy.clone(), plan.service.clone()));
             self.closed = closed_chains(plan);
+            self.compare_listeners(plan);
             if !self.unsigned.is_empty() {
                 let needed = plan.identities();
                 self.unsigned.retain(|subject| needed.contains(subject));

@@ -2,6 +2,7 @@
 
 use mesh::traffic::{Batch, Report};
 use model::{agent::ScopedId, mesh::traffic::Traffic};
+use troubleshoot::report::Finding;
 
 use super::{
     ProxyConfigs,
@@ -27,6 +28,12 @@ impl ProxyConfigs {
     /// Returns the recent calls of a local proxy; `None` if it does not report them.
     pub fn traffic(&self, id: &ScopedId) -> Option<Traffic> {
         self.shared.statuses.traffic(&ProxyKey::Local(id.clone()))
+    }
+
+    /// Reports the listeners and routes that a local proxy lost while they had calls. The findings
+    /// call the proxy `subject`.
+    pub fn lost_listeners(&self, id: &ScopedId, subject: &str) -> Vec<Finding> {
+        self.shared.statuses.lost_listeners(id, subject)
     }
 
     /// Waits until calls have changed the state or the main reason of a local proxy's flow, or a

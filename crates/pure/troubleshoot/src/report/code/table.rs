@@ -75,6 +75,7 @@ macro_rules! table {
             UpstreamUnconfirmed "upstream.unconfirmed" Unknown, "It is unknown whether the proxy serves the upstream.", remedies::FOLLOW_DETAILS;
             UpstreamUnknown "upstream.unknown" Unknown, "A call to the upstream was not traced, or its requests may be denied.", "Run `consul troubleshoot call`.";
             UpstreamUnused "upstream.unused" Warning, "In `consul doctor`, an upstream without recent calls has no healthy endpoint. The finding gives the cause.", "Fix the cause, or remove the upstream.";
+            UpstreamRemoved "upstream.removed" Warning, "In `consul doctor`, a sidecar or gateway lost a listener or a route that had calls.", "Restore the upstream and its `local_bind_port`, or the gateway's listener or route, or change the callers. If the removal is intended, this warning ends after 15 minutes.";
             UpstreamHidden "upstream.hidden" Unknown, "ACLs hide the path from the caller.", remedies::GRANT;
             TokenUpstreamHidden "token.upstream-hidden" Broken, "ACLs hide the destination from the sidecar's token.", remedies::NEW_TOKEN;
             RouteMissingTarget "route.missing-target" Broken, "A resolver, splitter or router leads to a service that is not registered.", remedies::FIX_TARGET;

@@ -31,11 +31,18 @@ const MAX_PROXIES: usize = 256;
 /// Maximum number of listeners that are tested. Each blocked listener occupies a thread.
 const MAX_LISTENERS: usize = 64;
 
-/// Tests the proxies whose status shows no fault.
+/// Tests the proxies whose status shows no fault, and reports the listeners that any has lost.
 pub(crate) fn findings(agent: &Agent) -> BoxFuture<'_, Vec<Finding>> {
     Box::pin(async move {
         let registry = agent.local().proxies();
         let mut ids = registry.ids();
+        let mut lost = Vec::new();
+        for id in ids.iter().take(MAX_PROXIES) {
+            let Some(proxy) = registry.watch_proxy(id) else { continue };
+            let node = &agent.local().node().node;
+            let subject = format!("{} on node {node}", proxy.service.effective_id());
+            lost.extend(agent.proxy_configs().lost_listeners(id, &subject));
+        }
         ids.retain(|id| agent.proxy_configs().status(id).state == ConfigState::Current);
         // A proxy without file descriptors accepts nothing either, and reports that itself.
         ids.retain(|id| {
@@ -49,7 +56,7 @@ pub(crate) fn findings(agent: &Agent) -> BoxFuture<'_, Vec<Finding>> {
             tests.push(test_liveness(agent, proxy));
         }
         let (frozen, blocked) = tokio::join!(join_all(tests), test_listeners(agent, &proxies));
-        frozen.into_iter().flatten().chain(blocked).collect()
+        frozen.into_iter().flatten().chain(blocked).chain(lost).collect()
     })
 }
 

@@ -8,8 +8,9 @@ use std::time::Duration;
 use dns::{Cluster, ParsedName};
 use futures_util::future::{BoxFuture, join_all};
 use model::{Tenancy, tenancy::DEFAULT};
-use server::RpcError;
-use tokio::time::Instant;
+use server::{ReadOptions, RpcError};
+use state::query::{PreparedQueryResolve, QueryLookupError};
+use tokio::time::{Instant, timeout_at};
 use troubleshoot::{
     call::{
         CallRequest, Target,
@@ -32,15 +33,21 @@ pub(super) fn findings(agent: &Agent) -> BoxFuture<'_, Vec<Finding>> {
         for name in agent.shared.dns.failing_names(now) {
             let own = own_labels(agent, &name.labels);
             let target = own.as_deref().and_then(|labels| target(agent, labels));
-            // That a name outside the agent's domains no longer exists is no fault of this cluster.
-            let has_lapsed = name.has_lapsed && (own.is_some() || name.is_error);
-            let lapse = has_lapsed.then(|| lapse(agent, &name, own.is_some()));
-            if (target.is_some() || has_lapsed) && pending.len() < MAX_TRACES {
+            let query = own.as_deref().and_then(|labels| prepared_query(agent, labels));
+            let lapse = lapse(agent, &name, own.is_some());
+            if (target.is_some() || lapse.is_some()) && pending.len() < MAX_TRACES {
                 pending.push(async move {
+                    let deadline = now + TIMEOUT;
+                    if name.alias.is_some() {
+                        return lapse;
+                    }
+                    if let Some(query) = query {
+                        return missing_query(agent, &name, query, deadline).await.or(lapse);
+                    }
                     let Some(target) = target else { return lapse };
-                    // A trace finds the cause of an empty answer, but not that of every error.
-                    let lapse = lapse.filter(|_| name.is_error);
-                    explain(agent, name, target, now + TIMEOUT).await.or(lapse)
+                    // A trace that finds no cause proves a repair only if the lookups have paused.
+                    let lapse = lapse.filter(|_| name.is_error || name.is_current);
+                    explain(agent, name, target, deadline).await.or(lapse)
                 });
             }
         }
@@ -48,23 +55,92 @@ pub(super) fn findings(agent: &Agent) -> BoxFuture<'_, Vec<Finding>> {
     })
 }
 
-fn lapse(agent: &Agent, name: &FailingName, is_own: bool) -> Finding {
+fn failing(agent: &Agent, name: &FailingName, cause: &str) -> Finding {
     let node = agent.local().node().node.as_str();
     let text = one_line(&name.labels.join("."));
-    let (outcome, advice) = match (is_own, name.is_error) {
-        (false, _) => ("no recursor responds", Code::FailureRecursors.advice()),
-        (true, true) => (
+    Finding::new(Code::DnsFailing, format!("DNS on node {node} has no answer for {text}: {cause}"))
+}
+
+/// Describes a name by its replies alone. Returns `None` if they show no fault.
+fn lapse(agent: &Agent, name: &FailingName, is_own: bool) -> Option<Finding> {
+    let config = agent.config();
+    let finding = |cause: &str, advice: &str| Some(failing(agent, name, cause).detail(advice));
+    // Only a restart changes the domain, so the earlier answers are not known.
+    if !is_own && name.is_current && !name.was_answered && is_in_default_domain(&name.labels) {
+        let cause = format!("its domain is {}", config.dns.domain);
+        return finding(&cause, "Set `domain` or `alt_domain` to consul, or change the clients.");
+    }
+    if !name.has_lapsed {
+        return None;
+    }
+    if let Some(alias) = &name.alias {
+        let labels: Vec<String> = alias.split('.').map(str::to_owned).collect();
+        // Without recursors, it is up to the client to resolve an external name.
+        if config.dns.recursors.is_empty() && own_labels(agent, &labels).is_none() {
+            return None;
+        }
+        return finding(
+            &format!("its address is the host name {}, which does not resolve", one_line(alias)),
+            "Correct the address in the registration, or add the name to the DNS servers in \
+             `recursors`.",
+        );
+    }
+    match (is_own, name.is_error) {
+        (false, _) if name.is_refused => finding(
+            "the lookup is refused",
+            "Set `recursors` to DNS servers that resolve the name for this agent.",
+        ),
+        (false, true) => finding("no recursor responds", &Code::FailureRecursors.advice()),
+        // That a name outside the agent's domains no longer exists is no fault of this cluster.
+        (false, false) => None,
+        (true, true) => finding(
             "the servers reject the lookup, or do not respond",
-            "Check that the agent's DNS token still exists. Its log has the error.".to_owned(),
+            "Check that the agent's DNS token still exists. Its log has the error.",
         ),
-        (true, false) => (
+        (true, false) => finding(
             "nothing healthy matches it any more",
-            "Check the tags, filter and health that the name or its prepared query selects."
-                .to_owned(),
+            "Check the tags, filter and health that the name or its prepared query selects, \
+             their addresses, and that the agent's DNS token may read them.",
         ),
+    }
+}
+
+fn is_in_default_domain(labels: &[String]) -> bool {
+    let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
+    labels.strip_suffix(&["consul"]).is_some_and(|rest| dns::parse(rest, true).is_some())
+}
+
+/// Returns the query for the local prepared query that a name selects.
+fn prepared_query(agent: &Agent, labels: &[&str]) -> Option<PreparedQueryResolve> {
+    let ParsedName::PreparedQuery { name, location } = dns::parse(labels, true)? else {
+        return None;
     };
-    let summary = format!("DNS on node {node} has no answer for {text}: {outcome}");
-    Finding::new(Code::DnsFailing, summary).detail(advice)
+    let is_local = match &location.cluster {
+        Cluster::Local => true,
+        Cluster::Datacenter(name) => *name == agent.config().node.datacenter,
+        Cluster::Peer(_) => false,
+    };
+    let own = &agent.local().node().partition;
+    let partition = location.partition.as_deref().unwrap_or(own).into();
+    is_local.then_some(PreparedQueryResolve { partition, name: name.as_str().into() })
+}
+
+fn missing_query<'a>(
+    agent: &'a Agent,
+    name: &'a FailingName,
+    query: PreparedQueryResolve,
+    deadline: Instant,
+) -> BoxFuture<'a, Option<Finding>> {
+    Box::pin(async move {
+        let caller = agent.agent_tokens().dns_caller();
+        let read = agent.cluster().query(&caller, &query, ReadOptions::STALE);
+        let found = timeout_at(deadline, read).await.ok()?.ok()?.result.into_value();
+        matches!(found, Err(QueryLookupError::Unknown)).then(|| {
+            let cause = format!("the prepared query {} does not exist", one_line(&query.name));
+            failing(agent, name, &cause)
+                .detail("Create it again with POST /v1/query, or change the clients.")
+        })
+    })
 }
 
 /// Returns the labels before the agent's domain, or `None` for a name outside its domains.
@@ -134,7 +210,14 @@ async fn explain(
             hop.is_broken() && hop.code.group() != Group::Reach && !is_stray
         })?,
     };
-    let name = one_line(&name.labels.join("."));
-    let summary = format!("DNS on node {node} has no answer for {name}: {}", cause.summary);
+    let summary = failing(agent, &name, &cause.summary).summary;
     Some(Finding { code: Code::DnsFailing, summary, details: cause.explanation(), ..cause })
+}
+
+#[test]
+fn only_names_of_lookups_are_in_the_default_domain() {
+    let check =
+        |name: &str| is_in_default_domain(&name.split('.').map(str::to_owned).collect::<Vec<_>>());
+    assert!(check("web.service.consul"));
+    assert!(!check("web.service.example") && !check("www.consul"));
 }

@@ -65,10 +65,8 @@ impl StatusBoard {
         report: Report,
     ) -> bool {
         let mut records = self.records.lock();
-        let Some(Record { streams, calls, reported_at, .. }) = records.by_proxy.get_mut(proxy)
-        else {
-            return false;
-        };
+        let Some(record) = records.by_proxy.get_mut(proxy) else { return false };
+        let Record { streams, calls, reported_at, listeners, .. } = record;
         let Some(stream) = streams.values_mut().rfind(|it| it.ack_key == ack_key) else {
             return false;
         };
@@ -80,6 +78,9 @@ impl StatusBoard {
         let was_overdue = now > std::mem::replace(reported_at, now) + REPORT_TIMEOUT;
         if calls.record(report.batches, now) || is_first || was_overdue && ack_key.is_some() {
             self.traffic_changed.notify_one();
+        }
+        if listeners.has_losses() {
+            listeners.prune(&calls.traffic(now), now);
         }
         true
     }
