@@ -47,11 +47,8 @@ impl Health {
 
     /// Returns the worst status among `checks`.
     pub fn worst<'c>(checks: impl IntoIterator<Item = &'c Arc<HealthCheck>>) -> Self {
-        checks
-            .into_iter()
-            .map(|check| Self::from_status(&check.status))
-            .max()
-            .unwrap_or(Self::Unchecked)
+        let statuses = checks.into_iter().map(|check| Self::from_status(&check.status));
+        statuses.max().unwrap_or(Self::Unchecked)
     }
 
     /// Returns `true` if the status is warning or critical.

@@ -68,7 +68,7 @@ pub(crate) fn last_traffic(
             destination.iter().map(|end| &end.partition).chain([&proxy.service.partition]);
         if (flow.last_error.is_some() || !flow.failed_dials.is_empty())
             && !ends_at_application
-            && !partitions.all(|partition| may_read_catalog(reader, partition))
+            && partitions.any(|it| reader.missing_permission(&catalog_permissions(it)).is_some())
         {
             if let Some(error) = &mut flow.last_error {
                 error.endpoint = Str::default();
@@ -86,10 +86,6 @@ pub fn may_read(reader: &Reader<'_>, FlowEnd { partition, service, peer }: &Flow
         let scope = Scope { partition: partition.clone(), peer: peer.clone() };
         acl.can_read_service(&scope, &service.namespace, &service.name)
     })
-}
-
-fn may_read_catalog(reader: &Reader<'_>, partition: &Str) -> bool {
-    reader.missing_permission(&catalog_permissions(partition)).is_none()
 }
 
 /// Returns read access to every service and node of a partition.

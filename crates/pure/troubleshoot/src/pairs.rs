@@ -115,18 +115,12 @@ impl PairFlows {
                 }
             }
         }
-        let all = ProxyStatusQuery {
-            tenancy: Tenancy::all_namespaces(&Str::from(partition)),
-            service: None,
-        };
+        let tenancy = Tenancy::all_namespaces(&Str::from(partition));
+        let all = ProxyStatusQuery { tenancy, service: None };
         for proxy in all.withdrawn(reader, leader) {
             this.proxies += 1;
-            this.unreported.push(FlowEnd::new(
-                &PeerName::local(),
-                partition,
-                &proxy.namespace,
-                &proxy.service,
-            ));
+            let end = FlowEnd::new(&PeerName::local(), partition, &proxy.namespace, &proxy.service);
+            this.unreported.push(end);
         }
         this.follow_chains(reader, datacenter);
         this
@@ -236,11 +230,8 @@ impl Targets {
 }
 
 pub fn folded(end: &FlowEnd) -> FlowEnd {
-    FlowEnd {
-        partition: end.partition.clone(),
-        service: end.service.case_folded(),
-        peer: end.peer.folded(),
-    }
+    let partition = end.partition.clone();
+    FlowEnd { partition, service: end.service.case_folded(), peer: end.peer.folded() }
 }
 
 /// Query for the pairs of services with recent calls, those with the worst state first.

@@ -50,7 +50,7 @@ pub struct Assessment {
     /// The proxies' percentiles, averaged by their numbers of calls.
     pub latency: Option<Latency>,
     pub last_call_age: Option<Duration>,
-    /// The last error of the flow that `cause` names.
+    /// The last error of the flow that `cause` names, or else of the first hop.
     pub last_error: Option<LastError>,
     /// `true` if `cause` is at a mesh gateway of this cluster, on the way to a peer.
     pub fails_at_local_gateway: bool,
@@ -106,7 +106,7 @@ fn combine(flows: &[(Hop, &Flow)]) -> Assessment {
         );
         let was_retried = first.total.is_http && !is_final;
         let limit = if was_retried { FlowState::Degraded } else { FlowState::Failing };
-        if sum.state().min(limit) > state && !sum.has_only_error_responses() {
+        if sum.state().min(limit) > state && !sum.cause().is_some_and(Cause::may_be_ordinary) {
             state = sum.state().min(limit);
             cause = sum.cause().map(|effect| root_cause(effect, age, &all));
             if !was_retried {
@@ -114,7 +114,7 @@ fn combine(flows: &[(Hop, &Flow)]) -> Assessment {
             }
         }
     }
-    let Flow { is_http, recent, latest, latency, last_call_age, .. } = first.total;
+    let Flow { is_http, recent, latest, latency, last_call_age, last_error, .. } = first.total;
     let witness = cause.and_then(|cause| flows.get(cause.flow));
     let leads_to_peer = |it: &Flow| it.key.destination.iter().any(|end| !end.peer.is_local());
     Assessment {
@@ -127,7 +127,7 @@ fn combine(flows: &[(Hop, &Flow)]) -> Assessment {
         rate: first.rate,
         latency,
         last_call_age: Some(last_call_age),
-        last_error: witness.and_then(|(_, flow)| flow.last_error.clone()),
+        last_error: witness.map_or(last_error, |(_, flow)| flow.last_error.clone()),
         fails_at_local_gateway: witness
             .is_some_and(|it| it.0 == Hop::Gateway && leads_to_peer(it.1)),
         failed_dials,
@@ -246,7 +246,10 @@ impl Assessment {
         }
         if self.has_mostly_client_errors() {
             let share = share(self.latest.client_errors);
-            return format!("the application answers {share} with a 4xx status");
+            let last = self.last_error.as_ref().filter(|it| it.reason == Reason::ErrorResponse);
+            let status = last.and_then(|it| it.http_status).filter(|it| (400..500).contains(it));
+            let status = status.map(|it| format!(", most recently {it}")).unwrap_or_default();
+            return format!("the application answers {share} with a 4xx status{status}");
         }
         if !self.failed_dials.is_empty() {
             let dials =
@@ -379,10 +382,6 @@ impl<'f> Sum<'f> {
         let error = seen.flow.last_error.as_ref().filter(|error| error.reason == reason);
         let http_status = error.and_then(|error| error.http_status);
         Some(Cause { hop: self.hop, reason, flow: seen.index, http_status })
-    }
-
-    fn has_only_error_responses(&self) -> bool {
-        self.cause().is_some_and(Cause::may_be_ordinary)
     }
 
     /// Reclassifies the error responses that this hop received, using the flow at the

@@ -10,7 +10,7 @@ use mesh::DefaultPolicy;
 use model::{
     PeerName, QualifiedName, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
-    intention::{Caller, Service},
+    intention::Caller,
     tenancy::default_name,
 };
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ use super::{
     gather::DestinationQuery,
     names::{MAX_NAME_BYTES, plain_name},
     reachability::GatewayDials,
-    wording::{Subject, service_in},
+    wording::{Subject, service_in, service_name},
 };
 use crate::observed::catalog_permissions;
 
@@ -45,15 +45,8 @@ pub struct Inquiry {
 
 impl Inquiry {
     pub fn about(subject: &Subject, is_passive: bool) -> Self {
-        let name = |service: &Service| QualifiedName {
-            namespace: service.tenancy.namespace.clone(),
-            name: service.name.clone(),
-        };
-        Self {
-            source: name(&subject.source.service),
-            destination: name(&subject.destination),
-            is_passive,
-        }
+        let source = service_name(&subject.source.service);
+        Self { source, destination: service_name(&subject.destination), is_passive }
     }
 
     /// Returns the permissions for seeing a peer's reply: `peering:read`, and read access to all
@@ -75,8 +68,7 @@ impl Inquiry {
         let names: [&str; 4] =
             [&source.namespace, &source.name, &destination.namespace, &destination.name];
         let is_single = |name: &str| (1..=MAX_NAME_BYTES).contains(&name.len()) && name != "*";
-        let is_valid = names.into_iter().all(is_single);
-        is_valid.then_some(inquiry)
+        names.into_iter().all(is_single).then_some(inquiry)
     }
 
     /// Reads the facts for the peering named `peer` in `partition`.
@@ -177,6 +169,7 @@ fn restricted_paths(paths: &Paths, is_exported: bool) -> Paths {
             instance: name(&path.instance),
             is_in_service: path.is_in_service,
             fault: path.fault,
+            is_node_failed: path.is_node_failed,
             cause: path.cause,
             internal: None,
         }

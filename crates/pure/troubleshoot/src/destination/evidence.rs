@@ -41,11 +41,6 @@ impl Facts {
         self.gateways.in_service > 0
     }
 
-    /// Returns `true` if the discovery chain that the mesh gateways apply rewrites paths.
-    pub const fn has_rewrite(&self) -> bool {
-        self.has_rewrite
-    }
-
     /// Returns `true` if the intentions deny every call of the source to one of the targets.
     pub(crate) fn forbids_source(&self) -> bool {
         self.targets.iter().any(|target| target.access.is_some() && !target.admits_source())

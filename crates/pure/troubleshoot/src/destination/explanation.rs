@@ -12,7 +12,7 @@ use super::{
     proxies::PathKind,
     wording::{AT_NODE, AT_NODE_ADVICE, Subject, qualified, service_name},
 };
-use crate::{commands::tenancy_flag, report::Finding, traffic::Hop};
+use crate::{commands::tenancy_flag, report::Finding};
 
 impl Facts {
     /// Explains the failures for `reason` in the flow at `index` in [`Self::flows`]. The finding's
@@ -35,7 +35,12 @@ impl Facts {
             }
             _ => (format!("the sidecar of {service}{on_node}"), "the application".to_owned()),
         };
-        let clue = seen.clues.get(&reason).cloned().unwrap_or_default();
+        let hop = self.flows().nth(index)?.0;
+        let error = seen.flow.last_error.as_ref();
+        let is_identified = hop.identify(reason, error).is_some();
+        // An error that identifies the cause replaces the guess from the settings.
+        let clue = seen.clues.get(&reason).filter(|_| !is_identified || reason == Reason::Tls);
+        let clue = clue.cloned().unwrap_or_default();
         let target = self
             .targets
             .iter()
@@ -44,14 +49,13 @@ impl Facts {
         // Envoy enforces a JWT rule as a part of the intentions, and so reports a denial.
         let lacks_jwt = reason == Reason::Denied && access.is_some_and(|it| it.needs_jwt);
         let reason = if lacks_jwt { Reason::JwtRejected } else { reason };
-        let error = seen.flow.last_error.as_ref();
-        let mut finding = Hop::Destination.failure(reason, (&proxy, &next), error);
+        let mut finding = hop.failure(reason, (&proxy, &next), error);
         // A reset, an invalid request or an unclassified failure has several likely causes besides
         // the setting, so the setting then goes in the details and not in the summary.
         let is_cause = !matches!(reason, Reason::Reset | Reason::Other | Reason::InvalidRequest);
         match (clue.setting, describe_setting(&clue, &service)) {
-            (Setting::GatewayTls, _) => {
-                let tls = Hop::Destination.failure(Reason::Tls, (&proxy, &next), None);
+            (Setting::GatewayTls, _) if reason != Reason::Tls => {
+                let tls = hop.failure(Reason::Tls, (&proxy, &next), None);
                 finding = Finding { details: finding.details, ..tls };
             }
             (Setting::NodeAddress, _) => finding.summary += &format!(": it {AT_NODE}"),
@@ -77,6 +81,7 @@ impl Facts {
             finding = finding.detail(line);
         }
         finding = match advise(reason, seen.kind, clue.setting, self.reachability.is_proven()) {
+            _ if is_identified => finding,
             Some(advice) => finding.detail(advice),
             None => finding.with_remedy(),
         };
@@ -148,10 +153,6 @@ const fn advise(
         (Protocol | Reset, _, Setting::Http2 | Setting::Grpc) => {
             "That protocol needs HTTP/2 without TLS. Set it to \"http\" for an HTTP/1.1 \
              application, or to \"tcp\" for any other. If it is right, see the application's log."
-        }
-        (Reason::InvalidRequest, _, Setting::Http) => {
-            "If the callers do not send plaintext HTTP, set Protocol = \"tcp\". Otherwise check \
-             the size of their headers, and RequestNormalization in the mesh entry."
         }
         (Protocol | Reset, PathKind::TerminatingGateway, _) => {
             "The gateway sends plaintext unless its terminating-gateway entry has a CAFile. Set \

@@ -40,8 +40,9 @@ pub struct Facts {
     pub(super) is_routed: bool,
     /// `true` if the chain has further targets, which were not diagnosed.
     pub(super) has_more_targets: bool,
+    /// `true` if the discovery chain that the mesh gateways apply rewrites paths.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) has_rewrite: bool,
+    pub(crate) has_rewrite: bool,
     /// Advice about a missing export. Never sent to a peer.
     pub(super) hints: Vec<String>,
     /// The source's recent calls, as the gateways and the destination's proxies saw them.
@@ -98,6 +99,9 @@ pub(super) struct Path {
     /// `true` if callers send calls here.
     pub(super) is_in_service: bool,
     pub(super) fault: Option<Fault>,
+    /// `true` if gossip reports `node` as failed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_node_failed: bool,
     /// The reason for `fault`, if the proxy's status shows one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) cause: Option<crate::proxies::cause::Cause>,

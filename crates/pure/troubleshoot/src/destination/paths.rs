@@ -3,8 +3,11 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use model::{
-    CheckServiceNode, CheckStatus, HealthCheck, catalog::NODE_MAINTENANCE,
-    envoy_extension::Traffic, mesh::proxy_status::ConfigState, peering::FailingCheck,
+    CheckServiceNode, CheckStatus, HealthCheck,
+    catalog::{NODE_MAINTENANCE, SERF_HEALTH},
+    envoy_extension::Traffic,
+    mesh::proxy_status::ConfigState,
+    peering::FailingCheck,
 };
 use state::query::LeaderView;
 
@@ -80,12 +83,14 @@ impl<'r> Rows<'r> {
         } else {
             Vec::new()
         };
+        let is_gossip = |check: &HealthCheck| &*check.check_id == SERF_HEALTH;
         Path {
             kind: self.kind,
             node: at_fault.node.node.clone(),
             instance: self.application.map(|it| it.service.id.clone()).unwrap_or_default(),
             is_in_service,
             fault,
+            is_node_failed: self.failing(at_fault, Fault::NodeDown, is_gossip).is_some(),
             cause,
             internal: Some(Internal {
                 proxy_id: self.proxy.service.id.clone(),

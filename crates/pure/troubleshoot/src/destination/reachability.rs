@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{names::plain_name, proxies::Proxy};
 use crate::{
-    address::shares_node_address,
+    address::{is_loopback, shares_node_address},
     proxies::is_synthetic,
     report::{Code, Finding},
 };
@@ -23,8 +23,9 @@ const MAX_LISTED: usize = 8;
 #[derive(Clone, Debug, Default)]
 pub struct GatewayDials {
     nodes: Vec<NodeName>,
-    /// The node of each address, and whether the source's peer imports its name.
-    endpoints: BTreeMap<SocketAddr, (NodeName, bool)>,
+    /// The node of each address, whether the peer imports its name, and whether only the node can
+    /// reach the address.
+    endpoints: BTreeMap<SocketAddr, (NodeName, bool, bool)>,
     /// The listeners of the gateways on `nodes`, which are dialed after the endpoints.
     listeners: Vec<(NodeName, SocketAddr)>,
     pairs: usize,
@@ -65,6 +66,9 @@ struct FailedDial {
     /// The address that was dialed. It is never sent to a peer.
     address: Option<SocketAddr>,
     result: DialResult,
+    /// `true` if the address is loopback although the proxy is on another machine.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_loopback: bool,
 }
 
 impl GatewayDials {
@@ -84,7 +88,8 @@ impl GatewayDials {
         let gateways = gateways.filter(|it| shares_node_address(it) && !is_synthetic(&it.node));
         let endpoints = proxies.into_iter().filter_map(|(proxy, is_exported)| {
             let (host, port) = proxy.row.dial_address(false);
-            let node = (proxy.row.node.node.clone(), is_exported && proxy.is_replicated);
+            let is_local = is_loopback(host) && !is_loopback(&proxy.row.node.address);
+            let node = (proxy.row.node.node.clone(), is_exported && proxy.is_replicated, is_local);
             Some((SocketAddr::new(host.parse().ok()?, port), node))
         });
         let endpoints: BTreeMap<_, _> = endpoints.take(MAX_PROXIES).collect();
@@ -116,14 +121,17 @@ impl GatewayDials {
             {
                 found.frozen_gateway = Some(gateway.clone());
             }
-            for ((address, (node, is_replicated)), result) in self.endpoints.iter().zip(results) {
+            for ((address, (node, is_known, is_local)), result) in
+                self.endpoints.iter().zip(results)
+            {
                 found.tested += usize::from(*result != DialResult::Untested);
                 if !matches!(result, DialResult::Connected | DialResult::Untested) {
                     found.failed += 1;
                     found.listed.push(FailedDial {
                         gateway: gateway.clone(),
                         node: node.clone(),
-                        is_replicated: *is_replicated,
+                        is_replicated: *is_known,
+                        is_loopback: *is_local && node != gateway,
                         address: Some(*address),
                         result: *result,
                     });
@@ -143,6 +151,7 @@ impl Reachability {
             is_replicated: it.is_replicated,
             address: None,
             result: it.result,
+            is_loopback: it.is_loopback,
         });
         Self {
             pairs: self.pairs,
@@ -184,20 +193,17 @@ impl Reachability {
             Finding::new(code, summary).with_remedy()
         };
         if let Some(node) = &self.frozen_gateway {
-            return Some(frozen(
-                Code::GatewayUnresponsive,
-                format!("the mesh gateway{}", on(node)),
-            ));
+            let gateway = format!("the mesh gateway{}", on(node));
+            return Some(frozen(Code::GatewayUnresponsive, gateway));
         }
         if let Some(it) = self.listed.iter().find(|it| it.result == DialResult::Unresponsive) {
-            return Some(frozen(
-                Code::SidecarUnresponsive,
-                format!("the proxy of {service}{}", on(&it.node)),
-            ));
+            let proxy = format!("the proxy of {service}{}", on(&it.node));
+            return Some(frozen(Code::SidecarUnresponsive, proxy));
         }
         let mut lines = self.listed.iter().map(|it| {
             let address = it.address.map(|it| format!(" at {it}")).unwrap_or_default();
             let result = match it.result {
+                _ if it.is_loopback => "it is registered with a loopback or unspecified address",
                 DialResult::Refused => "the connection is refused",
                 DialResult::Timeout => "the connection times out",
                 _ => "there is no route",
@@ -210,6 +216,8 @@ impl Reachability {
         });
         let mut finding = Finding::new(Code::GatewayCannotReach, lines.next()?);
         finding.details.extend(lines.map(|line| format!("Also, {line}.")).chain(self.coverage()));
-        Some(finding.with_remedy())
+        let is_loopback = self.listed.first()?.is_loopback;
+        let code = if is_loopback { Code::SidecarLoopback } else { Code::GatewayCannotReach };
+        Some(finding.detail(code.advice()))
     }
 }

@@ -153,6 +153,10 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (Code, String, Option<S
             Code::NodeMaintenance,
             format!("{proxy} gets no calls, because {node} is in maintenance"),
         ),
+        // Name no service, so that the findings about all services of the node are equal.
+        Fault::NodeDown if path.is_node_failed && !path.node.is_empty() => {
+            (Code::NodeDown, format!("{node} is unreachable, or its agent has stopped"))
+        }
         Fault::NodeDown => {
             (Code::NodeDown, format!("{proxy} gets no calls, because a check of {node} fails"))
         }
@@ -228,8 +232,8 @@ fn advise(fault: Fault, node: &str, is_agentless: bool) -> Option<String> {
         }
         Fault::Withdrawn => "Register it again with a valid token, and restart it.",
         Fault::NodeAddressOnly => AT_NODE_ADVICE,
-        Fault::NotServed => "Add that rule to the policy of the gateway's token.",
         Fault::WrongPort => "Correct local_service_port, and register the service again.",
+        Fault::NotServed => "Add that rule to the policy of the gateway's token.",
         _ => return None,
     };
     Some(advice.to_owned())

@@ -51,7 +51,8 @@ fn failure(
     let witness = candidates
         .filter(|(.., at, flow)| *at == hop && flow.latest.failed_for(reason) > 0)
         .max_by_key(|(.., flow)| (flow.key.source.is_some(), flow.latest.failed_for(reason)));
-    let mut lines = settings.find(keys(hop, reason));
+    let is_identified = hop.identify(reason, seen.last_error.as_ref()).is_some();
+    let mut lines = settings.find(if is_identified { &[] } else { keys(hop, reason) });
     if seen.fails_at_local_gateway {
         return at_local_gateway(reason, seen.last_error.as_ref());
     }
@@ -61,12 +62,6 @@ fn failure(
     }
     let mut finding = hop.failure(reason, hop.names(), seen.last_error.as_ref());
     finding.details.append(&mut lines);
-    if (hop, reason) == (Hop::Source, Reason::CallerTls) {
-        finding = finding.detail(
-            "HTTP_REQUEST in the error means that callers send plain HTTP. Make them use HTTPS, or \
-             disable TLS on the listener.",
-        );
-    }
     // A destination that reports all of its calls would also have seen the caller wait.
     let is_observed = !destinations.is_empty() && destinations.iter().all(|it| it.1.is_reporting());
     let arrivals = assess(destinations.iter().flat_map(|(_, facts)| facts.flows()));
@@ -79,7 +74,7 @@ fn failure(
         let line = "The destination's proxies report no failure.";
         finding.details.extend(arrivals.cause.is_none().then(|| line.to_owned()));
     }
-    finding.with_remedy()
+    if is_identified { finding } else { finding.with_remedy() }
 }
 
 /// Returns the fields of the caller's side that can make `hop` fail calls for `reason`.
@@ -127,7 +122,7 @@ fn client_errors(
     let mut finding = Finding::new(Code::TrafficClientErrors, seen.summary());
     finding.details = settings.find(REWRITE_KEYS);
     let mut at_peers = destinations.iter().filter(|(subject, _)| !subject.peer.is_local());
-    if let Some((Subject { destination, peer, .. }, _)) = at_peers.find(|it| it.1.has_rewrite()) {
+    if let Some((Subject { destination, peer, .. }, _)) = at_peers.find(|it| it.1.has_rewrite) {
         let line = format!("The service-router of {} in {peer} rewrites paths.", destination.name);
         finding = finding.detail(line).actor(&**peer);
     }

@@ -31,6 +31,25 @@ pub struct Cause {
     pub http_status: Option<u16>,
 }
 
+/// The causes that a proxy reports only as text: the reason, alternative lowercase phrases, the
+/// cause and the remedy. `Tls` and `ConnectFailed` rows are for the hop that leaves the mesh.
+#[rustfmt::skip]
+const ERRORS: &[(Reason, &[&str], &str, &str)] = &[
+    (Reason::InvalidRequest, &["underscore"], "a header name has an underscore", "Rename the header, or set HeadersWithUnderscoresAction to ALLOW or DROP_HEADER in RequestNormalization of the mesh entry."),
+    (Reason::InvalidRequest, &["escaped slashes", "path normalization"], "the path has an escaped slash or is invalid", "Correct the path, or change PathWithEscapedSlashesAction in RequestNormalization of the mesh entry."),
+    (Reason::InvalidRequest, &["too large", "too many headers"], "the requests exceed its size limits", "Make the callers send fewer or smaller headers, such as cookies. Envoy accepts 100 headers and 60 KiB."),
+    (Reason::InvalidRequest, &["host header", "invalid authority", "low version"], "they use HTTP/1.0 or lack a valid Host header", "Make the callers use HTTP/1.1 with one valid Host header."),
+    (Reason::Protocol, &["too large", "too many headers"], "the headers exceed its limits", "Make the application send fewer or smaller headers, such as cookies."),
+    (Reason::ConnectFailed, &["unix socket"], "it dials a Unix socket", "Make the application listen on that socket, and let the sidecar's user open it. If it listens on TCP, replace local_service_socket_path with local_service_port."),
+    (Reason::Tls, &["san matcher"], "its certificate does not have the name in SNI", "Set SNI in the terminating-gateway entry to one of the certificate's names."),
+    (Reason::Tls, &["local issuer", "self signed", "self-signed"], "CAFile does not have the CA of its certificate", "Put that CA in the CAFile on the gateway's machine, and make the service send its intermediate certificates."),
+    (Reason::Tls, &["wrong version number"], "the service speaks plaintext", "Register its TLS port, or remove CAFile from the terminating-gateway entry."),
+    (Reason::Tls, &["certificate required", "unknown ca", "bad certificate"], "the service requires a client certificate that it trusts", "Set CertFile and KeyFile in the terminating-gateway entry to such a certificate."),
+    (Reason::Tls, &["protocol version", "unsupported protocol"], "they have no common TLS version", "Enable TLS 1.2 in the service."),
+    (Reason::CallerTls, &["http request"], "they send plain HTTP", "Make them use HTTPS or their own sidecar, or disable TLS on a gateway's listener."),
+    (Reason::CallerTls, &["unsupported protocol", "no shared cipher"], "they have no common TLS version or cipher suite", "Update the callers, or change TLSMinVersion or CipherSuites in the mesh entry or the gateway's entry."),
+];
+
 impl Hop {
     /// Returns the words for the hop's proxy, and for what it calls.
     pub(crate) const fn names(self) -> (&'static str, &'static str) {
@@ -41,7 +60,18 @@ impl Hop {
         }
     }
 
-    /// Reports that `proxy` fails its calls to `next` for `reason`, without a remedy.
+    /// Returns the cause and the remedy, if `error` identifies why calls fail for `reason`.
+    pub(crate) fn identify(self, reason: Reason, error: Option<&LastError>) -> Option<[&str; 2]> {
+        let is_fit =
+            self == Self::Destination || !matches!(reason, Reason::Tls | Reason::ConnectFailed);
+        let error = error.filter(|it| is_fit && it.reason == reason)?;
+        let socket = if error.endpoint.starts_with(['/', '@']) { " unix socket" } else { "" };
+        let text = error.detail.to_ascii_lowercase().replace('_', " ") + socket;
+        let mut rows = ERRORS.iter().filter(|row| row.0 == reason);
+        rows.find(|row| row.1.iter().any(|it| text.contains(*it))).map(|row| [row.2, row.3])
+    }
+
+    /// Reports that `proxy` fails its calls to `next`, with a remedy only if `error` implies one.
     pub(crate) fn failure(
         self,
         reason: Reason,
@@ -58,6 +88,9 @@ impl Hop {
             if let Some(advice) = clock::advice(&error.detail) {
                 finding.summary += ", because of a clock or a certificate's dates";
                 finding.details.push(advice.to_owned());
+            } else if let Some([cause, remedy]) = self.identify(reason, Some(error)) {
+                finding.summary += &format!(": {cause}");
+                finding.details.push(remedy.to_owned());
             }
         }
         finding
@@ -107,8 +140,8 @@ fn describe(reason: Reason, proxy: &str, next: &str) -> String {
         Reason::Tls => format!("the TLS handshake of {proxy} with {next} fails"),
         Reason::CallerTls => format!("callers fail their TLS handshake with {proxy}"),
         Reason::Reset => format!("{next} closes the connections from {proxy}"),
-        Reason::Protocol => format!("{next} does not speak the protocol that {proxy} uses"),
-        Reason::InvalidRequest => format!("{proxy} rejects the requests' protocol or size"),
+        Reason::Protocol => format!("{next} sends {proxy} oversized headers or another protocol"),
+        Reason::InvalidRequest => format!("{proxy} rejects the requests as invalid"),
         Reason::RequestTimeout => format!("{proxy} reaches its request timeout"),
         Reason::IdleTimeout => format!("{proxy} reaches its idle timeout"),
         Reason::Canceled => format!("callers give up while {proxy} waits for {next}"),

@@ -219,3 +219,13 @@ fn failed_dials_and_slow_responses_are_warnings() {
         assert_eq!((seen.status(), &*seen.summary()), (Status::Warning, summary));
     }
 }
+
+#[test]
+fn summary_names_the_status_of_the_applications_client_errors() {
+    let limited = flow(100, Reason::ErrorResponse, 429);
+    let mut answered = healthy();
+    answered.latest.client_errors = 100;
+    let summary = assess([(Hop::Source, &limited), (Hop::Destination, &answered)]).summary();
+    assert!(summary.ends_with("with a 4xx status, most recently 429"), "{summary}");
+    assert!(assess([(Hop::Destination, &answered)]).summary().ends_with("with a 4xx status"));
+}

@@ -390,3 +390,77 @@ proptest! {
         prop_assert!(found.success().is_none_or(|share| share <= 1.0), "{}", found.summary());
     }
 }
+
+#[test]
+fn error_that_identifies_the_cause_leads_with_its_remedy() {
+    let mut east = East::healthy();
+    east.use_http();
+    for (reason, endpoint, detail, cause, remedy) in [
+        (Reason::InvalidRequest, "", "http1.unexpected_underscore", "underscore", "UnderscoresAct"),
+        (Reason::InvalidRequest, "", "a header name contains an underscore", "underscore", "ALLOW"),
+        (Reason::InvalidRequest, "", "path_normalization_failed", "slash", "EscapedSlashes"),
+        (Reason::InvalidRequest, "", "http1.headers_too_large", "size limits", "60 KiB"),
+        (Reason::InvalidRequest, "", "low_version", "HTTP/1.0", "HTTP/1.1"),
+        (Reason::Protocol, "", "message head is too large", "exceed", "smaller headers"),
+        (Reason::ConnectFailed, "/run/a.sock", "No such file", "Unix", "local_service_socket_path"),
+        (Reason::Tls, "", "verify_cert_failed:_SAN_matcher,_certificate", "SNI", "Set SNI"),
+        (Reason::Tls, "", "unable_to_get_local_issuer_certificate", "CAFile", "Put that CA"),
+        (Reason::Tls, "", "OPENSSL_internal:WRONG_VERSION_NUMBER", "plaintext", "remove CAFile"),
+        (Reason::Tls, "", "TLSV1_ALERT_UNKNOWN_CA", "client certificate", "CertFile"),
+        (Reason::Tls, "", "TLSV1_ALERT_PROTOCOL_VERSION", "TLS version", "TLS 1.2"),
+        (Reason::CallerTls, "", "OPENSSL_internal:HTTP_REQUEST", "plain HTTP", "HTTPS"),
+        (Reason::CallerTls, "", "OPENSSL_internal:NO_SHARED_CIPHER", "cipher", "CipherSuites"),
+    ] {
+        let mut failing = flow(Inbound, "web", "api", reason);
+        let error = failing.last_error.as_mut().unwrap();
+        error.endpoint = endpoint.into();
+        error.detail = detail.into();
+        // Between two proxies, the remedies about a service or an application do not apply.
+        let is_general = !matches!(reason, Reason::Tls | Reason::ConnectFailed);
+        let at_source = crate::traffic::Hop::Source.identify(reason, Some(&*error));
+        assert_eq!(at_source.is_some(), is_general, "{detail}");
+        east.2 = vec![("envoy-7", failing)];
+        let finding = east.facts("").explain(&subject("", ""), 0, reason).unwrap();
+        assert!(finding.summary.contains(cause), "{finding:?}");
+        assert!(finding.details.len() == 2 && finding.details[1].contains(remedy), "{finding:?}");
+        assert!(finding.commands.is_empty(), "{finding:?}");
+    }
+}
+
+#[test]
+fn protocol_error_without_details_names_the_limit_of_headers() {
+    let finding = East::healthy().explanation_for_peer(Reason::Protocol);
+    assert!(finding.summary.contains("oversized headers"), "{finding:?}");
+    assert!(finding.details.concat().contains("60 KiB"), "{finding:?}");
+}
+
+#[test]
+fn failed_node_has_one_summary_for_all_of_its_services() {
+    for (id, summary) in [
+        ("serfHealth", "node n1 is unreachable, or its agent has stopped"),
+        ("disk", "the sidecar of api gets no calls, because a check of node n1 fails"),
+    ] {
+        let mut east = East::healthy();
+        east.sidecar(8080, "", &[check(id, "", "critical")]);
+        assert_eq!(last(&east.peer_view()).summary, summary);
+    }
+}
+
+#[test]
+fn peer_is_told_that_an_unreachable_proxy_has_a_loopback_address() {
+    for (address, is_named) in [("127.0.0.1", true), ("0.0.0.0", true), ("10.9.0.1", false)] {
+        let mut east = East::healthy();
+        east.sidecar(8080, address, &[]);
+        let gateway = json!({"Register": {
+            "scope": {"partition": "default", "peer": ""},
+            "node": {"Node": "n2", "Address": "10.9.0.2"}, "checks": [],
+            "service": {"Kind": "mesh-gateway", "ID": "gw", "Service": "gw", "Port": 8443},
+        }});
+        east.apply(serde_json::from_value(gateway).unwrap());
+        let dials = query("west").read_without_export_hints(&Reader::new(&east.0), &east).1;
+        let told = dials.evaluate(&[vec![DialResult::Refused]]).restricted();
+        let finding = told.finding("api").unwrap();
+        assert_eq!(finding.summary.contains("loopback"), is_named, "{finding:?}");
+        assert_eq!(finding.details.concat().contains("routable address"), is_named, "{finding:?}");
+    }
+}
