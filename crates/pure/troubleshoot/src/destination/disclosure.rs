@@ -68,7 +68,8 @@ impl Inquiry {
         let names: [&str; 4] =
             [&source.namespace, &source.name, &destination.namespace, &destination.name];
         let is_single = |name: &str| (1..=MAX_NAME_BYTES).contains(&name.len()) && name != "*";
-        names.into_iter().all(is_single).then_some(inquiry)
+        let is_valid = names.into_iter().all(is_single);
+        is_valid.then_some(inquiry)
     }
 
     /// Reads the facts for the peering named `peer` in `partition`.
