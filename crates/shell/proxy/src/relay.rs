@@ -19,7 +19,7 @@ use crate::{
     socket::PollTransmitted,
     stats::Counter,
     stream::Stream,
-    tcp_call::{End, TcpCall},
+    tcp_call::{End, FirstRecord, TcpCall},
 };
 
 /// An error that terminated a relayed connection.
@@ -56,6 +56,7 @@ struct Direction {
     state: DirectionState,
     /// Number of bytes that were read.
     read: u64,
+    first_record: FirstRecord,
     /// `true` once an I/O operation on this direction's source socket has failed. The failed
     /// operation consumes the socket's pending error, so the next read returns EOF. This flag keeps
     /// that EOF from being forwarded as a clean close.
@@ -143,7 +144,7 @@ pub(crate) async fn relay(
 impl Direction {
     const fn sender(&self) -> End {
         let has_closed = matches!(self.state, DirectionState::ShuttingDown | DirectionState::Ended);
-        End { bytes: self.read, has_closed }
+        End { bytes: self.read, has_closed, first_record: self.first_record }
     }
 
     /// Flushes the data already received from the failed stream `from` to `to`.
@@ -219,6 +220,9 @@ impl Direction {
                     }
                     self.pos = 0;
                     self.end = read.filled().len();
+                    if self.read == 0 && self.end > 0 {
+                        self.first_record = FirstRecord::of(read.filled());
+                    }
                     if self.end == 0 {
                         self.bytes = None;
                         self.state = if self.sender_failed {

@@ -42,6 +42,40 @@ pub(crate) struct End {
     /// Number of bytes that it has sent.
     pub(crate) bytes: u64,
     pub(crate) has_closed: bool,
+    pub(crate) first_record: FirstRecord,
+}
+
+/// The TLS record that the data of one end starts with.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum FirstRecord {
+    /// The first read was too short to tell.
+    #[default]
+    Unknown,
+    ClientHello,
+    Alert,
+    OtherHandshake,
+    NotTls,
+}
+
+impl FirstRecord {
+    pub(crate) fn of(bytes: &[u8]) -> Self {
+        match bytes {
+            [0x16, 3, 1..=3, _, _, 1, ..] => Self::ClientHello,
+            [0x15, 3, 0..=3, 0, 2, ..] => Self::Alert,
+            [0x15 | 0x16] | [0x15 | 0x16, 3] => Self::Unknown,
+            [0x15 | 0x16, 3, ..] => Self::OtherHandshake,
+            _ => Self::NotTls,
+        }
+    }
+
+    /// Returns why `response` proves that the ends disagree about TLS, if it does.
+    fn mismatch(self, response: Self) -> Option<&'static str> {
+        match (self, response) {
+            (Self::ClientHello, Self::NotTls) => Some("only the caller speaks TLS"),
+            (Self::NotTls, Self::Alert) => Some("only the application speaks TLS"),
+            _ => None,
+        }
+    }
 }
 
 /// A call in progress. Empty if the connection is not counted, or its outcome is final.
@@ -223,6 +257,9 @@ impl TcpCall {
         }
         if next_hop.bytes > 0 {
             call.flow.responds.store(true, Relaxed);
+            if let Some(detail) = caller.first_record.mismatch(next_hop.first_record) {
+                return self.fail(Reason::Protocol, detail);
+            }
             // A caller that has only ended its request reads the response. One that has given up
             // resets the connection.
             if caller.has_closed && call.age() >= MIN_WAIT && is_caller_gone() {

@@ -258,3 +258,23 @@ async fn unreachable_endpoint_is_reported_until_it_is_back_although_calls_succee
     assert_eq!(*reached.await, *address);
     assert_eq!(proxy.counters.take_calls().unwrap().batches, []);
 }
+
+#[tokio::test]
+async fn response_is_a_failure_if_only_one_end_speaks_tls() {
+    let [hello, server_hello, alert] =
+        ["\x16\x03\x01\0\x02\x01\n", "\x16\x03\x03\0\x02\x02\n", "\x15\x03\x03\0\x02\x02\n"];
+    let proxy = HttpProxy::start(use_tcp).await;
+    for (request, response, expected) in [
+        (hello, "HTTP/1.1 400 Bad Request\n", Some(Reason::Protocol)),
+        ("query\n", alert, Some(Reason::Protocol)),
+        (hello, server_hello, None),
+        ("query\n", "result\n", None),
+    ] {
+        let mut client = proxy.client().await;
+        client.send(request).await;
+        let mut server = proxy.server().await;
+        server.read_until("\n").await;
+        server.send(response).await;
+        assert_eq!(next_call(&proxy).await, expected, "{request:?}, {response:?}");
+    }
+}
