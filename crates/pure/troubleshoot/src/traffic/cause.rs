@@ -40,7 +40,7 @@ const ERRORS: &[(Reason, &[&str], &str, &str)] = &[
     (Reason::InvalidRequest, &["too large", "too many headers"], "the requests exceed its size limits", "Make the callers send fewer or smaller headers, such as cookies. Envoy accepts 100 headers and 60 KiB."),
     (Reason::InvalidRequest, &["host header", "invalid authority", "low version"], "they use HTTP/1.0 or lack a valid Host header", "Make the callers use HTTP/1.1 with one valid Host header."),
     (Reason::Protocol, &["too large", "too many headers"], "the headers exceed its limits", "Make the application send fewer or smaller headers, such as cookies."),
-    (Reason::Protocol, &["speaks tls"], "only one of the caller and the application uses TLS", "Make the caller use plaintext, such as http:// in its URL, unless the application itself serves TLS. The proxies already encrypt the call."),
+    (Reason::Protocol, &["speaks tls"], "only one of the caller and the application uses TLS", "Make the caller use plaintext, such as http:// in its URL, unless the application itself serves TLS. Otherwise check that local_service_port is not the port of a proxy."),
     (Reason::ConnectFailed, &["unix socket"], "it dials a Unix socket", "Make the application listen on that socket, and let the sidecar's user open it. If it listens on TCP, replace local_service_socket_path with local_service_port."),
     (Reason::Tls, &["san matcher"], "its certificate does not have the name in SNI", "Set SNI in the terminating-gateway entry to one of the certificate's names."),
     (Reason::Tls, &["local issuer", "self signed", "self-signed"], "CAFile does not have the CA of its certificate", "Put that CA in the CAFile on the gateway's machine, and make the service send its intermediate certificates."),

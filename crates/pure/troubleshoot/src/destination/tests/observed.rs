@@ -448,7 +448,7 @@ fn failed_node_has_one_summary_for_all_of_its_services() {
 
 #[test]
 fn peer_is_told_that_an_unreachable_proxy_has_a_loopback_address() {
-    for (address, is_named) in [("127.0.0.1", true), ("0.0.0.0", true), ("10.9.0.1", false)] {
+    for (address, is_named) in [("127.0.0.1", true), ("::1", true), ("10.9.0.1", false)] {
         let mut east = East::healthy();
         east.sidecar(8080, address, &[]);
         let gateway = json!({"Register": {
