@@ -162,6 +162,26 @@ fn forwards_imports_only_under_names_in_the_peers_trust_domain() {
 }
 
 #[test]
+fn peer_that_copies_a_root_takes_over_no_server_name() {
+    let mut cluster = cluster_with(KIND);
+    let name = "api.default.default.us.external.east.consul";
+    // `copy` sorts first and is the older peering, but claims the trust domain later.
+    let copy = cluster.add_peer("copy", "copy.consul");
+    let east = cluster.add_peer("east", "east.consul");
+    cluster.apply(&replace_imported(east, &[import("api", name, "passing")]));
+    cluster.apply(&json!({"TrustBundlePut": {"id": "copy", "epoch": copy, "bundle": {
+        "TrustDomain": "east.consul", "PeerName": "copy", "RootPEMs": ["east root", "copy root"],
+    }}}));
+    let services = [import("bait", name, "passing")];
+    cluster.apply(&json!({"ReplaceImported": {"id": "copy", "epoch": copy, "services": services}}));
+
+    let found = plan(&cluster);
+    let destination = &found.clusters[clusters(chain(&found, name))[0]];
+    assert_eq!(&*destination.description, "api at peer east");
+    assert!(warns(&found, "peer copy") && warns(&found, "peer east"), "{:?}", found.warnings);
+}
+
+#[test]
 fn forwards_peering_traffic_if_configured_and_outbound_only_from_the_lan() {
     let mut cluster = cluster_with(KIND);
     assert!(plan(&cluster).listeners[0].filter_chains.is_empty());
