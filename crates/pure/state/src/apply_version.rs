@@ -30,6 +30,9 @@ pub const REMOVALS_VERSION: u32 = 9;
 /// First version that stores the gossip keyring.
 pub(crate) const GOSSIP_KEYRING_VERSION: u32 = 9;
 
+/// First version in which a peer's trust bundle gets a new `CreateIndex` with a new trust domain.
+pub(crate) const TRUST_DOMAIN_CLAIM_VERSION: u32 = 9;
+
 /// First version with the Vault CA provider. An earlier release would drop its settings.
 pub const VAULT_CA_VERSION: u32 = 8;
 

@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    NodeService, Scope, Str, Tenancy,
+    NodeService, PeerName, Scope, Str, Tenancy,
     acl::{
         Access::{self, Read, Write},
         Permission, Resource,
@@ -184,10 +184,18 @@ fn add_forwarding(
 /// Adds a cluster for each imported service, which sidecars in `local` mode reach.
 fn imports(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Passthrough> {
     let partition = builder.plan.tenancy.partition.clone();
+    let rows = builder.reader.query_unfiltered(&PeeringList { partition: partition.clone() });
+    let mut peers: Vec<_> = rows
+        .iter()
+        .filter_map(|row| Some((row, builder.peer_bundle(&partition, &row.peering.name).ok()?)))
+        .collect();
+    // Roots are public, so any peer can enter another's trust domain. A contested server name
+    // belongs to the peer that was there first.
+    peers.sort_by_key(|(_, bundle)| bundle.create_index);
+    let mut owners: BTreeMap<String, &PeerName> = BTreeMap::new();
     let mut imports = Vec::new();
-    for row in builder.reader.query_unfiltered(&PeeringList { partition: partition.clone() }) {
+    for (row, bundle) in peers {
         let peer = &row.peering.name;
-        let Ok(bundle) = builder.peer_bundle(&partition, peer) else { continue };
         let suffix = format!(".external.{}", bundle.trust_domain).to_ascii_lowercase();
         let scope = Scope::peer(&partition, peer);
 
@@ -218,6 +226,15 @@ fn imports(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Passthrough>
             ));
         }
         for (sni, (namespace, name)) in services {
+            let owner = *owners.entry(sni.clone()).or_insert(peer);
+            if owner != peer {
+                builder.warn(format!(
+                    "services of peer {peer} are not forwarded: peer {owner} used their trust \
+                     domain and server names first; if the two share a CA, they must name this \
+                     cluster differently"
+                ));
+                continue;
+            }
             let description = format!("{name} at peer {peer}");
             let imported = FlowEnd::new(peer, &partition, &namespace, &name);
             let scope = scope.clone();

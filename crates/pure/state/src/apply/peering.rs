@@ -13,7 +13,10 @@ use super::{
 };
 use crate::{
     ApplyError, Key, Reply, Store,
-    apply_version::{IMPORT_PATCHES_VERSION, LOCALITY_VERSION, PEERING_TOMBSTONES_VERSION},
+    apply_version::{
+        IMPORT_PATCHES_VERSION, LOCALITY_VERSION, PEERING_TOMBSTONES_VERSION,
+        TRUST_DOMAIN_CLAIM_VERSION,
+    },
     keys::{peering_key, scope_prefix},
 };
 
@@ -336,6 +339,10 @@ pub(super) fn put_trust_bundle(
     next.partition = row.peering.partition.clone();
     if tx.store.trust_bundles.get(&key).is_some_and(|it| it.trust_domain != next.trust_domain) {
         former_peers::record(tx, &key);
+        // Mesh gateways rank the claims to a trust domain by `CreateIndex`, so it must start anew.
+        if tx.store.apply_version >= TRUST_DOMAIN_CLAIM_VERSION {
+            tx.remove(|store| &mut store.trust_bundles, &key);
+        }
     }
     tx.put_row(|store| &mut store.trust_bundles, key, next);
     // Both dialer and acceptor store the peer's CA roots in the peering row. A dialer verifies the
