@@ -47,7 +47,7 @@ impl fmt::Display for Unsupported {
 pub fn unsupported(plan: &Plan) -> BTreeSet<Unsupported> {
     let mut found = BTreeSet::new();
     let mut ignored = Vec::new();
-    for listener in &plan.listeners {
+    for listener in plan.all_listeners() {
         for chain in &listener.filter_chains {
             if let Some(reason) = closed_reason(plan, chain) {
                 let subject = match &chain.matching {

@@ -13,6 +13,7 @@ mod http;
 mod listener;
 pub(crate) mod projection;
 mod removed_hosts;
+mod tunnels;
 mod update;
 mod wire_chain;
 
@@ -27,7 +28,7 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 
-pub use cluster::{Cluster, Discovery, Protocol, UpstreamTls};
+pub use cluster::{Cluster, Discovery, Protocol, Transport, UpstreamTls};
 pub use destinations::Destinations;
 pub(crate) use destinations::local_end;
 pub(crate) use endpoint_list::mix;
@@ -40,6 +41,7 @@ pub use listener::{
     FilterChain, Forwarding, Listener,
 };
 pub use removed_hosts::{HOST_WAS_REMOVED, Issuer, RemovedHosts};
+pub use tunnels::{Hub, TunnelPeer, Tunnels};
 pub use update::{Acknowledgement, DecodeError, DeltaCodec, Leaf, Message, StreamError, Update};
 
 use crate::trust::Trust;
@@ -69,6 +71,9 @@ pub struct Plan {
     /// report its calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub destinations: Option<Destinations>,
+    /// Set for a mesh gateway that can hold tunnels, even if no peer needs one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tunnels: Option<Tunnels>,
     /// Settings that have no effect with any proxy, one line each.
     pub warnings: Vec<String>,
 }
@@ -134,9 +139,20 @@ impl std::fmt::Display for Identity {
 }
 
 impl Plan {
+    /// Returns the listeners, and the filter chains that each hub reaches through its tunnels.
+    pub fn all_listeners(&self) -> impl Iterator<Item = &Listener> {
+        let hubs = self.tunnels.iter().flat_map(|tunnels| &tunnels.hubs);
+        self.listeners.iter().chain(hubs.map(|hub| &hub.exports))
+    }
+
+    pub(crate) fn all_listeners_mut(&mut self) -> impl Iterator<Item = &mut Listener> {
+        let hubs = self.tunnels.iter_mut().flat_map(|tunnels| &mut tunnels.hubs);
+        self.listeners.iter_mut().chain(hubs.map(|hub| &mut hub.exports))
+    }
+
     /// Returns the leaf certificates that the proxy needs.
     pub fn identities(&self) -> BTreeSet<&Identity> {
-        let chains = self.listeners.iter().flat_map(|listener| &listener.filter_chains);
+        let chains = self.all_listeners().flat_map(|listener| &listener.filter_chains);
         let downstream = chains.filter_map(|chain| match chain.tls.as_ref()? {
             DownstreamTls::Mutual { identity, .. } | DownstreamTls::Server { identity, .. } => {
                 Some(identity)
@@ -147,7 +163,11 @@ impl Plan {
             UpstreamTls::Mutual { identity, .. } => Some(identity),
             UpstreamTls::Files { .. } => None,
         });
-        downstream.chain(upstream).collect()
+        let mut identities: BTreeSet<&Identity> = downstream.chain(upstream).collect();
+        if self.tunnels.as_ref().is_some_and(Tunnels::has_peers) {
+            identities.insert(Tunnels::identity());
+        }
+        identities
     }
 
     /// Returns the queries whose results the proxy needs.

@@ -20,6 +20,7 @@ mod route;
 mod switch;
 mod token;
 mod tombstone;
+mod tunnel_gateway;
 
 use std::{collections::BTreeMap, fmt};
 
@@ -38,6 +39,9 @@ pub use route::PeerRoute;
 pub use switch::PeeringEnabled;
 pub use token::{PeeringToken, TokenError, TokenRemoteInfo, is_server_address};
 pub use tombstone::PeeringTombstone;
+pub use tunnel_gateway::{
+    DEFAULT_TUNNEL_PORT, OUTBOUND_ONLY, TUNNEL_PORT, is_outbound_only, tunnel_port,
+};
 
 use crate::{PeerName, Secret, Str, Timestamp, catalog::Locality, shape};
 

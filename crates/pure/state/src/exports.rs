@@ -24,7 +24,9 @@ use model::{
 use serde::{Deserialize, Serialize};
 
 pub use affected::Affected;
-pub use links::{has_mesh_gateway, retain_verified_gateways};
+pub use links::{
+    gateway_registrations, has_mesh_gateway, is_outbound_only, retain_verified_gateways,
+};
 pub use mesh::{MeshExport, export_chain, is_mesh_service, terminating_gateways};
 
 use self::{

@@ -51,6 +51,7 @@ pub(super) fn empty_plan(home: &TestCa, east: &TestCa) -> Plan {
         access_logs: Default::default(),
         extensions: Vec::new(),
         destinations: None,
+        tunnels: None,
         warnings: Vec::new(),
     }
 }

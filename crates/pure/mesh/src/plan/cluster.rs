@@ -36,6 +36,25 @@ pub struct Cluster {
     /// endpoints is outdated. Such members are listed last.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_last_resort: bool,
+    #[serde(default, skip_serializing_if = "Transport::is_direct")]
+    pub transport: Transport,
+}
+
+/// The way in which a cluster's connections leave the proxy. Envoy gets only `Direct`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Transport {
+    #[default]
+    Direct,
+    /// Through the HTTP proxy of the gateway's environment, if it has one for the endpoint.
+    ForwardProxy,
+    /// As a stream in a tunnel of the peering with this local ID. The cluster has no endpoints.
+    Tunnel(Str),
+}
+
+impl Transport {
+    pub const fn is_direct(&self) -> bool {
+        matches!(self, Self::Direct)
+    }
 }
 
 /// The source of a cluster's endpoints.
@@ -95,6 +114,7 @@ impl Cluster {
             passive_health_check: None,
             preferred_locality: None,
             is_last_resort: false,
+            transport: Transport::Direct,
         }
     }
 }

@@ -66,6 +66,7 @@ impl<'r> Builder<'r> {
             access_logs: Default::default(),
             extensions: Vec::new(),
             destinations: Some(Destinations::default()),
+            tunnels: None,
             warnings: Vec::new(),
         };
         Some(Self {

@@ -156,7 +156,7 @@ fn fail(
     let reason = format!("Envoy extension {name:?} cannot be applied: {problem}");
     let mut warning = None;
     let mut has_closed = false;
-    for listener in builder.plan.listeners.iter_mut().filter(|it| scope.has_listener(kind, it)) {
+    for listener in builder.plan.all_listeners_mut().filter(|it| scope.has_listener(kind, it)) {
         let is_public = kind == ProxyKind::Sidecar && scope.traffic == Traffic::Inbound;
         listener.filter_chains.retain_mut(|chain| {
             if !scope.has_chain(chain) || !is_affected(chain) {

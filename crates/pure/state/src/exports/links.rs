@@ -1,12 +1,13 @@
 //! Finds the config entries that lead to a service: discovery chains and terminating gateways.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
-    CheckServiceNode, ConfigEntry, QualifiedName, Scope, ServiceKind, ServiceName, Str, Tenancy,
+    CheckServiceNode, ConfigEntry, NodeService, QualifiedName, Scope, ServiceKind, ServiceName,
+    Str, Tenancy,
     config_entry::{EntryKind, TerminatingGateway},
     mesh::{config_graph::ReverseLookup, discovery_chain::ServiceId},
-    tenancy::namespace_matches,
+    tenancy::{DEFAULT, namespace_matches},
 };
 
 use crate::{
@@ -32,16 +33,31 @@ pub(super) fn entry_name(entry: &ConfigEntry) -> QualifiedName {
 
 /// Returns `true` if a verified mesh gateway is registered, regardless of its health and of ACLs.
 pub fn has_mesh_gateway(reader: &Reader<'_>, partition: &str) -> bool {
-    first_gateway(reader, partition).is_some()
+    !gateway_keys(reader, partition).is_empty()
 }
 
-/// Returns the key of the first verified mesh gateway in `services_by_kind`.
-fn first_gateway<'s>(reader: &Reader<'s>, partition: &str) -> Option<&'s Key> {
+/// Returns the verified mesh gateways, regardless of their health and of ACLs.
+pub fn gateway_registrations(reader: &Reader<'_>, partition: &str) -> Vec<Arc<NodeService>> {
+    let keys = gateway_keys(reader, partition).into_iter().filter_map(service_key_from_kind_index);
+    keys.filter_map(|key| reader.get(&reader.store.services, &key).cloned()).collect()
+}
+
+/// Returns `true` if the partition has mesh gateways, and peers can dial none of them. Only the
+/// default partition qualifies.
+pub fn is_outbound_only(reader: &Reader<'_>, partition: &str) -> bool {
+    partition == DEFAULT && {
+        let gateways = gateway_registrations(reader, partition);
+        !gateways.is_empty() && gateways.iter().all(|it| model::peering::is_outbound_only(it))
+    }
+}
+
+/// Returns the keys of the verified mesh gateways in `services_by_kind`.
+fn gateway_keys<'s>(reader: &Reader<'s>, partition: &str) -> Vec<&'s Key> {
     let prefix = kind_prefix(&Scope::local(partition), &ServiceKind::MeshGateway);
     let unverified = &reader.store.unverified_gateways;
     reader.watch(unverified, &prefix);
     let gateways = reader.range(&reader.store.services_by_kind, &prefix).into_iter();
-    gateways.map(|(key, _)| key).find(|key| unverified.get(key).is_none())
+    gateways.map(|(key, _)| key).filter(|key| unverified.get(key).is_none()).collect()
 }
 
 /// Removes the mesh gateways that must not be used from a list of local instances.
@@ -55,7 +71,7 @@ pub fn retain_verified_gateways(reader: &Reader<'_>, gateways: &mut Vec<CheckSer
 /// Returns the datacenter in which the partition's mesh gateways compile discovery chains, or
 /// `None` if there is no gateway. The store knows its datacenter only from the nodes.
 pub(super) fn gateway_datacenter(reader: &Reader<'_>, partition: &str) -> Option<Str> {
-    let index = first_gateway(reader, partition)?;
+    let index = *gateway_keys(reader, partition).first()?;
     let node = service_key_from_kind_index(index)?.pick::<5>(&[0, 1, 2])?;
     Some(reader.get(&reader.store.nodes, &node)?.datacenter.clone())
 }

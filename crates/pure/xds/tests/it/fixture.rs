@@ -124,6 +124,7 @@ pub(crate) fn plan() -> Plan {
         access_logs: Default::default(),
         extensions: Vec::new(),
         destinations: None,
+        tunnels: None,
         warnings: Vec::new(),
     }
 }

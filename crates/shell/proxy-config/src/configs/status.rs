@@ -575,8 +575,7 @@ fn rejection(status: &ProxyStatus, resource_type: String, message: String) -> La
 fn closed_chains(plan: &Plan) -> Option<Outcome> {
     let is_closed = |chain: &FilterChain| matches!(chain.forwarding, Forwarding::Closed { .. });
     let chains = || {
-        plan.listeners
-            .iter()
+        plan.all_listeners()
             .flat_map(|listener| listener.filter_chains.iter().map(move |chain| (listener, chain)))
     };
     let (name, reason) = chains().find_map(|(listener, chain)| match &chain.forwarding {

@@ -136,6 +136,7 @@ impl HttpProxy {
             access_logs: Default::default(),
             extensions: Vec::new(),
             destinations: Some(Default::default()),
+            tunnels: None,
             warnings: Vec::new(),
         };
         let (updates, receiver) = mpsc::channel(1);

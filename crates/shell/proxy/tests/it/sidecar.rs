@@ -134,6 +134,7 @@ pub(crate) fn empty_plan(service: &str, cluster: &Cluster) -> Plan {
         access_logs: Default::default(),
         extensions: Vec::new(),
         destinations: Some(Default::default()),
+        tunnels: None,
         warnings: Vec::new(),
     }
 }

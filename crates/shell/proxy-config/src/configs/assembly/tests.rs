@@ -60,6 +60,7 @@ pub(in crate::configs) fn plan(upstreams: &[(&str, &str)]) -> Plan {
         access_logs: Default::default(),
         extensions: Vec::new(),
         destinations: None,
+        tunnels: None,
         warnings: Vec::new(),
     }
 }
