@@ -78,6 +78,7 @@ pub(crate) async fn generate_token(cluster: ClusterClient) -> Result<Secret<Stri
         partition: default_name(),
         meta: Default::default(),
         server_external_addresses: Vec::new(),
+        expires_in: None,
     };
     Ok(cluster.operate(CALLER, request).await?.token)
 }

@@ -131,6 +131,7 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         TableId::Config => config::write_entries(writer),
         TableId::Ca => mesh::write_ca(writer),
         TableId::Peerings => mesh::write_peerings(writer),
+        TableId::PeeringTerms => mesh::note_peering_terms(writer),
         TableId::Removals => note_denials(writer),
         TableId::FormerPeers => note_former_peers(writer),
         TableId::Farewells => mesh::note_peering_tombstones(writer),

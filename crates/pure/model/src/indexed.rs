@@ -7,7 +7,7 @@ use crate::{
     catalog::VirtualAddress,
     connect::CaRoot,
     import_quota::ImportQuotaConfig,
-    peering::{StoredPeering, TrustBundle},
+    peering::{PeeringTerms, StoredPeering, TrustBundle},
 };
 
 /// A row with a `CreateIndex` and a `ModifyIndex`.
@@ -66,6 +66,7 @@ indexed! {
     Partition;
     Namespace;
     StoredPeering, in peering;
+    PeeringTerms;
     TrustBundle;
     CaRoot;
     AuthMethod;

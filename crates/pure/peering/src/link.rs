@@ -208,6 +208,10 @@ impl Link {
                     self.exporter.schedule_proof();
                 }
             }
+            Event::PeriodChanged(period) => {
+                self.status.period = period;
+                self.timers.request_heartbeat();
+            }
             Event::LocalDelete => self.on_local_delete(now),
             Event::PeerEof => self.on_peer_eof(),
             Event::Timer => self.on_timer(now),
@@ -279,7 +283,7 @@ impl Link {
     fn heartbeat(&mut self, proof: Option<Proof>) -> ReplicationMessage {
         let (oversized, cannot_write) = self.exporter.take_report(&self.status);
         let quota = self.quota.take(self.status.over_quota.as_ref());
-        frame::heartbeat(proof, oversized, cannot_write, quota)
+        frame::heartbeat(proof, oversized, cannot_write, quota, self.status.period)
     }
 
     /// Returns the time at which [`Event::Timer`] is due, or `None` once the stream has ended.
@@ -328,6 +332,7 @@ impl Link {
                 } else {
                     self.status.too_large_at_peer = oversized::from_wire(&heartbeat.oversized);
                     self.status.peer_cannot_write = heartbeat.cannot_write;
+                    self.status.peer_period = frame::announced_period(&heartbeat);
                     self.status.quota_at_peer = heartbeat
                         .quota
                         .map(|report| quota_report::from_wire(&report, self.exporter.over_quota()));
@@ -553,37 +558,4 @@ impl Link {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn coalesces_unsent_proof_requests() {
-        let options = LinkOptions {
-            role: Role::Acceptor,
-            peer_name: "east".into(),
-            partition: "default".into(),
-        };
-        let mut link = Link::new(options, 0);
-        let queued = link.control.len();
-        for number in 1..=100 {
-            link.handle(Event::RequestProof { number }, 1);
-        }
-        assert_eq!(link.control.len(), queued + 1);
-        assert_eq!(link.control.back(), Some(&frame::proof_request(100)));
-    }
-
-    #[test]
-    fn partial_frame_extends_the_timeout_and_is_answered() {
-        let options = LinkOptions {
-            role: Role::Acceptor,
-            peer_name: "east".into(),
-            partition: "default".into(),
-        };
-        let mut link = Link::new(options, 0);
-        link.handle(Event::Frame(frame::frame(Payload::Progress(Default::default()))), 1_000);
-        assert_eq!(link.status().last_frame, Some(1_000));
-        assert!(link.status().proof_withheld && link.timers.take_heartbeat(1_000));
-        assert!(!link.timers.poll_timeout(120_999));
-        assert!(link.timers.poll_timeout(121_000));
-    }
-}
+mod tests;

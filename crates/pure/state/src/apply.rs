@@ -39,6 +39,7 @@ pub mod node_ids;
 pub mod peer_removals;
 pub mod peering;
 pub mod peering_outages;
+mod peering_terms;
 pub mod peering_tombstones;
 mod prepared_query;
 pub mod removals;
@@ -208,9 +209,10 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         }
         Command::CaInitialise(ca) => Ok(ca::initialize(tx, ca)),
         Command::CaReplace { ca, index } => Ok(ca::replace(tx, ca, *index)),
-        Command::PeeringGenerate { peering, establishment } => {
-            peering::generate_token(tx, peering, establishment)
+        Command::PeeringGenerate { peering, establishment, expires_at } => {
+            peering::generate_token(tx, peering, establishment, *expires_at)
         }
+        Command::PeeringTermsPut { terms, cas } => peering_terms::put(tx, terms, *cas),
         Command::PeeringExchange { id, establishment, pending } => {
             peering::exchange_secret(tx, id, establishment, pending)
         }

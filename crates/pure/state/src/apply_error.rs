@@ -4,7 +4,7 @@
 mod acl;
 
 pub use acl::AclApplyError;
-use model::{Str, TxnError, catalog::VirtualAddressError};
+use model::{Str, Timestamp, TxnError, catalog::VirtualAddressError};
 use serde::{Deserialize, Serialize};
 
 /// The reason why a command was rejected. A rejected command changes no rows. The HTTP API maps
@@ -150,6 +150,11 @@ pub enum ApplyError {
         "No cluster leader: writes are frozen for a rollback to Consul; finish or cancel it with consul migrate rollback"
     )]
     Frozen,
+    #[error("the peering token expired at {0}")]
+    TokenExpired(Timestamp),
+    /// A peer's terms cannot take effect.
+    #[error("{0}")]
+    PeeringTerms(String),
 }
 
 fn join_txn_errors(errors: &[TxnError]) -> String {

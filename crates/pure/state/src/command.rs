@@ -9,13 +9,13 @@ pub use acl::AclCommand;
 use model::{
     AutopilotConfig, CheckServiceNode, ConfigEntry, KvEntry, Namespace, NodeCoordinate, NodeName,
     Partition, PeerName, PreparedQuery, QualifiedName, Secret, ServiceExport, ServiceName, Session,
-    Str, Tenancy, TxnOperation, TxnResult,
+    Str, Tenancy, Timestamp, TxnOperation, TxnResult,
     catalog::{Deregistration, PeeredName, Registration},
     connect::CaState,
     import_quota::ImportQuotaConfig,
     join::{DeniedHost, JoinClaim, ProposedToken, RemovalChange, RotationStep, StoredJoinToken},
     mesh::config_graph::RouteVerdict,
-    peering::{DialerCluster, PeerRoute, RemoteInfo, StoredPeering, TrustBundle},
+    peering::{DialerCluster, PeerRoute, PeeringTerms, RemoteInfo, StoredPeering, TrustBundle},
     tenancy::default_name,
 };
 use serde::{Deserialize, Serialize};
@@ -201,6 +201,8 @@ pub enum Command {
         peering: StoredPeering,
         /// The token's establishment secret, which replaces that of any earlier token.
         establishment: Secret<String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        expires_at: Option<Timestamp>,
     },
     /// Exchanges the single-use establishment secret for a stream secret. The stream secret stays
     /// pending until the dialer opens a stream with it, because the response that carries it may be
@@ -417,6 +419,8 @@ pub enum Command {
         #[serde(default)]
         cas: Option<u64>,
     },
+    /// Writes a peer's terms, or deletes them if empty. Replies `Bool(false)` on a `cas` mismatch.
+    PeeringTermsPut { terms: PeeringTerms, cas: Option<u64> },
     /// Writes the agent CA. Replies `Bool(false)` if nothing changes.
     AgentCa(model::agent_ca::AgentCaChange),
     /// Writes the gossip keyring. Replies `Bool(false)` unless it is the next revision.

@@ -37,6 +37,7 @@ mod kv;
 mod mesh;
 mod multi_catalog;
 mod peering;
+mod peering_terms;
 mod prepared_query;
 mod removals;
 mod sameness_group;
@@ -78,6 +79,7 @@ pub use self::{
     mesh::*,
     multi_catalog::*,
     peering::*,
+    peering_terms::*,
     prepared_query::*,
     removals::*,
     sameness_group::*,

@@ -75,6 +75,7 @@ views! {
     partitions: model::Partition,
     namespaces: model::Namespace,
     peerings: model::peering::StoredPeering,
+    peering_terms: model::peering::PeeringTerms,
     secrets: model::peering::PeeringSecrets,
     trust_bundles: model::peering::TrustBundle,
     ca: model::connect::CaState,

@@ -160,6 +160,8 @@ macro_rules! tables {
             leaf_horizon: LeafHorizon of model::Timestamp,
             /// Former peers that share a CA. Key: (trust domain, datacenter), in lowercase.
             former_peers: FormerPeers of model::peering::FormerPeer,
+            /// The terms for peers, which need not have a peering. Key: as in `peerings`.
+            peering_terms: PeeringTerms of model::peering::PeeringTerms,
         }
     };
 }

@@ -74,6 +74,7 @@ impl Command {
                 Err(invalid(format_args!("{} cannot be sent as a plain command", self.name())))
             }
             Self::ImportQuotaPut { config, .. } => config.validate().map_err(invalid),
+            Self::PeeringTermsPut { terms, .. } => terms.validate().map_err(invalid),
             // Every value of the autopilot settings is allowed.
             Self::AutopilotPut { .. } => Ok(()),
             // The addresses are checked when the command is applied.

@@ -38,6 +38,7 @@ pub(crate) mod operator;
 mod own_host;
 mod peering;
 mod peering_diagnostics;
+mod peering_terms;
 mod plan;
 mod prepared_query;
 mod proxy_config;
@@ -279,6 +280,8 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/operator/autopilot/health", [GET], autopilot::health),
     endpoint!("/v1/operator/autopilot/state", [GET], autopilot::state),
     endpoint!("/v1/operator/import-quota", [GET, PUT], import_quota::configuration),
+    endpoint!("/v1/operator/peering-terms", [GET], peering_terms::list),
+    endpoint!("/v1/operator/peering-terms/", [GET, PUT, DELETE], peering_terms::handle),
     endpoint!("/v1/operator/keyring", [GET, POST, PUT, DELETE], keyring::keyring),
     // Join tokens and joined hosts
     endpoint!("/v1/cluster/join-token", [PUT], join::create_token),

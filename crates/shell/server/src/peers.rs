@@ -34,6 +34,7 @@ mod channel;
 mod dial_order;
 mod dialer;
 mod dispatcher;
+mod end_dates;
 mod fallback;
 mod forward_proxy;
 mod gateways;
@@ -241,10 +242,11 @@ impl PeeringManager {
         }
     }
 
-    /// Leader task: dials peers, records outages and cleans up deleted peerings.
+    /// Leader task: dials peers, records outages, enforces end dates and cleans up deleted peerings.
     pub(crate) async fn reconcile(&self, term: &Term) {
         let outages = term.run(outages::record_outages(self, term));
-        tokio::join!(biased; reconcile::reconcile_peerings(self, term), outages);
+        let end_dates = term.run(end_dates::enforce(self, term));
+        tokio::join!(biased; reconcile::reconcile_peerings(self, term), outages, end_dates);
     }
 
     /// Closes all peering streams and discards their freshness proofs (confirmations that imported

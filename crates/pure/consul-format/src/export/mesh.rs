@@ -104,9 +104,18 @@ pub(super) fn write_peerings(writer: &mut Writer<'_>) {
             writer.record(kinds::PEERING_BUNDLE, &GoValue::Raw(encode::trust_bundle(bundle)));
         }
         for secrets in writer.tables.secrets.below(&Key::of(&[&peering.id])) {
+            let mut secrets = secrets.clone();
+            if secrets.expires_at.is_some() {
+                secrets.establishment = None;
+                writer.warn(format!(
+                    "the unused token for {} is invalidated, because Consul would accept it \
+                     forever; generate a new one",
+                    named("peer", &peering.name)
+                ));
+            }
             writer.record(
                 kinds::PEERING_SECRETS,
-                &GoValue::Raw(encode_secrets(&peering.id, secrets)),
+                &GoValue::Raw(encode_secrets(&peering.id, &secrets)),
             );
         }
         writer.warn("unless its default policy is deny, Consul admits the calls from peers that match no intention");
@@ -128,6 +137,27 @@ fn encode_secrets(id: &str, secrets: &PeeringSecrets) -> Vec<u8> {
         }
     }
     message.finish()
+}
+
+pub(super) fn note_peering_terms(writer: &mut Writer<'_>) {
+    for terms in writer.tables.peering_terms.rows() {
+        if !writer.keeps("peering terms", &terms.partition, DEFAULT) {
+            continue;
+        }
+        let peer = named("peer", &terms.name);
+        let protective = [
+            (terms.suspended, "the suspension"),
+            (terms.ends_at.is_some(), "the end date"),
+            (terms.imports.is_some(), "the allow-list"),
+            (terms.hide_instances, "the hidden instances"),
+        ];
+        for (_, term) in protective.into_iter().filter(|(is_set, _)| *is_set) {
+            writer.refuse(format!("{term} in the terms of {peer}"));
+        }
+        if terms.has_limits() {
+            writer.omit(format!("the limits in the terms of {peer}"));
+        }
+    }
 }
 
 pub(super) fn note_peering_tombstones(writer: &mut Writer<'_>) {

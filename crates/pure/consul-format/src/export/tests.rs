@@ -371,3 +371,37 @@ fn named_ports_survive_a_restore_and_an_export() {
     let omitted = cluster.export("1.21", true).unwrap().omitted;
     assert_eq!(omitted, [r#"Ports of the service "shop""#]);
 }
+
+#[test]
+fn terms_prevent_an_export_and_only_limits_can_be_omitted() {
+    for (field, value, is_protective) in [
+        ("Suspended", json!(true), true),
+        ("EndsAt", json!("2030-01-01T00:00:00Z"), true),
+        ("Imports", json!([]), true),
+        ("HideInstances", json!(true), true),
+        ("MaxRate", json!(1), false),
+        ("MaxConnections", json!(1), false),
+    ] {
+        let mut cluster = Cluster::new();
+        let terms = json!({"Partition": "default", "Name": "acme", field: value});
+        cluster.apply_json(json!({"PeeringTermsPut": {"terms": terms}}));
+        let error = cluster.export("1.22", false).unwrap_err().to_string();
+        assert!(error.contains("in the terms of the peer \"acme\""), "{field}: {error}");
+        assert_eq!(cluster.export("1.22", true).is_err(), is_protective, "{field}");
+    }
+}
+
+#[test]
+fn an_unused_token_that_expires_is_invalidated() {
+    let mut cluster = Cluster::new();
+    for (name, expires_at) in [("brief", json!("2030-01-01T00:00:00Z")), ("open", Json::Null)] {
+        let peering = json!({"peering": {"ID": cluster.next_id(), "Name": name}});
+        cluster.apply_json(json!({"PeeringGenerate": {
+            "peering": peering, "establishment": format!("secret-{name}"), "expires_at": expires_at,
+        }}));
+    }
+    let export = cluster.export("1.22", false).unwrap();
+    let state = String::from_utf8_lossy(&export.state);
+    assert!(state.contains("secret-open") && !state.contains("secret-brief"));
+    assert!(export.warnings.iter().any(|it| it.contains("\"brief\" is invalidated")));
+}

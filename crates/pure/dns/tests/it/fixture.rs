@@ -202,6 +202,7 @@ impl Fixture {
         let id: Str = format!("id-of-{peer}").into();
         let row = json!({"ID": &*id, "Name": peer, "Partition": partition});
         self.apply(Command::PeeringGenerate {
+            expires_at: None,
             peering: StoredPeering {
                 peering: serde_json::from_value(row).unwrap(),
                 manual_addresses: Vec::new(),

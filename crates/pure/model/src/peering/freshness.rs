@@ -3,8 +3,11 @@
 //! A Proconsul peer sends freshness proofs, which confirm that the imported data matches the peer's
 //! exports. A Consul peer sends no such proofs, so only the time of its last message is known.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
+use super::terms::{PeeringTerms, Period};
 use crate::{Timestamp, import_quota::QuotaStatus};
 
 /// Stream status that Proconsul reports in addition to Consul's fields. The leader fills it in when
@@ -43,6 +46,12 @@ pub struct LiveStatus {
     /// The peer's quota for this cluster's exports. `None` unless the peer reports it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub export_quota: Option<Box<QuotaStatus>>,
+    /// This cluster's terms for the peer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub terms: Option<Arc<PeeringTerms>>,
+    /// The suspension and the end date that the peer last announced.
+    #[serde(default)]
+    pub peer_period: Period,
 }
 
 impl LiveStatus {

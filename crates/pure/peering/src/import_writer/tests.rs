@@ -44,7 +44,7 @@ impl Fixture {
             live: None,
         };
         let establishment = model::Secret::new("token".to_owned());
-        apply(&mut store, Command::PeeringGenerate { peering, establishment });
+        apply(&mut store, Command::PeeringGenerate { peering, establishment, expires_at: None });
         let writer = new_writer(&mut store);
         Self { store, writer, now: 0, next_ticket: 0 }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::import_quota::{ImportLimits, ImportUsage};
-use model::{QualifiedName, Str};
+use model::{QualifiedName, Str, peering::Period};
 use state::imports::Withheld;
 use wire::peerstream::ReplicationMessage;
 
@@ -54,6 +54,8 @@ pub enum Event {
     /// The local store stopped or resumed accepting writes. While it accepts none, its data may be
     /// outdated, so the link sends no freshness proofs and tells the peer the reason.
     WriteHealth { cannot_write: bool },
+    /// The suspension or the end date in this cluster's terms changed. The link tells the peer.
+    PeriodChanged(Period),
     /// The peering was deleted locally. The link notifies the peer and ends the stream.
     LocalDelete,
     /// The peer closed its side of the stream. An acceptor sees this as a half-close, and a dialer

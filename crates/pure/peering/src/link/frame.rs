@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use model::{Timestamp, peering::Period};
 use wire::peering::RemoteInfo;
 use wire::peerstream::ReplicationMessage;
 use wire::peerstream::replication_message::{
@@ -71,13 +72,26 @@ pub(super) fn late_subscription() -> ReplicationMessage {
     request(Request { resource_url, abilities: Some(ABILITIES), ..Request::default() })
 }
 
-pub(super) const fn heartbeat(
+pub(super) fn heartbeat(
     proof: Option<Proof>,
     oversized: Vec<Oversized>,
     cannot_write: bool,
     quota: Option<Quota>,
+    period: Period,
 ) -> ReplicationMessage {
-    frame(Payload::Heartbeat(Heartbeat { proof, ask: 0, oversized, cannot_write, quota }))
+    frame(Payload::Heartbeat(Heartbeat {
+        proof,
+        ask: 0,
+        oversized,
+        cannot_write,
+        quota,
+        suspended: period.suspended,
+        ends_at: period.ends_at.map(|at| at.0),
+    }))
+}
+
+pub(super) fn announced_period(heartbeat: &Heartbeat) -> Period {
+    Period { suspended: heartbeat.suspended, ends_at: heartbeat.ends_at.map(Timestamp) }
 }
 
 /// Builds a heartbeat that asks the peer for an immediate freshness proof.
@@ -88,6 +102,8 @@ pub(super) const fn proof_request(number: u64) -> ReplicationMessage {
         oversized: Vec::new(),
         cannot_write: false,
         quota: None,
+        suspended: false,
+        ends_at: None,
     }))
 }
 

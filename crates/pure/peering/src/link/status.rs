@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use imbl::OrdSet;
 use model::import_quota::{OverQuota, QuotaStatus};
-use model::{QualifiedName, Str};
+use model::{QualifiedName, Str, peering::Period};
 use serde::{Deserialize, Serialize};
 
 use super::removal_feed::RemovalStatus;
@@ -94,6 +94,12 @@ pub struct LinkStatus {
     /// `true` if the peer's last heartbeat said that its store accepts no writes.
     #[serde(default)]
     pub peer_cannot_write: bool,
+    /// The period that this cluster's heartbeats announce.
+    #[serde(skip)]
+    pub period: Period,
+    /// The period that the peer's last heartbeat announced.
+    #[serde(default)]
+    pub peer_period: Period,
     /// The peer's services that are incomplete here because they exceed the import quota.
     #[serde(default)]
     pub over_quota: Option<OverQuota>,

@@ -39,6 +39,10 @@ impl Timers {
         self.heartbeat_pending = true;
     }
 
+    pub(super) const fn request_heartbeat(&mut self) {
+        self.heartbeat_pending = true;
+    }
+
     /// Pauses or resumes the receive timeout. On resuming, the timeout restarts in full, so that
     /// heartbeats buffered during the pause have time to arrive.
     pub(super) fn set_reading(&mut self, reading: bool, now: u64) {

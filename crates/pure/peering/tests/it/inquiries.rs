@@ -44,3 +44,19 @@ fn exporter_that_cannot_write_sends_no_proof_until_it_recovers() {
     let status = sim.dialer.link.status();
     assert!(!status.peer_cannot_write && status.verified != before, "{status:?}");
 }
+
+#[test]
+fn a_changed_period_reaches_the_peer_before_the_next_regular_heartbeat() {
+    use model::{Timestamp, peering::Period};
+
+    let mut sim = connected();
+    let ending = Period { suspended: true, ends_at: Some(Timestamp(7)) };
+    for (period, now) in [(ending, 1_000), (Period::default(), 3_000)] {
+        sim.acceptor.link.handle(Event::PeriodChanged(period), now);
+        sim.run_until(now + 1_000);
+        // The request for a proof is a heartbeat without these fields.
+        sim.acceptor.link.handle(Event::RequestProof { number: now }, now + 1_000);
+        sim.run_until(now + 2_000);
+        assert_eq!(sim.dialer.link.status().peer_period, period);
+    }
+}

@@ -112,7 +112,11 @@ impl Simulation {
         let secret = |kind: &str| Secret::new(format!("{kind} {serial}"));
         let peering = self.new_peering_row(acceptor, serial, json!({}));
         let establishment = secret("establishment");
-        let command = Command::PeeringGenerate { peering, establishment: establishment.clone() };
+        let command = Command::PeeringGenerate {
+            peering,
+            establishment: establishment.clone(),
+            expires_at: None,
+        };
         self.last_activity = now;
         if let Reply::Rejected(_) = self.sides[acceptor].apply(command, now) {
             return;

@@ -9,8 +9,8 @@ use model::{
 use serde_bytes::ByteBuf;
 
 use super::{
-    agent_ca, autopilot, awaited_nodes, catalog, config_rows, import_quota, restore_removals,
-    restored_delays, transaction::Transaction, virtual_address_sync,
+    agent_ca, autopilot, awaited_nodes, catalog, config_rows, import_quota, peering_terms,
+    restore_removals, restored_delays, transaction::Transaction, virtual_address_sync,
 };
 use crate::{
     ApplyError, Key, Reply, Store, TableId,
@@ -113,6 +113,7 @@ pub(super) fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result
     if let Some(current) = quota {
         import_quota::put(tx, &current, Some(0));
     }
+    peering_terms::keep(tx, &running);
     // Keep the running cluster's agent CA, because the agents trust it. The archive may hold a CA
     // that has since been rotated out.
     if let Some(current) = running_ca {

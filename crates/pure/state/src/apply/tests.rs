@@ -10,6 +10,7 @@ mod imports;
 mod invariants;
 mod mesh_invariants;
 mod node_ids;
+mod peering_terms;
 mod peering_tombstones;
 mod prepared_queries;
 mod probe;
@@ -93,8 +94,11 @@ fn secret(text: &str) -> Secret<String> {
 }
 
 fn generate_token(store: &mut Store, name: &str, id: &str, token: &str) -> Reply {
-    let command =
-        Command::PeeringGenerate { peering: peering(name, id), establishment: secret(token) };
+    let command = Command::PeeringGenerate {
+        peering: peering(name, id),
+        establishment: secret(token),
+        expires_at: None,
+    };
     apply(store, command).reply
 }
 

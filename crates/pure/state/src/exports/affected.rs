@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use model::{
-    NodeService, QualifiedName, Scope, ServiceKind, ServiceName, Tenancy,
+    NodeService, PeerName, QualifiedName, Scope, ServiceKind, ServiceName, Tenancy,
     catalog::CONSUL_SERVICE_NAME,
     config_entry::{EntryKind, TerminatingGateway},
     mesh::config_graph::linked_services,
@@ -44,6 +44,8 @@ pub struct Affected {
     pub removals: bool,
     /// `true` if the server addresses changed.
     pub addresses: bool,
+    /// Lowercase names of the peers whose terms changed, which may affect all of their exports.
+    pub terms: BTreeSet<PeerName>,
 }
 
 impl Affected {
@@ -95,7 +97,7 @@ impl Affected {
 /// a fast pre-check that does not decode the key.
 fn may_affect_exports(row: &Touched) -> bool {
     match row.table {
-        TableId::Ca | TableId::Config => true,
+        TableId::Ca | TableId::Config | TableId::PeeringTerms => true,
         TableId::Kv => false,
         _ => row.key.has_empty_second_part(),
     }
@@ -146,6 +148,10 @@ impl<'s> Changes<'s> {
             return self.add_entry(part(2), folded(part(1), part(3)));
         }
         match touched.table {
+            TableId::PeeringTerms => {
+                self.affected.export_list = true;
+                self.affected.terms.insert(part(1).into());
+            }
             TableId::Nodes => self.add_node(part(2)),
             TableId::Services => {
                 if let Some(service) = self.store.services.get(&touched.key) {

@@ -1,4 +1,5 @@
 //! Resolves the consumers of an export, including sameness groups, to peers and partitions.
+//! A suspended peer consumes nothing, which withdraws its exports, gateway chains and trust.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +24,13 @@ impl<'r, 's> ConsumerResolver<'r, 's> {
 
     /// Returns the peers and partitions that consume `export`, possibly with repetitions.
     pub(super) fn members(&mut self, export: &ExportedService) -> Vec<GroupMember> {
+        let mut members = self.listed_members(export);
+        members.retain(|it| it.peer.is_local() || !self.is_suspended(&it.peer));
+        members
+    }
+
+    /// Like [`Self::members`], but includes suspended peers.
+    pub(super) fn listed_members(&mut self, export: &ExportedService) -> Vec<GroupMember> {
         let mut members = Vec::new();
         for Consumer { peer, partition, sameness_group } in &export.consumers {
             if sameness_group.is_empty() {
@@ -36,13 +44,18 @@ impl<'r, 's> ConsumerResolver<'r, 's> {
 
     /// Returns `true` if `peer` is among [`Self::members`], without copying them.
     pub(super) fn has_peer(&mut self, export: &ExportedService, peer: &str) -> bool {
-        export.consumers.iter().any(|consumer| {
+        let is_listed = export.consumers.iter().any(|consumer| {
             if consumer.sameness_group.is_empty() {
                 &*consumer.peer == peer
             } else {
                 self.group(&consumer.sameness_group).iter().any(|member| &*member.peer == peer)
             }
-        })
+        });
+        is_listed && !self.is_suspended(peer)
+    }
+
+    fn is_suspended(&self, peer: &str) -> bool {
+        self.reader.is_suspended(self.partition, peer)
     }
 
     fn group(&mut self, name: &Str) -> &[GroupMember] {

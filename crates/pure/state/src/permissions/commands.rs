@@ -9,6 +9,7 @@ use model::{
     },
     catalog::{Deregistration, Registration, ReservedCheckId},
     config_entry::permissions::{required_to_delete, required_to_write},
+    peering::PeeringTerms,
     tenancy::DEFAULT,
 };
 
@@ -80,7 +81,8 @@ impl Command {
             }
             Self::NamespacePut { namespace, .. } => operator_write(&namespace.partition),
             Self::NamespaceDelete { tenancy } => operator_write(&tenancy.partition),
-            Self::PeeringDelete { partition, .. } => {
+            Self::PeeringDelete { partition, .. }
+            | Self::PeeringTermsPut { terms: PeeringTerms { partition, .. }, .. } => {
                 Permission::unnamed(Resource::Peering, Write, &Tenancy::of_partition(partition))
             }
             Self::VirtualAddressesPut { tenancy, .. } => Permission::unnamed(

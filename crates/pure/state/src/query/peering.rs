@@ -9,7 +9,7 @@ use model::{
         Permission, Required, Resource,
     },
     connect::{CaConfiguration, CaRoots, CaState},
-    peering::{Peering, PeeringSecrets, StoredPeering, TrustBundle},
+    peering::{Peering, PeeringSecrets, PeeringTerms, StoredPeering, TrustBundle},
     tenancy::{ALL_PARTITIONS, default_name},
 };
 use serde::{Deserialize, Serialize};
@@ -147,6 +147,11 @@ fn state_only(mut row: StoredPeering) -> StoredPeering {
     let export_quota = row.live.as_mut().and_then(|live| live.export_quota.as_mut());
     if let Some(rejected) = export_quota.and_then(|quota| quota.rejected.as_mut()) {
         rejected.services.clear();
+    }
+    // Of the terms, keep only the suspension, which explains why the imports are missing.
+    if let Some(terms) = row.live.as_mut().and_then(|live| live.terms.as_mut()) {
+        let none = PeeringTerms::new(terms.partition.clone(), terms.name.clone());
+        *terms = Arc::new(PeeringTerms { suspended: terms.suspended, ..none });
     }
     let peering = Peering {
         id: Str::default(),

@@ -42,7 +42,7 @@ const ALLOWED_CALLERS: &[(&str, AllowedCallers)] = &[
     ("JoinTokenPut HostJoin HostRemove HostService Removal", Servers),
     ("JoinTokenRevoke", WithRules(r#"acl = "write""#)),
     ("GatewayRegister RouteVerdictPut", Servers),
-    ("PeeringDelete", WithRules(r#"peering = "write""#)),
+    ("PeeringDelete PeeringTermsPut", WithRules(r#"peering = "write""#)),
     (
         "PartitionPut PartitionDelete AutopilotPut ImportQuotaPut NodeForceLeave",
         WithRules(r#"operator = "write""#),

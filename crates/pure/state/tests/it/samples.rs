@@ -370,6 +370,10 @@ fn version_8_samples() -> Vec<Value> {
             "NewKey": [3, 4], "Due": "Hourly", "LastRotation": "2026-01-01T00:00:00Z",
             "Removed": [{"Partition": "default", "Name": "gone", "NodeID": ID, "Stage": "Rotating"}],
         }}),
+        json!({"PeeringTermsPut": {"cas": 0, "terms": {
+            "Partition": "default", "Name": "partner", "Suspended": true, "Imports": ["api"],
+            "EndsAt": "2036-01-01T00:00:00Z", "HideInstances": true, "MaxRate": 1, "MaxConnections": 2,
+        }}}),
     ]
 }
 

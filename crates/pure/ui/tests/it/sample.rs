@@ -308,7 +308,7 @@ impl SampleCluster {
         let secret = Secret::new("secret".to_owned());
         let peering = row;
         self.apply(if addresses.is_empty() {
-            Command::PeeringGenerate { peering, establishment: secret }
+            Command::PeeringGenerate { peering, establishment: secret, expires_at: None }
         } else {
             Command::PeeringEstablish { peering, active: secret }
         });

@@ -4,7 +4,7 @@
 use model::{
     Caller, PeeringState, Timestamp,
     import_quota::{LimitUsage, QuotaOverview},
-    peering::{Freshness, StoredPeering},
+    peering::{Freshness, Period, StoredPeering},
     tenancy::{ALL_PARTITIONS, DEFAULT},
 };
 use server::ClusterClient;
@@ -62,12 +62,21 @@ fn peering_gauges(row: &StoredPeering, now: Timestamp) -> Vec<Gauge> {
     let status = &peering.stream_status;
     let quota = live.and_then(|live| live.import_quota.as_deref());
     let rejected = quota.map(|quota| quota.rejected.as_ref().map_or(0, |it| it.service_count));
+    let terms = live.and_then(|live| live.terms.as_deref());
+    let periods = [terms.map(|terms| terms.period()), live.map(|live| live.peer_period)];
+    let periods = periods.into_iter().flatten().filter(|it| *it != Period::default());
+    let suspended = periods.clone().map(|period| u64::from(period.suspended)).max();
+    let end = periods.filter_map(|period| period.ends_at).min();
+    let seconds_until_end =
+        end.map(|at| at.0.saturating_sub(now.0).max(0).cast_unsigned() / 1_000_000_000);
     let values = [
         ("healthy", Some(u64::from(peering.state == PeeringState::Active))),
         ("exported_services", Some(count(status.exported_services.len()))),
         ("imported_services", Some(count(status.imported_services.len()))),
         ("reconnects", live.map(|live| live.reconnects)),
         ("seconds_since_proof", seconds_since_proof),
+        ("suspended", suspended),
+        ("seconds_until_end", seconds_until_end),
         ("imported_instances", quota.map(|quota| quota.usage.instances)),
         ("imported_bytes", quota.map(|quota| quota.usage.bytes)),
         ("quota.max_instances", quota.and_then(|quota| quota.limits.max_instances)),
@@ -121,6 +130,19 @@ mod tests {
             entry("seconds_since_proof", 6),
         ];
         assert_eq!(gauge_values(&row), expected);
+    }
+
+    #[test]
+    fn reports_the_earlier_end_and_a_suspension_by_either_side() {
+        let live = json!({
+            "terms": {"EndsAt": "1970-01-01T00:01:00Z"},
+            "peer_period": {"Suspended": true, "EndsAt": "1970-01-01T00:02:00Z"},
+            "synced": true,
+        });
+        let row = json!({"peering": {"ID": "1", "Name": "east"}, "live": live});
+        let values = gauge_values(&serde_json::from_value(row).unwrap());
+        assert!(values.contains(&("seconds_until_end".to_owned(), 50)), "{values:?}");
+        assert!(values.contains(&("suspended".to_owned(), 1)), "{values:?}");
     }
 
     #[test]

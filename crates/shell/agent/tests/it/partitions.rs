@@ -22,6 +22,7 @@ async fn token(server: &Server, partition: &str, peer: &str) -> Secret<String> {
         partition: partition.into(),
         meta: Default::default(),
         server_external_addresses: Vec::new(),
+        expires_in: None,
     };
     server.cluster().operate(&Caller::Server, request).await.unwrap().token
 }

@@ -139,6 +139,7 @@ pub(super) async fn token(server: &Server, peer: &str) -> String {
         partition: "default".into(),
         meta: Default::default(),
         server_external_addresses: Vec::new(),
+        expires_in: None,
     };
     server.cluster().operate(&Caller::Server, request).await.unwrap().token.expose().clone()
 }

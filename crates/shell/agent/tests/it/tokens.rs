@@ -29,6 +29,7 @@ async fn failed_token_generation_leaves_no_peering() {
         partition: "default".into(),
         meta: Default::default(),
         server_external_addresses: Vec::new(),
+        expires_in: None,
     };
     let error = agent
         .server()
@@ -53,6 +54,7 @@ async fn dials_external_addresses_by_hostname() {
         partition: "default".into(),
         meta: Default::default(),
         server_external_addresses: vec![format!("localhost:{port}")],
+        expires_in: None,
     };
     let generated =
         one.server().unwrap().cluster().operate(&Caller::Server, request).await.unwrap();

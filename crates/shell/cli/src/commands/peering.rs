@@ -9,6 +9,8 @@ mod list;
 pub(crate) mod quota;
 mod read;
 mod retry;
+mod suspend;
+pub(crate) mod terms;
 mod token_source;
 
 pub(crate) use delete::Delete;
@@ -19,6 +21,7 @@ pub(crate) use generate_token::GenerateToken;
 pub(crate) use list::List;
 pub(crate) use read::Read;
 pub(crate) use retry::Retry;
+pub(crate) use suspend::{Resume, Suspend};
 
 use crate::client::{Client, ClientError, Response};
 use crate::help::HelpPage;

@@ -23,6 +23,7 @@ mod migrate_steps;
 mod operator;
 mod peering;
 mod peering_quota;
+mod peering_terms;
 mod services;
 mod shell;
 mod snapshot;

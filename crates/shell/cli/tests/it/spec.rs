@@ -200,11 +200,11 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("peering doctor", "CP", "name format"),
     ("peering establish", "CP", "name peering-token meta"),
     ("peering exported-services", "CP", "name format"),
-    // `-export`, `-allow`, `-dry-run` and `-namespace` exist only in Proconsul.
+    // `-export`, `-allow`, `-dry-run`, `-expires-in` and `-namespace` exist only in Proconsul.
     (
         "peering generate-token",
         "CM",
-        "name meta server-external-addresses format export allow dry-run",
+        "name meta server-external-addresses format export allow dry-run expires-in",
     ),
     ("peering list", "CP", "format"),
     ("cluster hosts", "CP", "format"),
@@ -219,6 +219,17 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("peering read", "CP", "name format wait timeout"),
     // `peering retry` exists only in Proconsul.
     ("peering retry", "CP", "name"),
+    // Terms exist only in Proconsul.
+    ("peering resume", "CP", "name"),
+    ("peering suspend", "CP", "name"),
+    ("peering terms delete", "CP", "name"),
+    ("peering terms list", "CP", "format"),
+    ("peering terms read", "CP", "name format"),
+    (
+        "peering terms set",
+        "CP",
+        "name ends import import-all import-none hide-instances max-rate max-connections",
+    ),
     ("reload", "C", ""),
     ("rtt", "C", "wan"),
     ("services deregister", "CSM", "id"),
@@ -287,6 +298,7 @@ const FLAG_CHECK_EXEMPTIONS: &[&str] = &[
     "partition",
     "peering",
     "peering quota",
+    "peering terms",
     "services",
     "snapshot",
     "tls",

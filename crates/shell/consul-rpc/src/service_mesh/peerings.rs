@@ -36,6 +36,7 @@ pub(super) async fn token(call: Call) -> Result<GrpcReply, Status> {
         partition: default_name(),
         meta: request.string_map(5).map_err(malformed)?,
         server_external_addresses: request.texts(6).map(str::to_owned).collect(),
+        expires_in: None,
     };
     let token = call.operate(operation).await?.token;
     Ok(GrpcReply::unary(None, MessageWriter::default().text(1, token.expose()).finish()))

@@ -40,9 +40,16 @@ pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
             .iter()
             .map(ToString::to_string)
             .collect(),
+        expires_in: fields.duration("ExpiresIn").map(|it| it.to_std().unwrap_or_default()),
     };
     let (mut request, extra) = call
         .decode_body(DECODE_FAILED, |fields| (read_request(fields), AccessFields::read(fields)))?;
+    let must_expire = request.expires_in.is_some();
+    if request.expires_in.is_some_and(|lifetime| lifetime.as_secs() == 0) {
+        return Err(HttpError::bad_request(
+            "ExpiresIn must be at least 1s; omit it for a token that never expires",
+        ));
+    }
     if request.peer_name.is_empty() {
         return Err(HttpError::bad_request(
             "PeerName is required in the payload when generating a new peering token.",
@@ -51,21 +58,27 @@ pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
     request.partition = call.scope().partition_with_body(&request.partition)?;
     let reuse = name_reuse::before_peering(&call, &request.partition, &request.peer_name).await;
     let origin = loopback_origin(&call).filter(|_| request.server_external_addresses.is_empty());
-    let (token, mut warnings, report) =
+    let (token, mut warnings, report, expires_at) =
         if let Some(access) = extra.resolve(&call, &request.partition)? {
             let request = GrantPeerAccess { token: request, access, dry_run: extra.dry_run };
             let granted = *call.operate(request).await?;
-            (granted.token, granted.warnings, Some(granted.report))
+            (granted.token, granted.warnings, Some(granted.report), granted.expires_at)
         } else {
-            let GeneratedToken { token, warnings } = call.operate(request).await?;
-            (Some(token), warnings, None)
+            let GeneratedToken { token, warnings, expires_at } = call.operate(request).await?;
+            (Some(token), warnings, None, expires_at)
         };
+    if must_expire && token.is_some() && expires_at.is_none() {
+        return Err(HttpError::internal(
+            "the token is withheld, because the leader did not record its expiry; upgrade all \
+             servers to Proconsul 0.5.0 or later",
+        ));
+    }
     if let Some((warning, origin)) = warnings.first_mut().zip(origin) {
         warning.push_str(&origin);
     }
     warnings.extend(reuse);
     let peering_token = token.map(|token| token.expose().clone());
-    let reply = call.json(&PeeringTokenResponse { peering_token, report })?;
+    let reply = call.json(&PeeringTokenResponse { peering_token, expires_at, report })?;
     Ok(warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
 }
 

@@ -3,7 +3,7 @@
 use model::{
     Timestamp,
     import_quota::QuotaStatus,
-    peering::{Peering, StoredPeering},
+    peering::{Peering, PeeringTerms, Period, StoredPeering},
 };
 use serde::Serialize;
 
@@ -23,6 +23,11 @@ pub(crate) struct PeeringDetails<'a> {
     import_quota: Option<&'a QuotaStatus>,
     /// The peer's quota for this cluster; `null` unless the peer reports it.
     export_quota: Option<&'a QuotaStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    terms: Option<&'a PeeringTerms>,
+    /// The suspension or end date that the peer has announced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    peer_terms: Option<Period>,
 }
 
 /// Freshness of the data imported from a peer.
@@ -53,6 +58,8 @@ impl<'a> PeeringDetails<'a> {
             }),
             import_quota: live.and_then(|live| live.import_quota.as_deref()),
             export_quota: live.and_then(|live| live.export_quota.as_deref()),
+            terms: live.and_then(|live| live.terms.as_deref()),
+            peer_terms: live.map(|live| live.peer_period).filter(|it| *it != Period::default()),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use model::Timestamp;
 use serde::Serialize;
 use troubleshoot::peerings::AccessReport;
 
@@ -13,6 +14,8 @@ pub(crate) struct PeeringTokenResponse {
     /// `None` in a dry run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) peering_token: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) expires_at: Option<Timestamp>,
     #[serde(flatten)]
     pub(crate) report: Option<AccessReport>,
 }

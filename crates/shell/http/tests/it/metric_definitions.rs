@@ -130,6 +130,11 @@ async fn definitions_match_emitted_metrics() {
     request(&importer, "PUT", "operator/import-quota", quota).await;
     importer.poll_until("/v1/agent/metrics", |got| got.body.contains("max_instances")).await;
     importer.poll_until("/v1/agent/metrics", |got| got.body.contains("seconds_since_proof")).await;
+    let terms = json!({"EndsAt": "2200-01-01"});
+    let peer = request(&importer, "GET", "peerings", Value::Null).await[0]["Name"].clone();
+    let path = format!("operator/peering-terms/{}", peer.as_str().unwrap());
+    request(&importer, "PUT", &path, terms).await;
+    importer.poll_until("/v1/agent/metrics", |got| got.body.contains("seconds_until_end")).await;
 
     let mut names = BTreeSet::new();
     for cluster in [with_acls, limited, importer, exporter] {

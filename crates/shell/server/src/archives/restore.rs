@@ -14,7 +14,10 @@ use model::{
 use raft::rt::{self, channel::Mutex};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
-use state::{Archive, ArchiveError, Command, DEFAULT_NODE_GRACE_MS, Store, pack_for_log, query};
+use state::{
+    Archive, ArchiveError, Command, DEFAULT_NODE_GRACE_MS, Store, TERMS_VERSION, pack_for_log,
+    query,
+};
 
 use super::{settle::settle, upload::LocalUpload};
 use crate::{
@@ -216,14 +219,18 @@ impl SnapshotRestorer {
             let absent_agents = agents.iter().filter(is_absent).count();
             warnings.extend(absent_agents_warning(absent_agents, node_grace, until));
             let uses_vault = store.ca_state().is_some_and(|ca| ca.vault.is_some());
-            Ok::<_, ArchiveError>((pack_for_log(&store), warnings, uses_vault))
+            let has_terms = store.needs_terms_version();
+            Ok::<_, ArchiveError>((pack_for_log(&store), warnings, uses_vault, has_terms))
         });
         let prepared = prepared.await.map_err(|error| RpcError::internal(&error))?;
-        let (packed, mut warnings, uses_vault) = prepared
+        let (packed, mut warnings, uses_vault, has_terms) = prepared
             .map_err(|error| RpcError::InvalidRequest(format!("nothing was restored: {error}")))?;
         let packed = packed.map_err(|error| RpcError::internal(&error))?;
         if uses_vault {
             require_vault_support(&self.replica).await?;
+        }
+        if has_terms {
+            require_terms_support(&self.replica).await?;
         }
         let restore: Str = uuid::Uuid::new_v4().to_string().into();
         let restored = self.send_parts(&restore, packed, node_grace).await;
@@ -374,6 +381,18 @@ fn discard_unusable_ca(store: &mut Store, now: Timestamp) -> Option<String> {
             root.not_after
         )
     })
+}
+
+async fn require_terms_support(replica: &Replica) -> Result<(), RpcError> {
+    replica.wait_for_apply_version(TERMS_VERSION).await;
+    if replica.store().apply_version() >= TERMS_VERSION {
+        return Ok(());
+    }
+    Err(RpcError::InvalidRequest(
+        "nothing was restored: the snapshot has peering terms or a peering token that expires; \
+         upgrade all servers to Proconsul 0.5.0 or later"
+            .into(),
+    ))
 }
 
 /// Returns a warning that names the peerings that the restored cluster dials, or has omitted.

@@ -52,8 +52,13 @@ async fn peering_and_mesh_operations_survive() {
     let (partition, name) = (|| "default".into(), || "east".into());
     let server_external_addresses = vec!["192.0.2.1:8503".into()];
     let (peer_name, meta) = (name(), meta());
-    let generate =
-        GenerateToken { peer_name, partition: partition(), meta, server_external_addresses };
+    let generate = GenerateToken {
+        peer_name,
+        partition: partition(),
+        meta,
+        server_external_addresses,
+        expires_in: Some(std::time::Duration::from_secs(3_600)),
+    };
     let peering_token = run(cluster, generate).await.token;
     let (peer_name, meta) = (name(), self::meta());
     let establish = Establish { peer_name, partition: partition(), peering_token, meta };

@@ -67,6 +67,7 @@ async fn generate_test_token(server: &Server, request: RequestId) -> String {
         partition: default_name(),
         meta: BTreeMap::new(),
         server_external_addresses: vec!["10.0.0.1:8503".to_owned()],
+        expires_in: None,
     };
     let outcome =
         server.cluster().backend().operations.operate(request, None, params.into()).await.unwrap();

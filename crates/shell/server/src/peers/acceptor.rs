@@ -166,14 +166,17 @@ impl PeerStreamHandler {
             Err(RpcError::Rejected(ApplyError::InvalidEstablishmentSecret)) => {
                 Err(Status::permission_denied("invalid peering establishment secret"))
             }
+            Err(RpcError::Rejected(error @ ApplyError::TokenExpired(_))) => {
+                Err(Status::permission_denied(error.to_string()))
+            }
             Err(error) => {
                 Err(Status::internal(format!("failed to persist peering secret: {error}")))
             }
         }
     }
 
-    /// Rejects an unknown establishment secret before anything is written to the log, after a delay
-    /// that slows guessing.
+    /// Rejects an expired or unknown establishment secret before anything is written to the log,
+    /// the latter after a delay that slows guessing.
     async fn verify_establishment_secret(
         &self,
         id: &str,
@@ -187,7 +190,11 @@ impl PeerStreamHandler {
         if !presented.expose().is_empty()
             && stored.is_some_and(|stored| stored.constant_time_eq(presented))
         {
-            return Ok(());
+            let now = self.peerings.replica.now();
+            let Some(at) = secrets.as_ref().and_then(|it| it.token_expired_at(now)) else {
+                return Ok(());
+            };
+            return Err(Status::permission_denied(ApplyError::TokenExpired(at).to_string()));
         }
         rt::sleep(REJECT_DELAY).await;
         Err(match Uuid::parse_str(id) {

@@ -35,7 +35,7 @@ impl LeaderView for StreamOverlay {
     }
 
     fn with_live_state(&self, row: &StoredPeering) -> StoredPeering {
-        self.live_state(row, self.observe(row).as_ref())
+        self.with_terms(self.live_state(row, self.observe(row).as_ref()))
     }
 
     fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
@@ -67,7 +67,16 @@ impl StreamOverlay {
         if row.peering.stream_status.imported_services.is_empty() {
             row.peering.stream_status.imported_services = self.stored_imported_services(&row);
         }
-        Arc::new(row)
+        Arc::new(self.with_terms(row))
+    }
+
+    fn with_terms(&self, mut row: StoredPeering) -> StoredPeering {
+        let Peering { partition, name, state, .. } = &row.peering;
+        let terms = self.replica.store().peering_terms(partition, name).cloned();
+        if terms.is_some() && state.is_live() {
+            row.live.get_or_insert_default().terms = terms;
+        }
+        row
     }
 
     /// Returns the status of a peering's stream; `None` if it never had one.
@@ -258,6 +267,8 @@ fn live_status(
         unverified_since: None,
         import_quota: None,
         export_quota: None,
+        terms: None,
+        peer_period: link.map(|link| link.peer_period).unwrap_or_default(),
     }
 }
 

@@ -388,6 +388,11 @@ impl Pump {
         // proof covers all commits that preceded its request.
         let (store, change) = self.changes.take();
         self.handle(Event::ExportsChanged(change));
+        let terms = store.peering_terms(&self.partition, &self.peer_name);
+        let period = terms.map(|terms| terms.period()).unwrap_or_default();
+        if period != self.link.status().period {
+            self.handle(Event::PeriodChanged(period));
+        }
         let mut exports = self.peerings.exports_to(&self.partition, &self.peer_name);
         exports.former_gateways = self.gateways.former(&store, &self.peer_name);
         exports.store = store;

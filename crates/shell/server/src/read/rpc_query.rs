@@ -185,6 +185,8 @@ rpc_queries! {
     AllImportedInstances: query::AllImportedInstances,
     PeeringGet: query::PeeringGet,
     PeeringList: query::PeeringList,
+    PeeringTermsGet: query::PeeringTermsGet,
+    PeeringTermsList: query::PeeringTermsList,
     PeerState: query::PeerState,
     ImportSources: query::ImportSources,
     ImportQuotaGet: query::ImportQuotaGet,
@@ -273,6 +275,11 @@ impl QueryRequest {
         }
         if matches!(self, Self::ConfigurationCheck(_) | Self::StandbyList(_)) {
             let text = "a server lacks this check; upgrade all servers to Proconsul 0.5.0 or later";
+            return Some(RpcError::InvalidRequest(text.to_owned()));
+        }
+        if matches!(self, Self::PeeringTermsGet(_) | Self::PeeringTermsList(_)) {
+            let text =
+                "a server has no peering terms; upgrade all servers to Proconsul 0.5.0 or later";
             return Some(RpcError::InvalidRequest(text.to_owned()));
         }
         let feature = match self {

@@ -101,6 +101,7 @@ impl SnapshotImport<'_> {
         let secret = |text: &str| (!text.is_empty()).then(|| Secret::new(text.to_owned()));
         let secrets = PeeringSecrets {
             establishment: secret(token.text(1)),
+            expires_at: None,
             active: secret(stream.text(1)),
             pending: secret(stream.text(2)),
             dialer: None,

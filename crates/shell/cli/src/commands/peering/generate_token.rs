@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use syntax::duration::GoDuration;
 use syntax::shell::quoted;
 use troubleshoot::peerings::AccessReport;
 use troubleshoot::report::Code;
@@ -27,6 +28,7 @@ pub(crate) struct GenerateToken {
     exports: Vec<String>,
     callers: Vec<String>,
     dry_run: bool,
+    expires_in: Option<GoDuration>,
 }
 
 impl Subcommand for GenerateToken {
@@ -75,6 +77,12 @@ impl Subcommand for GenerateToken {
             "Service of the peer that may call each service named by -export, as NAME, \
              NAMESPACE/NAME or *. Requires write access to their intentions. May be repeated.",
         );
+        set.optional_duration(
+            &mut self.expires_in,
+            "expires-in",
+            "Time within which the token must be used, such as 24h. It does not limit the peering. \
+             By default, the token never expires.",
+        );
         set.switch(&mut self.dry_run, "dry-run", "Print the planned steps, and change nothing.");
         set.string(&mut self.format, "format", super::FORMAT_HELP);
     }
@@ -97,6 +105,9 @@ impl Subcommand for GenerateToken {
             let addresses: Vec<&str> = self.external_addresses.split(',').map(str::trim).collect();
             body["ServerExternalAddresses"] = json!(addresses);
         }
+        if let Some(lifetime) = self.expires_in {
+            body["ExpiresIn"] = json!(lifetime.to_string());
+        }
         let has_plan = self.dry_run || !self.exports.is_empty();
         if has_plan {
             body["Export"] = json!(self.exports);
@@ -106,6 +117,12 @@ impl Subcommand for GenerateToken {
         let context = format!("Error generating peering token for {name}");
         let response = client.post("/v1/peering/token").json(&body).send_ok().await;
         let error_kind = response.as_ref().err().and_then(ClientError::api_error_kind);
+        let cannot_expire = || {
+            Failure::new(format!("{context}: -expires-in needs an agent of Proconsul 0.5 or later"))
+        };
+        if self.expires_in.is_some() && error_kind == Some(ApiErrorKind::UnknownField) {
+            return Err(cannot_expire());
+        }
         if has_plan && error_kind == Some(ApiErrorKind::UnknownField) {
             return Err(Failure::new(format!(
                 "{context}: the agent does not support -export, -allow and -dry-run; upgrade it, \
@@ -115,24 +132,44 @@ impl Subcommand for GenerateToken {
         let response = response.context(&context)?;
         let body_json: Value = response.value().context(&context)?;
         let token = body_json.get("PeeringToken").and_then(Value::as_str).unwrap_or_default();
+        let expires_at = body_json.get("ExpiresAt").and_then(Value::as_str);
+        // An agent that ignores the field has generated a token that never expires.
+        if self.expires_in.is_some() && expires_at.is_none() && !self.dry_run {
+            return Err(cannot_expire());
+        }
         if has_plan {
             // The warnings come first, so that the output ends with the next step.
             for warning in response.warnings() {
                 call.print_stderr(&format!("Warning: {warning}"));
             }
             let access = response.json().context(&context)?;
-            return Ok(self.report(access, token, matches!(format, Format::Json)));
+            return Ok(self.report(access, token, expires_at, matches!(format, Format::Json)));
         }
-        let report = match format {
-            Format::Pretty => Report::text(token),
-            Format::Json => Report::json(&json!({ "PeeringToken": token }), Layout::Compact),
+        let report = match (format, expires_at) {
+            (Format::Pretty, None) => Report::text(token),
+            (Format::Pretty, Some(at)) => {
+                Report::text(token).notice(format!("The token expires at {at}"))
+            }
+            (Format::Json, _) => {
+                let mut fields = json!({ "PeeringToken": token });
+                if let Some(at) = expires_at {
+                    fields["ExpiresAt"] = json!(at);
+                }
+                Report::json(&fields, Layout::Compact)
+            }
         };
         Ok(report.warnings(response.warnings()))
     }
 }
 
 impl GenerateToken {
-    fn report(&self, access: AccessReport, token: &str, is_json: bool) -> Report {
+    fn report(
+        &self,
+        access: AccessReport,
+        token: &str,
+        expires_at: Option<&str>,
+        is_json: bool,
+    ) -> Report {
         let name = &self.name;
         let mut outcome = Outcome::new(self.dry_run, is_json);
         let may_be_mistake = access.steps.iter().any(|step| step.is_change)
@@ -142,7 +179,8 @@ impl GenerateToken {
         for step in access.steps {
             outcome.step(step.is_change, step.summary);
         }
-        outcome.step(true, format!("Generate a peering token for {name}"));
+        let expiry = expires_at.map(|at| format!(", which expires at {at}")).unwrap_or_default();
+        outcome.step(true, format!("Generate a peering token for {name}{expiry}"));
         for finding in access.findings {
             outcome.finding(finding);
         }
@@ -174,6 +212,9 @@ impl GenerateToken {
             );
         }
         outcome.field("PeeringToken", token);
+        if let Some(at) = expires_at {
+            outcome.field("ExpiresAt", at);
+        }
         // Print only the token on standard output, where scripts read it, and the rest as a notice.
         if is_json { outcome.report() } else { Report::text(token).notice(outcome.text()) }
     }

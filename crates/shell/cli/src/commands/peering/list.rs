@@ -1,12 +1,15 @@
 //! `consul peering list`.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
 use model::{
-    Peering, PeeringState,
+    Peering, PeeringState, Timestamp,
     tenancy::{ALL_PARTITIONS, DEFAULT},
 };
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::terms::TermsDetails;
 use super::{Format, parse_format};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
@@ -72,13 +75,16 @@ impl Subcommand for List {
                 row.insert(1, partition.to_owned());
             }
         }
-        let notices = troubles.iter().filter_map(PeeringLastError::to_notice);
+        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = Timestamp(i64::try_from(since_epoch.as_nanos()).unwrap_or(i64::MAX));
+        let terms = troubles.iter().flat_map(|it| it.terms.notices(&it.name, now));
+        let notices = troubles.iter().filter_map(PeeringLastError::to_notice).chain(terms);
         Ok(notices.fold(Report::text(columns::table(table)), Report::notice))
     }
 }
 
-/// A peering's last error (the `Trouble` field, a Proconsul extension), with its name, partition
-/// and state.
+/// A peering's last error (the `Trouble` field, a Proconsul extension), with its name, partition,
+/// state and terms.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct PeeringLastError {
@@ -89,13 +95,15 @@ struct PeeringLastError {
     state: PeeringState,
     #[serde(default)]
     trouble: Option<String>,
+    #[serde(flatten)]
+    terms: TermsDetails,
 }
 
 impl PeeringLastError {
     /// Returns a notice about the peering's last error, if it has one. The error is not a table
     /// column, because the columns must match Consul's.
     fn to_notice(&self) -> Option<String> {
-        let Self { name, partition, state, trouble } = self;
+        let Self { name, partition, state, trouble, .. } = self;
         let trouble = trouble.as_ref()?.split_whitespace().collect::<Vec<_>>().join(" ");
         let partition_flag = match partition.as_str() {
             "" | DEFAULT => String::new(),

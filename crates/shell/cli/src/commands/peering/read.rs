@@ -8,6 +8,7 @@ use model::{Peering, Timestamp};
 use syntax::duration::GoDuration;
 use syntax::gotime::GoTime;
 
+use super::terms::TermsDetails;
 use super::{Format, not_found_error, parse_format, require_flag};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Client, Response};
@@ -90,14 +91,7 @@ impl Subcommand for Read {
             _ => self.wait_until_synced(&client, name).await?,
         };
         if format == Format::Json {
-            // Fetch the peering again with `?details`, so that the JSON includes Proconsul's
-            // additional fields.
-            let request = client.get(&super::api_path(name)).query("details", "");
-            let response = request
-                .send_optional()
-                .await
-                .context(READ_ERROR_CONTEXT)?
-                .ok_or_else(|| not_found_error(name))?;
+            let response = fetch_details(&client, name).await?;
             return Ok(Report::json(
                 &response.value().context(READ_ERROR_CONTEXT)?,
                 Layout::Compact,
@@ -105,7 +99,13 @@ impl Subcommand for Read {
         }
         let peering: Peering = response.json().context(READ_ERROR_CONTEXT)?;
         let text = format_peering(&peering).context(READ_ERROR_CONTEXT)?;
-        Ok(Report::text(text + &format_freshness(&response)))
+        let mut text = text + &format_freshness(&response);
+        // Only a response with this header has details.
+        if response.header(headers::SYNCED).is_some() {
+            let details = fetch_details(&client, name).await?;
+            text += &details.json::<TermsDetails>().context(READ_ERROR_CONTEXT)?.lines();
+        }
+        Ok(Report::text(text))
     }
 }
 
@@ -142,6 +142,12 @@ impl Read {
 }
 
 const READ_ERROR_CONTEXT: &str = "Error reading peering";
+
+/// Fetches the peering again, with Proconsul's additional fields.
+async fn fetch_details(client: &Client, name: &str) -> Result<Response, Failure> {
+    let request = client.get(&super::api_path(name)).query("details", "");
+    request.send_optional().await.context(READ_ERROR_CONTEXT)?.ok_or_else(|| not_found_error(name))
+}
 
 /// Returns `true` if both clusters are in sync. If the peer supports freshness verification, it
 /// must also have completed verification request number `proof_request` or a later request.

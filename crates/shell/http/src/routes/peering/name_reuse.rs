@@ -1,7 +1,11 @@
-//! Warnings about the access that comes with a peer's name. Exports and intentions refer to the
-//! name, so they apply to whichever cluster has it next. Only what the caller may read is listed.
+//! Warnings about the access that comes with a peer's name. Exports, intentions and terms refer
+//! to the name, so they apply to whichever cluster has it next. Only what the caller may read is
+//! listed.
 
-use model::{PeerName, Str, Tenancy, intention::iter_intentions, tenancy::DEFAULT};
+use model::{
+    PeerName, PeeringState, Str, Tenancy, intention::iter_intentions, peering::StoredPeering,
+    tenancy::DEFAULT,
+};
 use server::{ReadOptions, RpcQuery};
 use state::query;
 
@@ -17,7 +21,11 @@ pub(super) async fn before_peering(call: &Call, partition: &Str, name: &PeerName
     // exports must match it.
     let name = current.as_ref().map_or(name, |row| &row.peering.name);
     let mut warnings = Vec::new();
-    if let Some(row) = current.as_ref().filter(|row| row.is_dialer() || row.live.is_some()) {
+    // An acceptor that has terms has a live status even before its peer connects.
+    let has_peer = |row: &StoredPeering| {
+        row.is_dialer() || (row.live.is_some() && row.peering.state != PeeringState::Pending)
+    };
+    if let Some(row) = current.as_ref().filter(|row| has_peer(row)) {
         let datacenter: String = row.peering.remote.datacenter.escape_default().take(64).collect();
         let other = if row.is_dialer() { "generated" } else { "uses" };
         warnings.push(format!(
@@ -69,7 +77,10 @@ async fn grants(call: &Call, partition: &Str, peer: &PeerName) -> Option<String>
     let intentions = iter_intentions(entries.iter().map(|entry| &**entry))
         .filter(|intention| intention.source.peer.matches(peer))
         .map(|intention| format!("{} => {}", intention.source.name, intention.entry.name));
-    let lists = [list("exports", exports), list("intentions", intentions)];
+    let query = query::PeeringTermsGet { partition: partition.clone(), name: peer.clone() };
+    let terms = read(call, &query).await.map(|terms| terms.describe()).unwrap_or_default();
+    let terms = terms.iter().map(|(label, value)| format!("({label}: {value})"));
+    let lists = [list("exports", exports), list("intentions", intentions), list("terms", terms)];
     lists.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"))
 }
 

@@ -1,9 +1,9 @@
 //! Peering token generation.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use model::{
-    PeerName, PeeringToken, Secret, Str,
+    PeerName, PeeringToken, Secret, Str, Timestamp,
     peering::{
         Peering, PeeringState, RemoteInfo, StoredPeering, StreamStatus, TokenRemoteInfo,
         is_server_address,
@@ -35,6 +35,9 @@ pub struct GenerateToken {
     pub meta: BTreeMap<Str, Str>,
     /// Addresses for the peer to dial instead of the servers' catalog addresses.
     pub server_external_addresses: Vec<String>,
+    /// Time within which the token must be used. A leader of an earlier release ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_in: Option<Duration>,
 }
 
 /// A peering token, with warnings for the operator.
@@ -44,6 +47,8 @@ pub struct GeneratedToken {
     pub token: Secret<String>,
     /// Warnings about why the other cluster may be unable to use the token, one line each.
     pub warnings: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<Timestamp>,
 }
 
 /// Validates a request, and returns the server addresses for its token and the warnings.
@@ -55,7 +60,7 @@ pub(super) async fn check_request(
     peerings: &PeeringManager,
     params: &GenerateToken,
 ) -> Result<(Vec<String>, Vec<String>), RpcError> {
-    let GenerateToken { peer_name, partition, meta, server_external_addresses } = params;
+    let GenerateToken { peer_name, partition, meta, server_external_addresses, .. } = params;
     peerings.validate_peering_request(partition, peer_name, meta)?;
     // Validate the addresses in the generating cluster, where the operator can fix them, rather
     // than failing later in the dialing cluster.
@@ -108,7 +113,8 @@ pub(crate) async fn generate_token(
     params: GenerateToken,
 ) -> Result<GeneratedToken, RpcError> {
     let (server_addresses, warnings) = check_request(peerings, &params).await?;
-    let GenerateToken { peer_name, partition, meta, server_external_addresses } = params;
+    let GenerateToken { peer_name, partition, meta, server_external_addresses, expires_in } =
+        params;
     let options = peerings.replica.options();
     let ca = peerings.ca.wait_for_ca().await?;
     if gateways::is_missing(&peerings.replica.store()) {
@@ -118,6 +124,7 @@ pub(crate) async fn generate_token(
     let command = Command::PeeringGenerate {
         peering: new_acceptor_row(&peer_name, &partition, meta),
         establishment: Secret::new(Uuid::new_v4().to_string()),
+        expires_at: expires_in.map(|lifetime| expiry(peerings.replica.now(), lifetime)),
     };
     peerings.replica.commit(request, command).await?;
     tracing::info!("generated a peering token for {peer_name}");
@@ -129,6 +136,7 @@ pub(crate) async fn generate_token(
     // Put the stored secret in the token. It may differ from the secret generated above if it was
     // written by an earlier attempt of this request or by a concurrent request.
     let secrets = peerings.replica.store().peering_secrets(&stored.peering.id);
+    let expires_at = secrets.as_ref().and_then(|secrets| secrets.expires_at);
     let secret = secrets.and_then(|secrets| secrets.establishment.clone());
     let secret = secret.ok_or_else(|| {
         RpcError::Conflict("the token was used concurrently; generate a new one".into())
@@ -148,7 +156,14 @@ pub(crate) async fn generate_token(
             locality: options.locality.clone(),
         }),
     };
-    Ok(GeneratedToken { token: Secret::new(token.encode()), warnings })
+    Ok(GeneratedToken { token: Secret::new(token.encode()), warnings, expires_at })
+}
+
+fn expiry(now: Timestamp, lifetime: Duration) -> Timestamp {
+    let nanos = now.0.saturating_add(i64::try_from(lifetime.as_nanos()).unwrap_or(i64::MAX));
+    // Round up to a whole second, because users read this time.
+    let fraction = nanos.rem_euclid(1_000_000_000);
+    Timestamp(nanos.saturating_add((1_000_000_000 - fraction) % 1_000_000_000))
 }
 
 fn new_acceptor_row(name: &PeerName, partition: &Str, meta: BTreeMap<Str, Str>) -> StoredPeering {

@@ -5,7 +5,7 @@
 
 use mesh::peer_access::{EntryPlan, PeerAccess};
 use model::{
-    Secret, Tenancy,
+    Secret, Tenancy, Timestamp,
     acl::{Access::Write, Permission, Required, Resource},
 };
 use raft::rt;
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use state::{Command, RequestId, query};
 use troubleshoot::peerings::{AccessReport, AccessSubject};
 
-use super::generate::{GenerateToken, check_request, generate_token};
+use super::generate::{GenerateToken, GeneratedToken, check_request, generate_token};
 use crate::{RpcError, peers::PeeringManager};
 
 /// Maximum number of plans that are tried under concurrent writes.
@@ -31,9 +31,11 @@ pub struct GrantPeerAccess {
 pub struct GrantedPeerAccess {
     /// `None` in a dry run.
     pub token: Option<Secret<String>>,
-    /// As in [`super::GeneratedToken`].
+    /// As in [`GeneratedToken`].
     pub warnings: Vec<String>,
     pub report: AccessReport,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<Timestamp>,
 }
 
 impl GrantPeerAccess {
@@ -52,7 +54,12 @@ impl GrantPeerAccess {
         let (_, warnings) = check_request(peerings, &self.token).await?;
         if self.dry_run {
             let (_, report) = self.plan(peerings).await?;
-            return Ok(Box::new(GrantedPeerAccess { token: None, warnings, report }));
+            return Ok(Box::new(GrantedPeerAccess {
+                token: None,
+                warnings,
+                report,
+                expires_at: None,
+            }));
         }
         let mut applied = Vec::new();
         // The writes need no stable request IDs, because a retry plans only what is still missing.
@@ -65,8 +72,9 @@ impl GrantPeerAccess {
             step.is_change |= applied.contains(&step.summary);
         }
         let generated = Box::pin(generate_token(peerings, request, self.token)).await;
-        let token = Some(generated.map_err(|error| with_progress(error, &applied))?.token);
-        Ok(Box::new(GrantedPeerAccess { token, warnings, report }))
+        let GeneratedToken { token, expires_at, .. } =
+            generated.map_err(|error| with_progress(error, &applied))?;
+        Ok(Box::new(GrantedPeerAccess { token: Some(token), warnings, report, expires_at }))
     }
 
     async fn plan(

@@ -154,6 +154,8 @@ fn check_mesh(checker: &mut RoundTripChecker) {
     let nodes = BTreeSet::from(["node-1".into()]);
     checker.check(NodesByDistance { tenancy: tenancy(), from: "node-1".into(), nodes });
     checker.check(ImportQuotaGet);
+    checker.check(PeeringTermsGet { partition: default_name(), name: peer() });
+    checker.check(PeeringTermsList { partition: default_name() });
     checker.check(ExcludedHosts);
     checker.check(HostList { partition: default_name() });
     checker.check(JoinTokenList { partition: "default".into() });

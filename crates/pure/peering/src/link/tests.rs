@@ -1,0 +1,28 @@
+//! Tests of the link that need its private state.
+
+use super::*;
+
+#[test]
+fn coalesces_unsent_proof_requests() {
+    let options =
+        LinkOptions { role: Role::Acceptor, peer_name: "east".into(), partition: "default".into() };
+    let mut link = Link::new(options, 0);
+    let queued = link.control.len();
+    for number in 1..=100 {
+        link.handle(Event::RequestProof { number }, 1);
+    }
+    assert_eq!(link.control.len(), queued + 1);
+    assert_eq!(link.control.back(), Some(&frame::proof_request(100)));
+}
+
+#[test]
+fn partial_frame_extends_the_timeout_and_is_answered() {
+    let options =
+        LinkOptions { role: Role::Acceptor, peer_name: "east".into(), partition: "default".into() };
+    let mut link = Link::new(options, 0);
+    link.handle(Event::Frame(frame::frame(Payload::Progress(Default::default()))), 1_000);
+    assert_eq!(link.status().last_frame, Some(1_000));
+    assert!(link.status().proof_withheld && link.timers.take_heartbeat(1_000));
+    assert!(!link.timers.poll_timeout(120_999));
+    assert!(link.timers.poll_timeout(121_000));
+}

@@ -1,0 +1,59 @@
+//! Writes the terms for peers.
+
+use model::peering::{PeeringTerms, PeriodStatus};
+
+use super::transaction::{Transaction, cas_matches};
+use crate::{ApplyError, Key, Reply, Store, keys::peering_key};
+
+/// Maximum number of names with terms. It bounds the table, because terms outlive their peerings.
+const MAX_ROWS: usize = 10_000;
+
+pub(super) fn put(
+    tx: &mut Transaction<'_>,
+    terms: &PeeringTerms,
+    cas: Option<u64>,
+) -> Result<Reply, ApplyError> {
+    tx.store.require_partition(&terms.partition)?;
+    let key = peering_key(&terms.partition, &terms.name);
+    let stored = tx.store.peering_terms.get(&key).map(|stored| stored.modify_index);
+    if !cas_matches(cas, stored) {
+        return Ok(Reply::Bool(false));
+    }
+    if terms.is_empty() {
+        tx.remove(|store| &mut store.peering_terms, &key);
+        return Ok(Reply::Bool(true));
+    }
+    if let PeriodStatus::Overdue(end) = terms.period().status(tx.now()) {
+        return Err(ApplyError::PeeringTerms(format!(
+            "the end date {end} has passed; set a later one or unset it, with consul peering \
+             terms set -ends"
+        )));
+    }
+    if stored.is_none() && tx.store.peering_terms.rows.len() >= MAX_ROWS {
+        return Err(ApplyError::PeeringTerms(format!(
+            "{MAX_ROWS} peers have terms, which is the maximum; delete those of former peers"
+        )));
+    }
+    tx.put_row(|store| &mut store.peering_terms, key, terms.clone());
+    Ok(Reply::Bool(true))
+}
+
+/// Carries the terms of `running` over to a restored store, so that an older snapshot does not
+/// lift a suspension or bring back an end date that has since been changed.
+pub(super) fn keep(tx: &mut Transaction<'_>, running: &Store) {
+    for (key, row) in running.peering_terms.rows.iter() {
+        if tx.store.has_partition(&row.value.partition) {
+            let terms = PeeringTerms::clone(&row.value);
+            tx.put_row(|store| &mut store.peering_terms, key.clone(), terms);
+        }
+    }
+}
+
+pub(super) fn remove_partition(tx: &mut Transaction<'_>, partition: &str) {
+    let prefix = Key::of(&[partition]);
+    let keys: Vec<Key> =
+        tx.store.peering_terms.range(&prefix).map(|(key, _)| key.clone()).collect();
+    for key in &keys {
+        tx.remove(|store| &mut store.peering_terms, key);
+    }
+}

@@ -1,0 +1,116 @@
+//! `consul peering terms set`.
+
+use model::peering::{PeeringTerms, parse_end_date};
+
+use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::commands::peering::{NAME_HELP, require_flag};
+use crate::goflag::FlagSet;
+use crate::help::HelpPage;
+use crate::report::{Failure, Report};
+use crate::subcommand::{Invocation, Subcommand};
+
+/// The value that removes a term.
+const UNSET: &str = "unset";
+
+#[derive(Default)]
+pub(crate) struct Set {
+    http: ClientFlags,
+    name: String,
+    ends: Option<String>,
+    imports: Vec<String>,
+    import_all: bool,
+    import_none: bool,
+    hide_instances: Option<bool>,
+    max_rate: Option<String>,
+    max_connections: Option<String>,
+}
+
+impl Subcommand for Set {
+    const PAGE: HelpPage = HelpPage {
+        path: "peering terms set",
+        synopsis: "Change the terms for a peer",
+        usage: &["[options] -name <peer name>"],
+        about: &[
+            "Change the terms for a peer. Terms that you do not specify are unchanged. Requires \
+             peering:write.",
+            "$ consul peering terms set -name cluster-02 -ends 2030-06-30 -max-rate 200",
+            "$ consul peering terms set -name cluster-02 -import api -import billing",
+            "The value unset removes an end date or a limit:",
+            "$ consul peering terms set -name cluster-02 -ends unset",
+        ],
+    };
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, FlagGroups::CLIENT_PARTITION);
+        set.string(&mut self.name, "name", NAME_HELP);
+        let ends = "Time at which the peering is suspended, in RFC 3339. A date alone, such as \
+                    2030-06-30, is the start of that day in UTC.";
+        set.optional_string(&mut self.ends, "ends", "date", ends);
+        let import = "Service to import, as NAME or NAMESPACE/NAME. May be repeated. Replaces the \
+                      allow-list; the peer's other exports are not imported.";
+        set.list(&mut self.imports, "import", import);
+        set.switch(&mut self.import_all, "import-all", "Remove the allow-list.");
+        set.switch(&mut self.import_none, "import-none", "Import nothing from the peer.");
+        let hide = "Export the health of services without their nodes, addresses and metadata. \
+                    Requires a mesh gateway. -hide-instances=false shows them again.";
+        set.optional_switch(&mut self.hide_instances, "hide-instances", hide);
+        let rate = "Maximum number of HTTP requests or TCP connections per second, for each \
+                    exported service and mesh gateway.";
+        set.optional_string(&mut self.max_rate, "max-rate", "count", rate);
+        let open =
+            "Maximum number of open connections, for each exported service and mesh gateway.";
+        set.optional_string(&mut self.max_connections, "max-connections", "count", open);
+    }
+
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        let name = require_flag(&self.name, "name")?;
+        self.check_flags()?;
+        let client = call.client(&self.http)?;
+        super::update(&client, name, |terms| self.apply(terms)).await
+    }
+}
+
+impl Set {
+    fn check_flags(&self) -> Result<(), Failure> {
+        let lists = [!self.imports.is_empty(), self.import_all, self.import_none];
+        let has_term =
+            [&self.ends, &self.max_rate, &self.max_connections].into_iter().any(Option::is_some)
+                || self.hide_instances.is_some();
+        match lists.into_iter().filter(|is_set| *is_set).count() {
+            0 if !has_term => {
+                Err(Failure::new("Specify a term to change; see consul peering terms set -help"))
+            }
+            0 | 1 => Ok(()),
+            _ => Err(Failure::new("Specify only one of -import, -import-all and -import-none")),
+        }
+    }
+
+    fn apply(&self, terms: &mut PeeringTerms) -> Result<String, Failure> {
+        if let Some(text) = self.ends.as_deref() {
+            let end = (text != UNSET).then(|| parse_end_date(text)).transpose();
+            terms.ends_at = end.map_err(|error| Failure::new(format!("Invalid -ends: {error}")))?;
+        }
+        if self.import_all {
+            terms.imports = None;
+        } else if self.import_none || !self.imports.is_empty() {
+            terms.imports = Some(self.imports.iter().map(|name| name.as_str().into()).collect());
+        }
+        terms.hide_instances = self.hide_instances.unwrap_or(terms.hide_instances);
+        for (limit, flag, value) in [
+            (&mut terms.max_rate, "max-rate", &self.max_rate),
+            (&mut terms.max_connections, "max-connections", &self.max_connections),
+        ] {
+            let Some(text) = value.as_deref() else { continue };
+            let count = (text != UNSET).then(|| text.parse::<u32>()).transpose();
+            *limit = count.map_err(|_| {
+                Failure::new(format!("Invalid -{flag} {text:?}: expected a whole number, or unset"))
+            })?;
+        }
+        let name = &self.name;
+        let mut text = super::format_terms(&format!("Terms for {name}"), terms);
+        if terms.suspended {
+            text += &format!("\n{name} stays suspended until you run consul peering resume");
+        }
+        Ok(text)
+    }
+}

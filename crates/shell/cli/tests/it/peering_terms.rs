@@ -1,0 +1,72 @@
+//! Tests for `consul peering terms`, `suspend` and `resume`, and for tokens that expire.
+
+use serde_json::{Value, json};
+
+use crate::run::{CliRunner, Outcome};
+use crate::server::{MockResponse, MockServer};
+
+const PATH: &str = "/v1/operator/peering-terms/east";
+
+fn run(server: &MockServer, line: &str) -> Outcome {
+    CliRunner::against(server).consul(&line.split(' ').collect::<Vec<_>>())
+}
+
+/// Runs a command on stored terms, and returns its outcome and the terms that it sent, if any.
+fn change(command: &str, cas_matches: bool) -> (Outcome, Option<Value>) {
+    let stored = json!({"Name": "east", "Imports": ["db"], "MaxRate": 5, "ModifyIndex": 7});
+    let server = MockServer::start(vec![
+        MockResponse::get(PATH, stored),
+        MockResponse::put(PATH, cas_matches),
+        MockResponse::new("GET", "/v1/peering/east", 404, ""),
+    ]);
+    let outcome = run(&server, &format!("peering {command} -name east"));
+    let requests = server.requests();
+    let put = requests.iter().find(|it| it.line == format!("PUT {PATH}?cas=7"));
+    (outcome, put.map(|it| serde_json::from_slice(&it.body).unwrap()))
+}
+
+#[test]
+fn changes_only_the_given_terms() {
+    for (flags, imports, rate) in [
+        ("-hide-instances", json!(["db"]), json!(5)),
+        ("-import api -import team/web", json!(["api", "team/web"]), json!(5)),
+        ("-import-none -max-rate unset", json!([]), Value::Null),
+        ("-import-all -max-rate 9", Value::Null, json!(9)),
+    ] {
+        let sent = change(&format!("terms set {flags}"), true).1.unwrap();
+        assert_eq!([&sent["Imports"], &sent["MaxRate"]], [&imports, &rate], "{flags}");
+    }
+    assert!(change("terms delete", false).0.stderr.contains("changed concurrently"));
+}
+
+#[test]
+fn a_mistake_writes_nothing() {
+    for (command, cause) in [
+        ("terms set", "Specify a term"),
+        ("terms set -import a -import-all", "only one of"),
+        ("terms set -import a,b", "separately"),
+        ("terms set -ends tomorrow", "not an end date"),
+        ("terms set -ends=", "not an end date"),
+        ("terms set -max-rate 0", "admit no call"),
+        ("terms set -max-connections -1", "whole number"),
+        ("suspend", "No peering with name east"),
+        ("resume", "No peering with name east"),
+    ] {
+        let (outcome, sent) = change(command, true);
+        assert!(outcome.stderr.contains(cause), "{command}: {}", outcome.stderr);
+        assert_eq!((outcome.exit, sent), (1, None), "{command}");
+    }
+}
+
+#[test]
+fn an_old_agent_is_named_and_its_token_is_not_printed() {
+    let server = MockServer::start(vec![
+        MockResponse::new("GET", PATH, 404, ""),
+        MockResponse::post("/v1/peering/token", json!({"PeeringToken": "abc="})),
+    ]);
+    for command in ["terms set -hide-instances", "generate-token -expires-in 1h"] {
+        let outcome = run(&server, &format!("peering {command} -name east"));
+        assert!(outcome.stderr.contains("0.5 or later"), "{command}: {}", outcome.stderr);
+        assert_eq!((outcome.exit, &*outcome.stdout), (1, ""), "{command}");
+    }
+}
