@@ -18,6 +18,7 @@ pub mod headers;
 mod name;
 mod route;
 mod switch;
+mod terms;
 mod token;
 mod tombstone;
 mod tunnel_gateway;
@@ -37,6 +38,7 @@ pub use freshness::{Freshness, LiveStatus};
 pub use name::{InvalidPeerName, validate_name};
 pub use route::PeerRoute;
 pub use switch::PeeringEnabled;
+pub use terms::{InvalidTerms, PeeringTerms, Period, PeriodStatus, parse_end_date};
 pub use token::{PeeringToken, TokenError, TokenRemoteInfo, is_server_address};
 pub use tombstone::PeeringTombstone;
 pub use tunnel_gateway::{
@@ -218,6 +220,9 @@ pub struct PeeringSecrets {
     /// Single-use secret embedded in the latest token.
     #[serde(default)]
     pub establishment: Option<Secret<String>>,
+    /// Time from which `establishment` is rejected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<Timestamp>,
     /// Stream secret issued by a secret exchange. It becomes the active secret when a stream first
     /// presents it.
     #[serde(default)]
@@ -229,6 +234,13 @@ pub struct PeeringSecrets {
     /// cluster sent its identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dialer: Option<DialerCluster>,
+}
+
+impl PeeringSecrets {
+    /// Returns the expiry of the unused token, if it has passed.
+    pub fn token_expired_at(&self, now: Timestamp) -> Option<Timestamp> {
+        self.expires_at.filter(|at| *at <= now)
+    }
 }
 
 /// A peer's CA roots, used to verify the certificates of the peer's proxies.

@@ -27,6 +27,9 @@ const HEADER_LIMIT_VERSION: u32 = 9;
 /// First version in which hosts have IDs, and a removal leaves a record.
 pub const REMOVALS_VERSION: u32 = 9;
 
+/// First version with peering terms, and with peering tokens that expire.
+pub const TERMS_VERSION: u32 = 9;
+
 /// First version that stores the gossip keyring.
 pub(crate) const GOSSIP_KEYRING_VERSION: u32 = 9;
 
@@ -181,6 +184,7 @@ commands! {
     PeeringOutages since 8,
     Freeze since 8,
     PeerRemovalsPut since 9,
+    PeeringTermsPut since 9,
     HostTokensRotate since 9,
     Removal since 9,
     HostService since 9,
@@ -226,6 +230,9 @@ impl Command {
         if matches!(self, Self::CaInitialise(ca) | Self::CaReplace { ca, .. } if ca.vault.is_some())
         {
             return VAULT_CA_VERSION;
+        }
+        if matches!(self, Self::PeeringGenerate { expires_at: Some(_), .. }) {
+            return TERMS_VERSION;
         }
         if matches!(self, Self::AgentCa(model::agent_ca::AgentCaChange::SetAddress(..))) {
             return REMOVALS_VERSION;

@@ -214,13 +214,14 @@ impl PartitionExports<'_, '_> {
     }
 
     /// Returns the consuming peers of each name as the entry spells it, without expanding `*`.
+    /// Suspended peers are included.
     pub fn peers_by_pattern(&self) -> BTreeMap<QualifiedName, BTreeSet<PeerName>> {
         let mut resolver = ConsumerResolver::new(self.reader, self.partition);
         let mut patterns: BTreeMap<QualifiedName, BTreeSet<PeerName>> = BTreeMap::new();
         for export in self.services() {
             let pattern =
                 QualifiedName { namespace: export.namespace.clone(), name: export.name.clone() };
-            let peers = resolver.members(export).into_iter().map(|member| member.peer);
+            let peers = resolver.listed_members(export).into_iter().map(|member| member.peer);
             patterns.entry(pattern).or_default().extend(peers.filter(|peer| !peer.is_local()));
         }
         patterns

@@ -1,7 +1,7 @@
 //! Applies peering commands: state transitions, secrets and cleanup.
 
 use model::{
-    Indexed, PeeringState, Scope, Secret, Str,
+    Indexed, PeeringState, Scope, Secret, Str, Timestamp,
     peering::{
         DialerCluster, PeerRoute, Peering, PeeringSecrets, RemoteInfo, StoredPeering, TrustBundle,
     },
@@ -72,6 +72,7 @@ pub(super) fn generate_token(
     tx: &mut Transaction<'_>,
     row: &StoredPeering,
     establishment: &Secret<String>,
+    expires_at: Option<Timestamp>,
 ) -> Result<Reply, ApplyError> {
     tx.store.require_partition(&row.peering.partition)?;
     check_can_generate(tx.store, &row.peering.partition, &row.peering.name)?;
@@ -86,6 +87,7 @@ pub(super) fn generate_token(
     };
     let mut secrets = secrets(tx.store, &id);
     secrets.establishment = Some(establishment.clone());
+    secrets.expires_at = expires_at;
     tx.put(|store| &mut store.secrets, Key::of(&[&id]), secrets);
     Ok(Reply::Done)
 }
@@ -102,6 +104,10 @@ pub(super) fn exchange_secret(
     if !is_valid || establishment.expose().is_empty() {
         return Err(ApplyError::InvalidEstablishmentSecret);
     }
+    if let Some(at) = secrets.token_expired_at(tx.now()) {
+        return Err(ApplyError::TokenExpired(at));
+    }
+    secrets.expires_at = None;
     secrets.pending = Some(pending.clone());
     tx.put(|store| &mut store.secrets, Key::of(&[id]), secrets);
     Ok(Reply::Done)
