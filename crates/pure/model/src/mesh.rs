@@ -8,3 +8,4 @@ pub mod gateway_service;
 pub mod history;
 pub mod proxy_status;
 pub mod traffic;
+pub mod tunnel;

@@ -109,7 +109,8 @@ pub use service_leaf::{
     generate_service_csr, issue_service_leaf,
 };
 pub use service_tls::{
-    PeerCertRejection, ServiceIdentity, TlsOptions, describe_handshake_error, leaf_uri, sni,
+    PeerCertRejection, ServiceIdentity, TlsOptions, describe_handshake_error, leaf_expiry,
+    leaf_uri, sni, verify_chain,
 };
 pub use tls::{PeeringCertificate, TlsError, peering_client_config};
 pub use validity::BACKDATE_SECONDS;

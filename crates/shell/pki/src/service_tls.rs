@@ -153,9 +153,35 @@ impl ServiceIdentity {
             accepts_local_gateway: options.accepts_local_gateway,
             algorithms: provider.signature_verification_algorithms,
         };
-        let mut config = ServerConfig::builder_with_provider(Arc::clone(&provider))
-            .with_protocol_versions(&versions(&provider))?
-            .with_client_cert_verifier(Arc::new(verifier))
+        self.server_config_from(provider, Arc::new(verifier), options)
+    }
+
+    /// Builds a TLS server configuration that accepts only clients with one of the SPIFFE URIs in
+    /// `ids`. It checks them exactly as [`Self::client_config`] checks a server.
+    ///
+    /// # Errors
+    /// Fails if the bundle has no usable root, or the options leave no cipher suite.
+    pub fn server_config_for(
+        &self,
+        bundle: &TrustBundle,
+        ids: &[Str],
+        options: &TlsOptions,
+    ) -> Result<Arc<ServerConfig>, TlsError> {
+        let provider = Arc::new(options.restrict(provider()));
+        let verifier = ExactVerifier::new(bundle, ids, &provider)?;
+        self.server_config_from(provider, Arc::new(verifier), options)
+    }
+
+    fn server_config_from(
+        &self,
+        provider: Arc<CryptoProvider>,
+        verifier: Arc<dyn ClientCertVerifier>,
+        options: &TlsOptions,
+    ) -> Result<Arc<ServerConfig>, TlsError> {
+        let versions = versions(&provider);
+        let mut config = ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&versions)?
+            .with_client_cert_verifier(verifier)
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&self.certified))));
         // Disable resumption, so that every connection is verified against the current roots.
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -191,13 +217,7 @@ impl ServiceIdentity {
         options: &TlsOptions,
     ) -> Result<Arc<ClientConfig>, TlsError> {
         let provider = Arc::new(options.restrict(provider()));
-        let verifier = UpstreamVerifier {
-            roots: build_bundle_root_store(bundle).ok_or(TlsError::NoRoots)?,
-            trust_domain: bundle.trust_domain.clone(),
-            ids: ids.to_vec(),
-            is_local: bundle.peer_name.is_empty(),
-            algorithms: provider.signature_verification_algorithms,
-        };
+        let verifier = ExactVerifier::new(bundle, ids, &provider)?;
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&versions(&provider))?
             .dangerous()
@@ -238,6 +258,26 @@ pub fn leaf_uri(chain: &[CertificateDer<'_>]) -> Option<String> {
     uris.next().is_none().then(|| uri.to_owned())
 }
 
+/// Repeats the check of [`ServiceIdentity::client_config`] on the `chain` of an open connection, as
+/// of the time `at`.
+///
+/// # Errors
+/// Fails if a handshake with `bundle` and `ids` would have rejected the chain.
+pub fn verify_chain(
+    chain: &[CertificateDer<'_>],
+    bundle: &TrustBundle,
+    ids: &[Str],
+    at: UnixTime,
+) -> Result<(), TlsError> {
+    let (leaf, intermediates) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+    Ok(ExactVerifier::new(bundle, ids, &provider())?.verify(leaf, intermediates, at)?)
+}
+
+/// Returns the time at which a chain's leaf expires, in Unix seconds.
+pub fn leaf_expiry(chain: &[CertificateDer<'_>]) -> Option<u64> {
+    cert_info::parse(chain.first()?).ok()?.validity().not_after.timestamp().try_into().ok()
+}
+
 /// Converts an upstream's SNI string to a rustls server name.
 ///
 /// If `name` is not a valid DNS name, returns a placeholder IP address, so that the handshake
@@ -276,9 +316,10 @@ struct DownstreamVerifier {
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-/// Verifies the certificate of an upstream server.
+/// Verifies a certificate whose identity is known in advance: that of an upstream server, or of the
+/// gateway at the other end of a tunnel.
 #[derive(Debug)]
-struct UpstreamVerifier {
+struct ExactVerifier {
     roots: RootCertStore,
     trust_domain: Str,
     ids: Vec<Str>,
@@ -345,15 +386,24 @@ impl ClientCertVerifier for DownstreamVerifier {
     verify_handshake_signatures!(algorithms: algorithms);
 }
 
-impl ServerCertVerifier for UpstreamVerifier {
-    fn verify_server_cert(
+impl ExactVerifier {
+    fn new(bundle: &TrustBundle, ids: &[Str], provider: &CryptoProvider) -> Result<Self, TlsError> {
+        Ok(Self {
+            roots: build_bundle_root_store(bundle).ok_or(TlsError::NoRoots)?,
+            trust_domain: bundle.trust_domain.clone(),
+            ids: ids.to_vec(),
+            is_local: bundle.peer_name.is_empty(),
+            algorithms: provider.signature_verification_algorithms,
+        })
+    }
+
+    /// Requires the key usage of a server also from a client. A gateway's certificate has both.
+    fn verify(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
         now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
+    ) -> Result<(), Error> {
         let uri = leaf_uri(std::slice::from_ref(leaf))
             .ok_or_else(|| rejection_error(PeerCertRejection::NoIdentity))?;
         verify_server_cert_signed_by_trust_anchor(
@@ -372,10 +422,40 @@ impl ServerCertVerifier for UpstreamVerifier {
             split_spiffe_uri(id).is_some_and(|(h, p)| h.eq_ignore_ascii_case(host) && is_same(p))
         };
         if host.eq_ignore_ascii_case(&self.trust_domain) && self.ids.iter().any(is_expected) {
-            Ok(ServerCertVerified::assertion())
+            Ok(())
         } else {
             Err(rejection_error(PeerCertRejection::UnexpectedIdentity(uri)))
         }
+    }
+}
+
+impl ServerCertVerifier for ExactVerifier {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _name: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        self.verify(leaf, intermediates, now).map(|()| ServerCertVerified::assertion())
+    }
+
+    verify_handshake_signatures!(algorithms: algorithms);
+}
+
+impl ClientCertVerifier for ExactVerifier {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.verify(leaf, intermediates, now).map(|()| ClientCertVerified::assertion())
     }
 
     verify_handshake_signatures!(algorithms: algorithms);
