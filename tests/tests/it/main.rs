@@ -26,6 +26,7 @@ mod snapshots;
 mod soak;
 mod storm;
 mod surface;
+mod terms;
 mod upgrade;
 mod walkthrough;
 

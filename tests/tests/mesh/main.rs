@@ -37,6 +37,7 @@ mod proxy_status;
 mod reasons;
 mod renderings;
 mod sidecar;
+mod suspension;
 mod tls;
 mod traffic;
 mod transparent;

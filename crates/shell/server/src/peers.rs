@@ -242,7 +242,7 @@ impl PeeringManager {
         }
     }
 
-    /// Leader task: dials peers, records outages, enforces end dates and cleans up deleted peerings.
+    /// Leader task: dials peers, records outages, enforces end dates and cleans up after deletions.
     pub(crate) async fn reconcile(&self, term: &Term) {
         let outages = term.run(outages::record_outages(self, term));
         let end_dates = term.run(end_dates::enforce(self, term));
