@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use model::{CheckServiceNode, HealthCheck, Node, NodeService, QualifiedName, Scope, Str};
 use sha2::{Digest as _, Sha256};
-use state::{ServiceQuery, Store};
+use state::{Store, feed::InstanceGroup};
 
 use crate::import::{LocalNames, decode_service};
 
@@ -56,13 +56,9 @@ pub(crate) fn stored_fingerprint(
     scope: &Scope,
     name: &QualifiedName,
 ) -> Option<Fingerprint> {
-    fingerprint(&store.query(&ServiceQuery {
-        scope: scope.clone(),
-        namespace: name.namespace.clone(),
-        name: name.name.clone(),
-        connect: false,
-        tags: Vec::new(),
-    }))
+    let group = InstanceGroup::named(scope, &name.namespace, &name.name);
+    let stored = group.keys(store).into_iter().filter_map(|key| group.instance(store, &key));
+    fingerprint(&stored.collect::<Vec<_>>())
 }
 
 /// Hashes instances in their given order, without the fields that the importer assigns.

@@ -24,6 +24,7 @@ impl fmt::Debug for Open {
             .field("remote", &self.remote)
             .field("cluster_id", &self.cluster_id)
             .field("leader_address", &self.leader_address)
+            .field("tunnel", &self.tunnel)
             .finish()
     }
 }

@@ -4,6 +4,7 @@ use std::{fmt, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
+use super::tunnel::TunnelStatus;
 use crate::Timestamp;
 
 /// The state of a proxy's configuration stream.
@@ -57,6 +58,9 @@ pub struct ProxyStatus {
     /// The reason that a connected Envoy does not report its calls, although reporting is on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub report_gap: Option<ReportGap>,
+    /// A mesh gateway's tunnels, ordered by peering ID. Routing does not use them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tunnels: Vec<TunnelStatus>,
 }
 
 /// The reason that an Envoy does not report its calls.
@@ -164,6 +168,13 @@ impl ReportedStatus {
     }
 }
 
+/// Returns the approximate size of a tunnel's status, in memory and as JSON, in bytes.
+fn tunnel_bytes(status: &TunnelStatus) -> usize {
+    let error = status.last_error.as_ref();
+    let error = error.map(|it| 80 + it.cause.as_str().len() + it.address.len() + it.detail.len());
+    150 + status.peer.len() + status.peering_id.len() + error.unwrap_or(0)
+}
+
 impl ProxyStatus {
     /// Program name of the built-in proxy in [`Self::software`].
     pub const BUILT_IN: &str = "built-in";
@@ -171,6 +182,18 @@ impl ProxyStatus {
     pub const MAX_TEXT_BYTES: usize = 1_024;
     /// Maximum number of warnings, and of hidden upstreams, of a reported status.
     pub const MAX_WARNINGS: usize = 16;
+    /// Maximum size of the statuses of tunnels, in bytes.
+    const MAX_TUNNEL_BYTES: usize = 512 << 10;
+
+    /// Removes the last statuses until the rest fit in a report.
+    pub fn truncate_tunnels(tunnels: &mut Vec<TunnelStatus>) {
+        let mut bytes = 0;
+        tunnels.retain(|status| {
+            bytes += tunnel_bytes(status);
+            bytes <= Self::MAX_TUNNEL_BYTES
+        });
+        tunnels.shrink_to_fit();
+    }
 
     pub fn is_built_in(&self) -> bool {
         self.software.starts_with(Self::BUILT_IN)
@@ -193,6 +216,7 @@ impl ProxyStatus {
     /// Shortens the status to the limits of a report, and marks what was cut.
     #[must_use]
     pub fn truncated(mut self) -> Self {
+        Self::truncate_tunnels(&mut self.tunnels);
         for list in [&mut self.warnings, &mut self.hidden_upstreams] {
             if list.len() > Self::MAX_WARNINGS {
                 let omitted = list.drain(Self::MAX_WARNINGS - 1..).len();
@@ -231,6 +255,7 @@ impl ProxyStatus {
             .chain(&self.warnings)
             .chain(&self.hidden_upstreams)
             .map(String::len)
+            .chain(self.tunnels.iter().map(tunnel_bytes))
             .sum()
     }
 }
@@ -282,6 +307,16 @@ mod tests {
         assert!(status.warnings[0].ends_with("𝄞..."));
         assert!(status.warnings[0].len() <= ProxyStatus::MAX_TEXT_BYTES);
         assert_eq!(status.clone().truncated(), status);
+    }
+
+    #[test]
+    fn tunnels_of_a_thousand_sites_fit_in_a_bounded_report() {
+        let tunnel = TunnelStatus { peering_id: "x".repeat(36).into(), ..TunnelStatus::default() };
+        let status =
+            |count| ProxyStatus { tunnels: vec![tunnel.clone(); count], ..ProxyStatus::default() };
+        assert_eq!(status(1_000).truncated(), status(1_000));
+        assert!(status(9_000).text_bytes() > ProxyStatus::MAX_TUNNEL_BYTES);
+        assert!(status(9_000).truncated().text_bytes() <= ProxyStatus::MAX_TUNNEL_BYTES);
     }
 
     #[test]

@@ -24,6 +24,8 @@ pub struct PeeringToken {
     pub establishment_secret: Secret<String>,
     /// The acceptor's partition and datacenter. Absent in tokens from Consul 1.13.
     pub remote: Option<TokenRemoteInfo>,
+    /// `true` if the acceptor's mesh gateways accept tunnels from an outbound-only cluster.
+    pub tunnels: bool,
 }
 
 /// The acceptor's partition, datacenter and locality.
@@ -94,7 +96,7 @@ impl PeeringToken {
             if items.is_empty() { Value::Null } else { Value::from(items.to_vec()) }
         };
         let remote = self.remote.clone().unwrap_or_default();
-        let json = serde_json::json!({
+        let mut json = serde_json::json!({
             "CA": list(&self.ca),
             "ManualServerAddresses": list(&self.manual_server_addresses),
             "ServerAddresses": list(&self.server_addresses),
@@ -103,6 +105,9 @@ impl PeeringToken {
             "EstablishmentSecret": self.establishment_secret.expose(),
             "Remote": {"Partition": remote.partition, "Datacenter": remote.datacenter, "Locality": remote.locality},
         });
+        if self.tunnels {
+            json["Tunnels"] = true.into();
+        }
         STANDARD.encode(json.to_string())
     }
 
@@ -134,6 +139,7 @@ impl PeeringToken {
             server_name: fields.text("ServerName").to_string(),
             peer_id: fields.text("PeerID").to_string(),
             establishment_secret: Secret::new(fields.text("EstablishmentSecret").to_string()),
+            tunnels: fields.flag("Tunnels").unwrap_or_default(),
             remote: has_remote.then(|| {
                 fields
                     .nested("Remote", |remote| {

@@ -22,6 +22,7 @@ const CONSUL: Abilities = Abilities {
     quotas: false,
     deltas: false,
     removals: false,
+    tunnels: false,
 };
 pub(crate) const WITHOUT_QUOTAS: Abilities = Abilities { namespaces: true, proofs: true, ..CONSUL };
 

@@ -235,6 +235,7 @@ fn remove_service_indexes(tx: &mut Transaction<'_>, old: &IndexKeys, next: Optio
     {
         tx.remove(|store| &mut store.services_by_kind, key);
         tx.remove(|store| &mut store.unverified_gateways, key);
+        tx.remove(|store| &mut store.gateway_tunnels, key);
     }
 }
 

@@ -31,7 +31,8 @@ impl GatewayId {
         reader.get(&reader.store.unverified_gateways, &self.key()).is_some()
     }
 
-    fn key(&self) -> Key {
+    /// Returns the gateway's key in the index of services by kind.
+    pub fn key(&self) -> Key {
         let Tenancy { partition, namespace } = &self.tenancy;
         let kind = ServiceKind::MeshGateway.as_str();
         let id = fold_case(&self.id);

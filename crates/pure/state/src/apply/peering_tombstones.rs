@@ -39,6 +39,7 @@ pub(super) fn create(tx: &mut Transaction<'_>, row: &StoredPeering) {
             ..row.peering.clone()
         },
         manual_addresses: row.manual_addresses.clone(),
+        tunnel: None,
         live: None,
     };
     if secret.is_none() {

@@ -49,7 +49,7 @@ impl Reader<'_> {
         // Exports match peer names case-sensitively, as the peering stream does.
         let is_live = |peer: &PeerName| {
             let row = self.peering(partition, peer);
-            row.is_some_and(|row| row.peering.name == *peer && row.peering.state.is_live())
+            row.is_some_and(|row| row.peering.name == *peer && row.admits_calls())
         };
         let is_service = |target: &ChainTarget, datacenter: &Str| {
             target.peer.is_local()

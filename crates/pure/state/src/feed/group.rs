@@ -56,9 +56,10 @@ impl InstanceGroup {
         self.table(store).range(&self.prefix).next().is_none()
     }
 
-    /// Returns one instance without ACL filtering, or `None` if it is not in the group.
+    /// Returns one instance as it is stored, or `None` if it is not in the group.
     pub fn instance(&self, store: &Store, key: &Key) -> Option<CheckServiceNode> {
-        self.read_one(&Reader::index_only(store), key).filter(|_| key.starts_with(&self.prefix))
+        self.table(store).get(key).filter(|_| key.starts_with(&self.prefix))?;
+        Reader::index_only(store).stored_instance(&self.service_key(key)?)
     }
 
     /// Returns all instances, and records one dependency on the group instead of one for each row.
@@ -96,7 +97,9 @@ impl InstanceGroup {
     /// `checks` is left out, because its floor is never above that of `checks_by_instance`.
     pub(super) fn floor(&self, store: &Store) -> u64 {
         let rows = store.nodes.floor.max(store.services.floor).max(store.checks_by_instance.floor);
-        rows.max(self.table(store).floor)
+        let tunnels =
+            if self.prefix.has_empty_second_part() { 0 } else { store.peer_tunnels.floor };
+        rows.max(self.table(store).floor).max(tunnels)
     }
 
     pub(super) const fn table<'s>(&self, store: &'s Store) -> &'s Table<()> {

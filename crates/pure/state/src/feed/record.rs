@@ -48,7 +48,7 @@ pub(crate) fn record_changes(store: &mut Store, touched: &mut Vec<Touched>) {
 /// Returns one change for each instance and group, sorted by group.
 fn changed_instances(store: &Store, touched: &[Touched]) -> Vec<Change> {
     let mut changes = Vec::new();
-    // Collect the keys of the changed nodes and instances. Either kind is a prefix of the keys in
+    // Collect the keys of the changed peers, nodes and instances. Each is a prefix of the keys in
     // `services`, and so selects the affected instances.
     let mut owners: Vec<(Key, Extent)> = Vec::new();
     for Touched { table, key } in touched {
@@ -59,6 +59,7 @@ fn changed_instances(store: &Store, touched: &[Touched]) -> Vec<Change> {
             TableId::ServicesByDestination => changes.push(membership(GroupBy::Destination)),
             TableId::ServicesByKind => changes.push(membership(GroupBy::Kind)),
             TableId::Nodes | TableId::Services => owners.push((key.clone(), Extent::Registration)),
+            TableId::PeerTunnels => owners.push((key.clone(), Extent::Health)),
             TableId::Checks => owners.extend(check_owner(store, key).zip(Some(Extent::Health))),
             TableId::ChecksByInstance if store.checks_by_instance.get(key).is_none() => {
                 owners.extend(former_check_owner(key).zip(Some(Extent::Health)));

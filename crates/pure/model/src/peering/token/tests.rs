@@ -12,11 +12,22 @@ fn sample_token() -> PeeringToken {
         server_name: "server.dc1.peering.x.consul".into(),
         peer_id: "1f8caec7-8465-d58c-2783-68251ea7f217".into(),
         establishment_secret: Secret::new("s3cret".into()),
+        tunnels: false,
         remote: Some(TokenRemoteInfo {
             partition: String::new(),
             datacenter: "dc1".into(),
             locality: Locality::checked("eu", "a"),
         }),
+    }
+}
+
+#[test]
+fn only_a_token_with_tunnels_has_their_key() {
+    for tunnels in [false, true] {
+        let text = PeeringToken { tunnels, ..sample_token() }.encode();
+        let json: Value = serde_json::from_slice(&STANDARD.decode(&text).unwrap()).unwrap();
+        assert_eq!(json.get("Tunnels").is_some(), tunnels);
+        assert_eq!(PeeringToken::decode(&text).unwrap().tunnels, tunnels);
     }
 }
 

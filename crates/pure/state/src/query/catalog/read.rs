@@ -9,7 +9,8 @@ use std::{
 };
 
 use model::{
-    CheckServiceNode, HealthCheck, Node, NodeService, Scope, ServiceKind, ServiceName, Str,
+    CheckServiceNode, CheckStatus, HealthCheck, Node, NodeService, Scope, ServiceKind, ServiceName,
+    Str,
     tenancy::{DEFAULT, namespace_matches},
 };
 
@@ -54,8 +55,9 @@ impl Reader<'_> {
         let mut instances = Vec::with_capacity(services.len());
         for (key, node) in nodes {
             let checks_by_instance = NodeCheckIndex::new(rows_under(&mut checks, key));
+            let tunnel_check = self.tunnel_check(key, node);
             let node_checks: Vec<&Arc<HealthCheck>> =
-                checks_by_instance.for_instance(DEFAULT, "").collect();
+                checks_by_instance.for_instance(DEFAULT, "").chain(&tunnel_check).collect();
             for service in rows_under(&mut services, key) {
                 if !namespace_matches(namespace, &service.namespace) {
                     continue;
@@ -82,6 +84,16 @@ impl Reader<'_> {
 
     /// Returns the instance with this key in `services`.
     pub(crate) fn instance(&self, key: &Key) -> Option<CheckServiceNode> {
+        let mut instance = self.stored_instance(key)?;
+        if let Some(check) = self.tunnel_check(key, &instance.node) {
+            instance.checks.push(check);
+            instance.checks = sort_checks(instance.checks);
+        }
+        Some(instance)
+    }
+
+    /// Like [`Self::instance`], without the check for a missing tunnel.
+    pub(crate) fn stored_instance(&self, key: &Key) -> Option<CheckServiceNode> {
         let service = self.get(&self.store.services, key)?.clone();
         let node_key = node_key_from_instance(key)?;
         let node = self.get(&self.store.nodes, &node_key)?.clone();
@@ -191,8 +203,10 @@ pub(super) fn checks_of_node(
     namespace: &str,
     node: &str,
 ) -> Vec<Arc<HealthCheck>> {
-    let rows = reader.range(&reader.store.checks, &node_key(scope, node)).into_iter();
-    rows.map(|(_, row)| row).filter(|check| is_in_namespace(check, namespace)).cloned().collect()
+    let key = node_key(scope, node);
+    let rows = reader.range(&reader.store.checks, &key).into_iter().map(|(_, row)| row);
+    let stored = rows.filter(|check| is_in_namespace(check, namespace)).cloned();
+    stored.chain(tunnel_checks(reader, scope, &key)).collect()
 }
 
 pub(super) fn checks_of_service(
@@ -234,7 +248,21 @@ pub(super) fn checks_in_state(
             })
             .collect(),
     };
-    checks.into_iter().filter(|check| is_in_namespace(check, namespace)).cloned().collect()
+    let mut checks: Vec<Arc<HealthCheck>> =
+        checks.into_iter().filter(|check| is_in_namespace(check, namespace)).cloned().collect();
+    if ["any", CheckStatus::Critical.as_str()].contains(&state) {
+        checks.extend(tunnel_checks(reader, scope, &scope_prefix(scope)));
+    }
+    checks
+}
+
+/// Returns the checks for a missing tunnel of the nodes whose keys begin with `prefix`.
+fn tunnel_checks(reader: &Reader<'_>, scope: &Scope, prefix: &Key) -> Vec<Arc<HealthCheck>> {
+    if !reader.lacks_tunnel(scope) {
+        return Vec::new();
+    }
+    let nodes = reader.range(&reader.store.nodes, prefix).into_iter();
+    nodes.filter_map(|(key, node)| reader.tunnel_check(key, node)).collect()
 }
 
 pub(super) fn imported_instances(

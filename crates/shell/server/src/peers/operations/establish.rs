@@ -202,6 +202,7 @@ fn new_dialer_row(
             },
         },
         manual_addresses: shared(token.manual_server_addresses),
+        tunnel: None,
         live: None,
     }
 }

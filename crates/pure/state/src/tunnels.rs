@@ -1,0 +1,135 @@
+//! Reads the tunnels through which a hub calls its sites.
+//!
+//! While a site has no tunnel, its instances are read with a critical check. The check is never
+//! stored, because the stored rows must match the digests of the site's exports.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use model::{
+    CheckServiceNode, CheckStatus, HealthCheck, Node, Scope, Str, Tenancy,
+    peering::{
+        GatewayTunnels, StoredPeering, TUNNEL_CHECK_ID, TunnelProblem, TunnelRole, TunnelSummary,
+        is_outbound_only,
+    },
+    tenancy::DEFAULT,
+};
+
+use crate::{GatewayId, Key, Reader, Store, keys::scope_prefix, query::LeaderView};
+
+impl Reader<'_> {
+    /// Returns `true` if a local gateway is healthy and holds a tunnel of the peering. A blocking
+    /// query wakes only for the tunnels of that peering.
+    pub fn holds_tunnel(&self, gateway: &CheckServiceNode, peering_id: &str) -> bool {
+        let peering = self.get(&self.store.peerings_by_id, &Key::of(&[peering_id]));
+        let holders = peering.and_then(|key| self.get(&self.store.peer_tunnels, key));
+        holders.zip(gateway_key(gateway)).is_some_and(|(holders, key)| holders.contains(&key))
+    }
+
+    /// Returns `true` if `scope` is imported from a site that cannot be called.
+    pub fn lacks_tunnel(&self, scope: &Scope) -> bool {
+        !scope.is_local() && self.missing_since(&scope_prefix(scope)).is_some()
+    }
+
+    /// Returns the check that reads add to the node with this key, if it is a node of a site that
+    /// cannot be called.
+    pub(crate) fn tunnel_check(&self, key: &Key, node: &Node) -> Option<Arc<HealthCheck>> {
+        if key.has_empty_second_part() {
+            return None;
+        }
+        let index = self.missing_since(&key.head(2)?)?;
+        Some(Arc::new(HealthCheck {
+            name: "Peer Tunnel".into(),
+            output: TunnelProblem::NoTunnel.to_string().into(),
+            peer_name: node.peer_name.clone(),
+            partition: node.partition.clone(),
+            create_index: index,
+            modify_index: index,
+            ..HealthCheck::new(node.node.clone(), TUNNEL_CHECK_ID.into())
+        }))
+    }
+
+    /// Returns the Raft index since which the site with this key has had no tunnel.
+    fn missing_since(&self, peer: &Key) -> Option<u64> {
+        let table = &self.store.peer_tunnels;
+        self.get(table, peer).filter(|holders| holders.is_empty())?;
+        table.rows.get(peer).map(|row| row.index)
+    }
+}
+
+fn gateway_key(CheckServiceNode { node, service, .. }: &CheckServiceNode) -> Option<Key> {
+    Some(GatewayId::of(&node.partition, &node.node, service)?.key())
+}
+
+/// Returns `true` if a site could open a tunnel to the addresses in a token of this partition.
+pub fn accepts_tunnels(reader: &Reader<'_>, partition: &str) -> bool {
+    let is_capable = |gateway: &CheckServiceNode| {
+        let row =
+            gateway_key(gateway).and_then(|it| reader.get(&reader.store.gateway_tunnels, &it));
+        row.is_some() && !is_outbound_only(&gateway.service)
+    };
+    partition == DEFAULT
+        && reader.peers_through_gateways()
+        && reader.mesh_gateways(partition).iter().any(is_capable)
+}
+
+pub fn is_registered(store: &Store, gateway: &GatewayId) -> bool {
+    store.services_by_kind.get(&gateway.key()).is_some()
+}
+
+/// Returns the IDs of the peerings whose tunnels a gateway has reported.
+pub fn reported<'s>(store: &'s Store, gateway: &GatewayId) -> Option<&'s BTreeSet<Str>> {
+    store.gateway_tunnels.get(&gateway.key()).map(|row| &**row)
+}
+
+/// Returns the gateways that have reported their tunnels, with their names in lowercase.
+pub fn reporting_gateways(store: &Store) -> Vec<GatewayId> {
+    let gateway = |key: &Key| {
+        let [partition, _, _, namespace, service, node, id] = key.parts_exact::<7>()?;
+        let tenancy = Tenancy { partition: partition.into(), namespace: namespace.into() };
+        Some(GatewayId { tenancy, service: service.into(), node: node.into(), id: id.into() })
+    };
+    store.gateway_tunnels.rows.keys().filter_map(gateway).collect()
+}
+
+/// Describes the tunnels of a peering that has its live state. The result is not filtered by ACLs.
+pub fn summary(
+    reader: &Reader<'_>,
+    leader: &dyn LeaderView,
+    row: &StoredPeering,
+) -> Option<TunnelSummary> {
+    let role = row.tunnel.filter(|_| row.peering.state.is_live())?;
+    if role == TunnelRole::OneWay {
+        return Some(TunnelSummary { role, problem: None, gateways: Vec::new() });
+    }
+    let id = &row.peering.id;
+    let describe = |gateway: &CheckServiceNode| {
+        let report = leader.proxy_status(gateway).filter(|report| !report.is_expired);
+        let tunnels = report.as_ref().map_or(&[][..], |report| &report.status.tunnels[..]);
+        let position = tunnels.binary_search_by(|status| status.peering_id.cmp(id));
+        let status = position.ok().and_then(|position| tunnels.get(position)).cloned();
+        let is_used = if role == TunnelRole::Hub {
+            reader.holds_tunnel(gateway, id)
+        } else {
+            gateway.status() < CheckStatus::Critical
+                && status.as_ref().is_some_and(|status| status.tunnels > 0)
+        };
+        let node = gateway.node.node.clone();
+        GatewayTunnels { node, id: gateway.service.effective_id().clone(), is_used, status }
+    };
+    let gateways: Vec<_> = reader.mesh_gateways(DEFAULT).iter().map(describe).collect();
+    let problem = match role {
+        _ if row.live.as_ref().is_some_and(|live| live.peer_rejects_tunnel) => {
+            Some(TunnelProblem::PeerUnsupported)
+        }
+        _ if gateways.iter().any(|gateway| gateway.is_used) => None,
+        _ if gateways.is_empty() => Some(TunnelProblem::NoCapableGateway),
+        TunnelRole::Hub if !accepts_tunnels(reader, DEFAULT) => {
+            Some(TunnelProblem::NoCapableGateway)
+        }
+        TunnelRole::Site if gateways.iter().all(|gateway| gateway.status.is_none()) => {
+            Some(TunnelProblem::Unknown)
+        }
+        _ => Some(TunnelProblem::NoTunnel),
+    };
+    Some(TunnelSummary { role, problem, gateways })
+}
