@@ -188,6 +188,8 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         | TableId::PeerRemovals
         | TableId::StagedImports
         | TableId::PeeringOutages
+        | TableId::GatewayTunnels
+        | TableId::PeerTunnels
         | TableId::AgentCa
         | TableId::GossipKeyring
         | TableId::PendingRoutes

@@ -21,6 +21,7 @@ mod switch;
 mod terms;
 mod token;
 mod tombstone;
+mod tunnel;
 mod tunnel_gateway;
 
 use std::{collections::BTreeMap, fmt};
@@ -41,6 +42,10 @@ pub use switch::PeeringEnabled;
 pub use terms::{InvalidTerms, PeeringTerms, Period, PeriodStatus, parse_end_date};
 pub use token::{PeeringToken, TokenError, TokenRemoteInfo, is_server_address};
 pub use tombstone::PeeringTombstone;
+pub use tunnel::{
+    GatewayTunnels, TUNNEL_CHECK_ID, TUNNEL_REPORT_INTERVAL, TUNNEL_REPORT_LIFETIME, TunnelProblem,
+    TunnelRole, TunnelSummary, UNREACHABLE_HOST,
+};
 pub use tunnel_gateway::{
     DEFAULT_TUNNEL_PORT, OUTBOUND_ONLY, TUNNEL_PORT, is_outbound_only, tunnel_port,
 };
@@ -185,6 +190,9 @@ pub struct StoredPeering {
     /// dialed.
     #[serde(default)]
     pub manual_addresses: Vec<Str>,
+    /// `None` unless one of the two clusters is outbound-only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tunnel: Option<TunnelRole>,
     /// Live stream status, which the leader fills in when the peering is read. It is never stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub live: Option<LiveStatus>,
@@ -194,6 +202,21 @@ impl StoredPeering {
     /// Returns `true` if this cluster is the dialer. Only the dialer stores addresses of the peer.
     pub fn is_dialer(&self) -> bool {
         !self.peering.peer_server_addresses.is_empty() || !self.manual_addresses.is_empty()
+    }
+
+    /// Returns `true` if this cluster calls the peer through the tunnels that the peer opens.
+    pub fn is_tunnelled(&self) -> bool {
+        self.peering.state.is_live() && self.tunnel == Some(TunnelRole::Hub)
+    }
+
+    /// Returns `true` if this cluster's gateways open tunnels to the peer.
+    pub fn dials_tunnel(&self) -> bool {
+        self.peering.state.is_live() && self.tunnel == Some(TunnelRole::Site)
+    }
+
+    /// Returns `true` if the peer may use the services that are exported to it.
+    pub fn admits_calls(&self) -> bool {
+        self.peering.state.is_live() && self.tunnel != Some(TunnelRole::OneWay)
     }
 
     /// Returns the route by which a local mesh gateway reaches the peer. Returns `None` on the

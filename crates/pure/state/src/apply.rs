@@ -56,6 +56,7 @@ mod tenancy_cleanup;
 mod token_rotation;
 pub mod tombstones;
 mod transaction;
+mod tunnels;
 pub(crate) mod txn;
 mod virtual_address_sync;
 mod virtual_addresses;
@@ -115,6 +116,9 @@ impl Store {
         let applied = match result {
             Ok(reply) => {
                 record_changes(self, &mut touched);
+                let mut derived = tunnels::derive(self, &envelope.command, &touched);
+                record_changes(self, &mut derived);
+                touched.append(&mut derived);
                 Applied { reply, touched }
             }
             Err(error) => {
@@ -167,6 +171,10 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
             .inspect(|_| gateway_verification::verify_registered(tx, command)),
         Command::GatewayRegister(write) => gateway_verification::register(tx, write),
         Command::GatewayVerify(gateway) => Ok(gateway_verification::verify(tx, gateway)),
+        Command::GatewayTunnelsPut { gateway, peerings } => {
+            Ok(tunnels::put_gateway(tx, gateway, peerings.as_ref()))
+        }
+        Command::PeeringTunnel { id, is_site } => Ok(tunnels::put_dialer(tx, id, *is_site)),
         Command::Deregister(deregistration) => catalog::deregister(tx, deregistration),
         Command::KvPut { entry, cas } => kv::put(tx, entry, *cas),
         Command::KvDelete { tenancy, key, cas, recurse } => {

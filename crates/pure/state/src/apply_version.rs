@@ -30,6 +30,9 @@ pub const REMOVALS_VERSION: u32 = 9;
 /// First version with peering terms, and with peering tokens that expire.
 pub const TERMS_VERSION: u32 = 9;
 
+/// First version with peerings of outbound-only clusters.
+pub const TUNNELS_VERSION: u32 = 9;
+
 /// First version that stores the gossip keyring.
 pub(crate) const GOSSIP_KEYRING_VERSION: u32 = 9;
 
@@ -188,6 +191,8 @@ commands! {
     HostTokensRotate since 9,
     Removal since 9,
     HostService since 9,
+    GatewayTunnelsPut since 9,
+    PeeringTunnel since 9,
 }
 
 impl Command {
@@ -236,6 +241,9 @@ impl Command {
         }
         if matches!(self, Self::AgentCa(model::agent_ca::AgentCaChange::SetAddress(..))) {
             return REMOVALS_VERSION;
+        }
+        if matches!(self, Self::PeeringEstablish { peering, .. } if peering.tunnel.is_some()) {
+            return TUNNELS_VERSION;
         }
         if let Self::RouteVerdictPut { verdict: RouteVerdict::PartiallyInvalid { .. }, .. } = self {
             return PRECISE_ROUTE_STATUS_VERSION;

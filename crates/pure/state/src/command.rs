@@ -129,6 +129,12 @@ pub enum Command {
     /// Marks a mesh gateway as verified, so that it is used. Does nothing if the ID is not that of
     /// an unverified gateway.
     GatewayVerify(GatewayId),
+    /// Replaces a mesh gateway's tunnels. Replies `Bool(false)` if the gateway is not registered.
+    GatewayTunnelsPut {
+        gateway: GatewayId,
+        /// IDs of the peerings with a tunnel. `None` if the gateway no longer supports tunnels.
+        peerings: Option<BTreeSet<Str>>,
+    },
     /// Replaces a service's manual virtual IPs, unassigning them from other services in the
     /// partition. Replies [`Reply::Reassigned`].
     VirtualAddressesPut {
@@ -293,6 +299,8 @@ pub enum Command {
         /// `None` for a dialer that sends no identity, such as Consul.
         dialer: Option<DialerCluster>,
     },
+    /// Records whether the cluster that dials the peering with this local ID is outbound-only.
+    PeeringTunnel { id: Str, is_site: bool },
     /// Starts a new import epoch and replies `Index(epoch)`. Imports from earlier epochs are then
     /// rejected.
     ImportBegin {

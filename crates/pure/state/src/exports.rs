@@ -158,7 +158,7 @@ impl PartitionExports<'_, '_> {
     pub fn in_mesh(&self) -> Vec<MeshExport> {
         watch_kinds(self.reader, self.partition, &[TerminatingGateway::KIND]);
         let peerings = self.reader.peerings(self.partition);
-        let live = peerings.iter().filter(|row| row.peering.state.is_live());
+        let live = peerings.iter().filter(|row| row.admits_calls());
         let live: BTreeSet<&PeerName> = live.map(|row| &row.peering.name).collect();
         let mut exports: BTreeMap<QualifiedName, MeshExport> = BTreeMap::new();
         for export in self.resolved() {

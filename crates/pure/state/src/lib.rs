@@ -73,6 +73,7 @@ mod execution;
 pub mod exports;
 pub mod imports;
 pub mod query;
+pub mod tunnels;
 
 mod acl_warnings;
 mod agent_nodes;
@@ -93,7 +94,7 @@ pub use apply::{
 };
 pub use apply_error::{AclApplyError, ApplyError};
 pub use apply_version::{
-    APPLY_VERSION, IMPORT_PATCHES_VERSION, REMOVALS_VERSION, TERMS_VERSION,
+    APPLY_VERSION, IMPORT_PATCHES_VERSION, REMOVALS_VERSION, TERMS_VERSION, TUNNELS_VERSION,
     UNVERIFIED_GATEWAYS_VERSION, VAULT_CA_VERSION, WALL_CLOCK_VERSION,
 };
 pub use archive::{

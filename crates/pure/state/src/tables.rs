@@ -162,6 +162,12 @@ macro_rules! tables {
             former_peers: FormerPeers of model::peering::FormerPeer,
             /// The terms for peers, which need not have a peering. Key: as in `peerings`.
             peering_terms: PeeringTerms of model::peering::PeeringTerms,
+            /// The mesh gateways that support tunnels, each with the IDs of the peerings whose
+            /// tunnels it holds. Key: as in `services_by_kind`.
+            gateway_tunnels: GatewayTunnels of std::collections::BTreeSet<model::Str>,
+            /// For each peer that is a site, the keys in `gateway_tunnels` of the healthy gateways
+            /// that hold its tunnels. Key: as in `peerings`.
+            peer_tunnels: PeerTunnels of Vec<crate::Key>,
         }
     };
 }

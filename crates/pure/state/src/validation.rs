@@ -16,6 +16,11 @@ use model::{
 
 use crate::{AclCommand, Command};
 
+/// Maximum number of peerings whose tunnels one mesh gateway holds.
+const MAX_SITES: usize = 10_000;
+/// Length of a UUID.
+const MAX_PEERING_ID_BYTES: usize = 36;
+
 /// The reason why a request is not proposed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ValidationError {
@@ -75,6 +80,16 @@ impl Command {
             }
             Self::ImportQuotaPut { config, .. } => config.validate().map_err(invalid),
             Self::PeeringTermsPut { terms, .. } => terms.validate().map_err(invalid),
+            Self::GatewayTunnelsPut { peerings, .. } => {
+                let ids = || peerings.iter().flatten();
+                if ids().count() > MAX_SITES || ids().any(|id| id.len() > MAX_PEERING_ID_BYTES) {
+                    return Err(invalid(format_args!(
+                        "a mesh gateway can hold the tunnels of at most {MAX_SITES} peerings, \
+                         which are named by their IDs"
+                    )));
+                }
+                Ok(())
+            }
             // Every value of the autopilot settings is allowed.
             Self::AutopilotPut { .. } => Ok(()),
             // The addresses are checked when the command is applied.
@@ -116,6 +131,7 @@ impl Command {
             | Self::PeeringOutages { .. }
             | Self::Freeze(_)
             | Self::PeeringDialer { .. }
+            | Self::PeeringTunnel { .. }
             | Self::PeeringEstablish { .. }
             | Self::PeeringTerminate { .. }
             | Self::PeeringCleanup { .. }

@@ -84,6 +84,16 @@ pub(super) fn write_peerings(writer: &mut Writer<'_>) {
         if !writer.keeps("peerings", &row.peering.partition, DEFAULT) {
             continue;
         }
+        if row.tunnel.is_some() && row.peering.state.is_live() {
+            let peer = named("peer", &row.peering.name);
+            writer.omit(if row.admits_calls() {
+                format!(
+                    "the tunnel of {peer}, without which calls into the outbound-only cluster fail"
+                )
+            } else {
+                format!("-one-way of {peer}, without which Consul sends it the configured exports")
+            });
+        }
         let mut peering = row.peering.clone();
         peering.stream_status = StreamStatus::default();
         // For a live peering, Consul stores only the initial state of a dialer or an acceptor, and

@@ -405,3 +405,15 @@ fn an_unused_token_that_expires_is_invalidated() {
     assert!(state.contains("secret-open") && !state.contains("secret-brief"));
     assert!(export.warnings.iter().any(|it| it.contains("\"brief\" is invalidated")));
 }
+
+#[test]
+fn tunnel_must_be_omitted_explicitly() {
+    let mut cluster = Cluster::restore(ARCHIVES[0].1);
+    cluster.apply(Command::RaiseApplyVersion { version: APPLY_VERSION });
+    let rows = cluster.0.all_peerings();
+    let row = rows.iter().find(|row| !row.is_dialer() && row.peering.state.is_live()).unwrap();
+    cluster.apply(Command::PeeringTunnel { id: row.peering.id.clone(), is_site: true });
+    let error = cluster.export("1.22", false).unwrap_err();
+    assert!(error.unsupported[0].starts_with("the tunnel of peer"), "{error}");
+    assert_eq!(cluster.export("1.22", true).unwrap().omitted, error.unsupported);
+}

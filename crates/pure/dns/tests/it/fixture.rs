@@ -206,6 +206,7 @@ impl Fixture {
             peering: StoredPeering {
                 peering: serde_json::from_value(row).unwrap(),
                 manual_addresses: Vec::new(),
+                tunnel: None,
                 live: None,
             },
             establishment: model::Secret::new("token".to_owned()),

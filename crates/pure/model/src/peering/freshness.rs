@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::terms::{PeeringTerms, Period};
+use super::tunnel::TunnelSummary;
 use crate::{Timestamp, import_quota::QuotaStatus};
 
 /// Stream status that Proconsul reports in addition to Consul's fields. The leader fills it in when
@@ -52,6 +53,12 @@ pub struct LiveStatus {
     /// The suspension and the end date that the peer last announced.
     #[serde(default)]
     pub peer_period: Period,
+    /// `true` if this cluster is a site, and the peer has not confirmed that it accepts tunnels.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub peer_rejects_tunnel: bool,
+    /// Set only for a read of the peering itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tunnel: Option<Box<TunnelSummary>>,
 }
 
 impl LiveStatus {

@@ -41,6 +41,7 @@ impl Fixture {
         let peering = StoredPeering {
             peering: serde_json::from_value(json!({"ID": "id", "Name": "east"})).unwrap(),
             manual_addresses: Vec::new(),
+            tunnel: None,
             live: None,
         };
         let establishment = model::Secret::new("token".to_owned());

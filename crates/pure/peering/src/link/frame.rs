@@ -20,6 +20,7 @@ const ABILITIES: Abilities = Abilities {
     quotas: true,
     deltas: true,
     removals: true,
+    tunnels: false,
 };
 
 /// Returns the first frames of a stream: an `Open` message (dialer only), then the subscriptions in

@@ -258,6 +258,7 @@ pub(super) fn delete(tx: &mut Transaction<'_>, partition: &str, name: &str) -> R
             ..stored.peering.clone()
         },
         manual_addresses: stored.manual_addresses.clone(),
+        tunnel: None,
         live: None,
     };
     revoke_stream(tx, &row.peering.id);

@@ -18,6 +18,7 @@ mod removals;
 mod service_exports;
 mod sessions;
 mod tenancies;
+mod tunnels;
 mod txns;
 mod virtual_addresses;
 
@@ -85,6 +86,7 @@ fn peering(name: &str, id: &str) -> StoredPeering {
     StoredPeering {
         peering: serde_json::from_value(json!({"ID": id, "Name": name})).unwrap(),
         manual_addresses: Vec::new(),
+        tunnel: None,
         live: None,
     }
 }

@@ -4,7 +4,7 @@ use model::{
     HealthCheck, Namespace, NodeCoordinate, NodeName, NodeService, PreparedQuery, Scope,
     ServiceExport, ServiceName, Str, Tenancy,
     acl::{
-        Access::{Read, Write},
+        Access::{self, Read, Write},
         Permission, Required, Resource,
     },
     catalog::{Deregistration, Registration, ReservedCheckId},
@@ -57,7 +57,8 @@ impl Command {
                     .map(|operation| operation_permissions(operation, store))
                     .collect(),
             ),
-            Self::GatewayVerify(gateway) => gateway_permissions(gateway),
+            Self::GatewayVerify(gateway) => gateway_permissions(gateway, Read),
+            Self::GatewayTunnelsPut { gateway, .. } => gateway_permissions(gateway, Write),
             Self::ConfigPut { tenancy, entry, .. } => required_to_write(tenancy, entry),
             Self::ConfigDelete { tenancy, kind, name, .. } => {
                 required_to_delete(tenancy, kind, name)
@@ -118,6 +119,7 @@ impl Command {
             | Self::PeeringOutages { .. }
             | Self::Freeze(_)
             | Self::PeeringDialer { .. }
+            | Self::PeeringTunnel { .. }
             | Self::PeeringEstablish { .. }
             | Self::PeeringTerminate { .. }
             | Self::PeeringCleanup { .. }
@@ -145,11 +147,11 @@ impl Command {
     }
 }
 
-fn gateway_permissions(gateway: &GatewayId) -> Required {
+fn gateway_permissions(gateway: &GatewayId, mesh: Access) -> Required {
     let partition = Tenancy::of_partition(&gateway.tenancy.partition);
     Required::All(vec![
         Permission::named(Resource::Service, Write, &gateway.tenancy, gateway.service.as_shared()),
-        Permission::unnamed(Resource::Mesh, Read, &partition),
+        Permission::unnamed(Resource::Mesh, mesh, &partition),
     ])
 }
 

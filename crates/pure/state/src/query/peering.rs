@@ -169,7 +169,7 @@ fn state_only(mut row: StoredPeering) -> StoredPeering {
         modify_index: 0,
         remote: Default::default(),
     };
-    StoredPeering { peering, manual_addresses: Vec::new(), live: row.live }
+    StoredPeering { peering, manual_addresses: Vec::new(), tunnel: None, live: row.live }
 }
 
 /// Query for the name and the remote partition of each peer. A caller that may read imported

@@ -39,6 +39,8 @@ const ALLOWED_CALLERS: &[(&str, AllowedCallers)] = &[
     ("ServiceExportPut ServiceExportDelete", WithRules(r#"service "shop" { policy = "write" }"#)),
     ("VirtualAddressesPut", WithRules(r#"mesh = "write""#)),
     ("GatewayVerify", WithRules(r#"mesh = "read" service "edge" { policy = "write" }"#)),
+    ("GatewayTunnelsPut", WithRules(r#"mesh = "write" service "edge" { policy = "write" }"#)),
+    ("PeeringTunnel", Servers),
     ("JoinTokenPut HostJoin HostRemove HostService Removal", Servers),
     ("JoinTokenRevoke", WithRules(r#"acl = "write""#)),
     ("GatewayRegister RouteVerdictPut", Servers),

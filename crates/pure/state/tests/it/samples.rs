@@ -374,6 +374,11 @@ fn version_8_samples() -> Vec<Value> {
             "Partition": "default", "Name": "partner", "Suspended": true, "Imports": ["api"],
             "EndsAt": "2036-01-01T00:00:00Z", "HideInstances": true, "MaxRate": 1, "MaxConnections": 2,
         }}}),
+        json!({"GatewayTunnelsPut": {
+            "gateway": {"tenancy": tenancy(), "service": "edge", "node": "node-1", "id": "edge-1"},
+            "peerings": [ID],
+        }}),
+        json!({"PeeringTunnel": {"id": ID, "is_site": true}}),
     ]
 }
 

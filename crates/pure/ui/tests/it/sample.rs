@@ -304,7 +304,12 @@ impl SampleCluster {
             "Meta": {"env": "production"}, "Remote": {"Datacenter": format!("{name}-dc")},
             "PeerServerAddresses": addresses, "State": "PENDING",
         }));
-        let row = StoredPeering { peering: peering.unwrap(), manual_addresses: vec![], live: None };
+        let row = StoredPeering {
+            peering: peering.unwrap(),
+            manual_addresses: vec![],
+            tunnel: None,
+            live: None,
+        };
         let secret = Secret::new("secret".to_owned());
         let peering = row;
         self.apply(if addresses.is_empty() {

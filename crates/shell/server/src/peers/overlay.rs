@@ -269,6 +269,8 @@ fn live_status(
         export_quota: None,
         terms: None,
         peer_period: link.map(|link| link.peer_period).unwrap_or_default(),
+        peer_rejects_tunnel: false,
+        tunnel: None,
     }
 }
 

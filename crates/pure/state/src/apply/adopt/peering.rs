@@ -66,7 +66,7 @@ impl SnapshotImport<'_> {
         };
         let key = peering_key(DEFAULT, &peering.name);
         let manual_addresses = to_owned_strs(&mut row.texts(18));
-        let row = StoredPeering { peering, manual_addresses, live: None };
+        let row = StoredPeering { peering, manual_addresses, tunnel: None, live: None };
         self.write_at(modify, |tx| peering::put_peering(tx, row));
         set_create_index(&mut self.store.peerings, &key, create);
         Ok(())

@@ -11,7 +11,7 @@ use model::{
 };
 use peering::identity::wire_tenancy_name;
 use serde::{Deserialize, Serialize};
-use state::{Command, RequestId, query};
+use state::{Command, Reader, RequestId, query, tunnels::accepts_tunnels};
 use troubleshoot::peerings::NO_GATEWAY_WARNING;
 use uuid::Uuid;
 
@@ -148,6 +148,7 @@ pub(crate) async fn generate_token(
         server_name: pki::peering_server_name(&options.datacenter, &ca.trust_domain()),
         peer_id: stored.peering.id.to_string(),
         establishment_secret: secret,
+        tunnels: accepts_tunnels(&Reader::new(&peerings.replica.store()), &partition),
         remote: Some(TokenRemoteInfo {
             // The default partition is sent as an empty name, as in Consul builds without
             // partitions.
@@ -185,6 +186,7 @@ fn new_acceptor_row(name: &PeerName, partition: &Str, meta: BTreeMap<Str, Str>) 
             remote: RemoteInfo::default(),
         },
         manual_addresses: Vec::new(),
+        tunnel: None,
         live: None,
     }
 }
