@@ -43,6 +43,9 @@ pub mod tag {
     pub const FAILED_CHECKS: &str = "failed";
     /// `1` on an agent that fetches its gossip keys from the servers, if they manage them.
     pub const FETCHES_KEYS: &str = "fetches_keys";
+    /// `1` on a client agent whose proxies enforce a peer's limits. For servers, the apply version
+    /// shows that.
+    pub const TERMS: &str = "terms";
 }
 
 pub const SERVER_ROLE: &str = "consul";

@@ -29,6 +29,7 @@ mod gateway_certificate;
 mod http;
 mod inputs;
 mod jwt;
+mod limits;
 mod listener;
 mod matcher;
 mod older;

@@ -36,7 +36,7 @@ use crate::{leaf_certs::LeafCertCache, registry::ProxyRegistry};
 
 pub use self::{
     proxy_key::CatalogProxy,
-    status::Delivery,
+    status::{Delivery, usage::PeerUsage},
     watch::{ConfigWatch, ProxySource},
 };
 

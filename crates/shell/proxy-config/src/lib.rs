@@ -33,6 +33,6 @@ pub use ads::{
     report_keys::{ReportKeys, ReportSink},
     reports::ReportingEnvoy,
 };
-pub use configs::{CatalogProxy, ConfigWatch, Delivery, ProxyConfigs, ProxySource};
+pub use configs::{CatalogProxy, ConfigWatch, Delivery, PeerUsage, ProxyConfigs, ProxySource};
 pub use leaf_certs::{Leaf, LeafCertCache, run_renewals};
 pub use registry::{ProxyRegistration, ProxyRegistry};

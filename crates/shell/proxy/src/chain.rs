@@ -6,13 +6,18 @@ use mesh::{
     Trust,
     plan::{ChainMatch, DownstreamTls, FilterChain, Forwarding, Listener, Plan},
 };
-use model::Str;
-use tokio::{sync::watch, time::timeout};
+use model::{Str, mesh::traffic::Reason};
+use parking_lot::Mutex;
+use throttle::TokenBucket;
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 
 use crate::{
     flows::FlowSpec,
     http_rules::HttpRules,
-    stats::{Gauge, ListenerStats},
+    stats::{Gauge, GaugeGuard, ListenerStats},
     suspension::Suspension,
     tls::{Leaves, ServerTls},
 };
@@ -30,7 +35,9 @@ pub(crate) struct Chain {
     /// The reason that the chain carries no traffic.
     pub(crate) closed: Option<String>,
     /// Connections that count towards `max_connections`, including those of earlier versions.
-    pub(crate) open: Gauge,
+    open: Gauge,
+    /// The bucket of `max_rate`. Versions with the same rate share it.
+    bucket: Option<Arc<Mutex<TokenBucket>>>,
     /// `None` if the chain's calls are not counted.
     pub(crate) flow: Option<FlowSpec>,
     partition: Str,
@@ -65,7 +72,14 @@ impl Chain {
         if let Some(previous) = previous.filter(is_same) {
             return Arc::clone(previous);
         }
+        let bucket = match previous.filter(|it| it.config.max_rate == config.max_rate) {
+            Some(previous) => previous.bucket.clone(),
+            None => config.max_rate.map(|rate| {
+                Arc::new(Mutex::new(TokenBucket::full(rate.into(), rate.into(), Instant::now())))
+            }),
+        };
         Arc::new(Self {
+            bucket,
             config: config.clone(),
             http: HttpRules::new(config, &trust, previous.and_then(|it| it.http.as_ref())),
             trust,
@@ -76,6 +90,34 @@ impl Chain {
             partition: plan.tenancy.partition.clone(),
             open: previous.map(|previous| previous.open.clone()).unwrap_or_default(),
         })
+    }
+
+    /// Counts a connection as open until the guard is dropped, or names the limit that it exceeds.
+    pub(crate) fn open_connection(&self) -> Result<GaugeGuard, Reason> {
+        let max = self.config.max_connections.filter(|max| *max > 0).map(u64::from);
+        let open = self.open.acquire(max).ok_or(Reason::ConnectionLimit)?;
+        // The rate of an HTTP chain counts its requests instead.
+        (self.http.is_some() || self.take_token()).then_some(open).ok_or(Reason::RateLimited)
+    }
+
+    /// Counts a call towards `max_rate`. Returns `false` if it must be refused.
+    pub(crate) fn take_token(&self) -> bool {
+        self.bucket.as_ref().is_none_or(|bucket| bucket.lock().try_take(Instant::now()))
+    }
+
+    /// Returns the name of the setting behind a refusal.
+    pub(crate) fn limit_name(&self, reason: Reason) -> &'static str {
+        match reason {
+            Reason::RateLimited => "the peer's -max-rate",
+            _ if self.config.authorization.is_some() => "MaxInboundConnections",
+            _ => "the peer's -max-connections",
+        }
+    }
+
+    /// Returns `true` if the client with `uri` is a limited peer, and has used another's name.
+    pub(crate) fn denies_name(&self, uri: Option<&str>, server_name: Option<&str>) -> bool {
+        let mut required = self.config.required_names.iter();
+        required.any(|it| it.denies(uri.unwrap_or_default(), server_name.unwrap_or_default()))
     }
 
     /// Returns the flow of the client with `uri`, which is empty without a certificate.

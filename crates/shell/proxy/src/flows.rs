@@ -57,6 +57,8 @@ pub(crate) struct FlowStats {
     pub(crate) responds: AtomicBool,
     /// Set if the last response came before the caller had sent anything.
     pub(crate) greets: AtomicBool,
+    /// Set for a peer's calls to the application.
+    pub(crate) usage: Option<Arc<Usage>>,
     idle_reports: AtomicU64,
     /// The number of the next request.
     next_request: AtomicU64,
@@ -64,6 +66,22 @@ pub(crate) struct FlowStats {
     after_open_ended: AtomicU64,
     created_at: Instant,
     unreported: Mutex<Unreported>,
+}
+
+/// The bytes from and to a flow's callers since the previous report.
+#[derive(Debug, Default)]
+pub(crate) struct Usage([AtomicU64; 2]);
+
+impl Usage {
+    pub(crate) fn add(&self, received: u64, sent: u64) {
+        for (sum, bytes) in self.0.iter().zip([received, sent]).filter(|(_, bytes)| *bytes > 0) {
+            sum.fetch_add(bytes, Relaxed);
+        }
+    }
+
+    fn take(&self) -> [u64; 2] {
+        self.0.each_ref().map(|sum| sum.swap(0, Relaxed))
+    }
 }
 
 #[derive(Debug)]
@@ -194,7 +212,8 @@ impl Flows {
         self.tracked.lock().retain(|_, flow| {
             // Check for users before taking the calls, so that a flow is not dropped with a call
             // that ends in between.
-            let is_in_use = Arc::strong_count(flow) > 1;
+            let is_in_use = Arc::strong_count(flow) > 1
+                || flow.usage.as_ref().is_some_and(|usage| Arc::strong_count(usage) > 1);
             batches.extend(flow.take().inspect(|_| flow.idle_reports.store(0, Relaxed)));
             is_in_use || flow.idle_reports.fetch_add(1, Relaxed) < MAX_IDLE_REPORTS
         });
@@ -227,6 +246,7 @@ impl FlowStats {
             reaches_application: spec.reaches_application,
             responds: AtomicBool::new(false),
             greets: AtomicBool::new(false),
+            usage: (spec.reaches_application && unreported.batch.is_from_peer()).then(Arc::default),
             idle_reports: AtomicU64::new(0),
             next_request: AtomicU64::new(0),
             after_open_ended: AtomicU64::new(0),
@@ -263,8 +283,17 @@ impl FlowStats {
         unreported.add_open_calls(next_request, self.after_open_ended.load(Relaxed));
         unreported.add_outages();
         let batch = &mut unreported.batch;
-        let empty = (!batch.is_empty()).then(|| empty_batch(batch.key.clone(), batch.is_http))?;
-        Some(std::mem::replace(batch, empty))
+        let bytes @ [received_bytes, sent_bytes] =
+            self.usage.as_deref().map_or([0; 2], Usage::take);
+        if !batch.has_outcomes() && bytes == [0; 2] {
+            return None;
+        }
+        // Without an outcome, the latencies so far stay for the next report.
+        let mut taken = empty_batch(batch.key.clone(), batch.is_http);
+        if batch.has_outcomes() {
+            std::mem::swap(batch, &mut taken);
+        }
+        Some(Batch { received_bytes, sent_bytes, ..taken })
     }
 }
 

@@ -71,6 +71,7 @@ struct Downstream {
     certificates: Vec<CertificateDer<'static>>,
     uri: Option<String>,
     local_uri: Option<String>,
+    has_denied_name: bool,
 }
 
 /// The reason that a connection ended before it could be authorized.
@@ -180,18 +181,9 @@ impl Server {
 
         // Only admitted connections count towards the client's and the chain's connection limits.
         let _permit = permit.map(HandshakePermit::into_connection_permit);
-        let max = chain.config.max_connections.filter(|max| *max > 0).map(u64::from);
-        let Some(_open) = chain.open.acquire(max) else {
-            stats.overflows.increment();
-            let uri = downstream.uri.as_deref().unwrap_or_default();
-            let mut record = self.connections.record(&downstream.stream, &downstream.chain, uri);
-            record.set_outcome("UO", "connection_limit");
-            let flow = chain.flow_of(uri, None);
-            self.count_failure(flow, Reason::ConnectionLimit, "MaxInboundConnections is reached");
-            downstream.stream.enable_reset_on_drop();
-            return self.connections.failures.warn(format_args!(
-                "refused a connection because too many are open: raise MaxInboundConnections"
-            ));
+        let _open = match chain.open_connection() {
+            Ok(open) => open,
+            Err(reason) => return self.refuse(&downstream, &chain, reason),
         };
         match &chain.config.forwarding {
             Forwarding::Tcp { cluster, idle_timeout } => {
@@ -200,6 +192,23 @@ impl Server {
             Forwarding::Http(_) => Box::pin(self.forward_http(downstream, &stats)).await,
             Forwarding::Closed { .. } => downstream.stream.enable_reset_on_drop(),
         }
+    }
+
+    /// Resets a connection that exceeds a limit of its chain.
+    fn refuse(&self, downstream: &Downstream, chain: &Chain, reason: Reason) {
+        chain.stats.overflows.increment();
+        let uri = downstream.uri.as_deref().unwrap_or_default();
+        let limit = chain.limit_name(reason);
+        let (flags, details, cause) = match reason {
+            Reason::RateLimited => ("RL", "local_rate_limited", "they arrive too fast"),
+            _ => ("UO", "connection_limit", "too many are open"),
+        };
+        let mut record = self.connections.record(&downstream.stream, &downstream.chain, uri);
+        record.set_outcome(flags, details);
+        self.count_failure(chain.flow_of(uri, None), reason, &format!("{limit} is reached"));
+        downstream.stream.enable_reset_on_drop();
+        let failures = &self.connections.failures;
+        failures.warn(format_args!("refused a connection because {cause}: raise {limit}"));
     }
 
     /// Runs `setup` until it times out, a newer handshake evicts it, or the proxy shuts down.
@@ -257,6 +266,7 @@ impl Server {
                 return Err(closed.map_or_else(unmatched, SetupFailure::Closed));
             }
         };
+        let mut has_denied_name = false;
         let (stream, certificates, uri) = match &chain.tls {
             None => (Stream::plain(socket, hello.bytes, &stats.traffic), Vec::new(), None),
             Some(tls) => {
@@ -265,6 +275,8 @@ impl Server {
                 let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
                 let certificates = certificates.to_vec();
                 let uri = pki::leaf_uri(&certificates);
+                let server_name = stream.get_ref().1.server_name();
+                has_denied_name = chain.denies_name(uri.as_deref(), server_name);
                 let issuers = || chain.trust.issuers_of(uri.as_deref().unwrap_or_default());
                 let registration = self.connections.removals.register(&certificates, issuers);
                 (Stream::tls(stream.into(), &stats.traffic, registration), certificates, uri)
@@ -274,6 +286,7 @@ impl Server {
             stream,
             uri,
             certificates,
+            has_denied_name,
             local_uri: chain.tls.as_ref().and_then(|tls| tls.local_uri()).map(str::to_owned),
             chain: ChainHandle::new(table, key, chain, self.connections.suspension.clone()),
         })
@@ -326,6 +339,9 @@ impl Server {
     async fn admit(&self, downstream: &Downstream) -> Result<Arc<Chain>, String> {
         if downstream.stream.is_remote_removed() {
             return Err(HOST_WAS_REMOVED.to_owned());
+        }
+        if downstream.has_denied_name {
+            return Err("The peer has limits, and must use its own TLS server name".to_owned());
         }
         let uri = downstream.uri.as_deref().unwrap_or_default();
         let destination = downstream.chain.configured().and_then(|chain| tcp_destination(&chain));
@@ -427,7 +443,7 @@ impl Server {
     }
 
     async fn forward_http(&self, downstream: Downstream, stats: &ListenerStats) {
-        let Downstream { mut stream, chain, certificates, uri, local_uri } = downstream;
+        let Downstream { mut stream, chain, certificates, uri, local_uri, .. } = downstream;
         stats.forwarded.increment();
         let _open = stats.open.acquire(None);
         let undetected = Undetected {

@@ -22,7 +22,7 @@ use mesh::{
 use model::mesh::traffic::{LastError, Reason};
 use tokio::time::{Instant, Sleep, sleep};
 
-use crate::flows::{FlowStats, failure};
+use crate::flows::{FlowStats, Usage, failure};
 
 /// Time that the next hop has to respond, or to close in turn, after a waiting caller has closed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -78,9 +78,24 @@ impl FirstRecord {
     }
 }
 
-/// A call in progress. Empty if the connection is not counted, or its outcome is final.
+/// A call in progress, which is absent if the connection is not counted or its outcome is final,
+/// and the meter of its bytes.
 #[derive(Debug, Default)]
-pub(crate) struct TcpCall(Option<Box<Call>>);
+pub(crate) struct TcpCall(Option<Box<Call>>, Option<Box<Meter>>);
+
+/// The bytes that a connection has added to its flow's usage.
+#[derive(Debug)]
+struct Meter {
+    usage: Arc<Usage>,
+    received: u64,
+    sent: u64,
+}
+
+impl Meter {
+    fn of(usage: Option<Arc<Usage>>) -> Option<Box<Self>> {
+        usage.map(|usage| Box::new(Self { usage, received: 0, sent: 0 }))
+    }
+}
 
 /// Times are on the clock of [`FlowStats::connection_time`].
 #[derive(Debug)]
@@ -212,7 +227,8 @@ impl TcpCall {
         endpoint: &ApplicationAddress,
         started_at: Instant,
     ) -> Self {
-        Self(flow.map(|flow| {
+        let meter = Meter::of(flow.as_ref().and_then(|flow| flow.usage.clone()));
+        let call = flow.map(|flow| {
             let now = flow.connection_time(Instant::now());
             let latency = Instant::now().duration_since(started_at);
             Box::new(Call {
@@ -230,7 +246,13 @@ impl TcpCall {
                 stall_timer: None,
                 flow,
             })
-        }))
+        });
+        Self(call, meter)
+    }
+
+    /// Counts only the bytes of a connection whose request was the call.
+    pub(crate) fn upgraded(usage: Option<Arc<Usage>>) -> Self {
+        Self(None, Meter::of(usage))
     }
 
     /// `is_caller_gone` returns `true` if the caller has rejected the data that was sent to it.
@@ -241,6 +263,11 @@ impl TcpCall {
         next_hop: End,
         is_caller_gone: impl FnOnce() -> bool,
     ) {
+        if let Some(Meter { usage, received, sent }) = self.1.as_deref_mut() {
+            usage.add(caller.bytes - *received, next_hop.bytes - *sent);
+            *received = caller.bytes;
+            *sent = next_hop.bytes;
+        }
         let Some(call) = &mut self.0 else { return };
         let before = std::mem::replace(&mut call.caller, caller);
         let sent = caller.bytes - before.bytes;

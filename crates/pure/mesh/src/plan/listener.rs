@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 use model::{
     PeerName, Str,
     config_entry::{MeshDirectionalTls, PrivateKey},
+    connect::SpiffeId,
     intention::Service,
 };
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,10 @@ pub struct FilterChain {
     /// Consul's prefix for the chain's statistics.
     pub stat_prefix: Str,
     pub max_connections: Option<u32>,
+    /// HTTP requests, or else connections, per second. A burst may use one second's worth.
+    pub max_rate: Option<u32>,
+    /// The server names that peers with limits must send. Requires [`DownstreamTls::Mutual`].
+    pub required_names: Vec<RequiredName>,
     pub forwarding: Forwarding,
 }
 
@@ -58,8 +63,34 @@ impl FilterChain {
             authorization: None,
             stat_prefix,
             max_connections: None,
+            max_rate: None,
+            required_names: Vec::new(),
             forwarding,
         }
+    }
+}
+
+/// The server names under which the callers of one trust domain are accepted.
+///
+/// A mesh gateway that passes TLS through applies limits by server name alone. Only the proxy that
+/// verifies the caller can tell that it has used the name, and so the limits, of another peer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct RequiredName {
+    pub trust_domain: Str,
+    /// The chain's peers in that trust domain. They share a CA, which can sign any of their IDs.
+    pub peers: BTreeSet<PeerName>,
+    /// The ends of those peers' server names, in lowercase.
+    pub suffixes: Vec<Str>,
+}
+
+impl RequiredName {
+    /// Returns `true` if the caller with `uri` may not use `server_name`.
+    pub fn denies(&self, uri: &str, server_name: &str) -> bool {
+        let name = server_name.to_ascii_lowercase();
+        let is_bound = matches!(SpiffeId::parse(uri), Some(SpiffeId::Service(id))
+            if id.host.eq_ignore_ascii_case(&self.trust_domain));
+        is_bound && !self.suffixes.iter().any(|suffix| name.ends_with(&**suffix))
     }
 }
 

@@ -70,6 +70,8 @@ fn add_path(
         authorization: None,
         stat_prefix: name,
         max_connections: None,
+        max_rate: None,
+        required_names: Vec::new(),
         forwarding: Forwarding::Http(Box::new(http)),
     };
     let address = bind_address(sidecar, listener_port);

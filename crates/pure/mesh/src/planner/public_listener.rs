@@ -58,6 +58,8 @@ pub(super) fn add(builder: &mut Builder<'_>, sidecar: &LocalProxy) {
         authorization: Some(builder.authorization(&service)),
         stat_prefix: NAME.into(),
         max_connections,
+        max_rate: None,
+        required_names: Vec::new(),
         forwarding: match closed {
             Some(reason) => Forwarding::Closed { reason },
             None => forwarding(builder, proxy),
@@ -150,6 +152,8 @@ fn permissive_chain(builder: &mut Builder<'_>, proxy: &ConnectProxy) -> Option<F
         authorization: None,
         stat_prefix: names::stat_prefix("permissive_", NAME),
         max_connections: None,
+        max_rate: None,
+        required_names: Vec::new(),
         forwarding: Forwarding::Tcp { cluster: Str::from(LOCAL_APP), idle_timeout: None },
     })
 }

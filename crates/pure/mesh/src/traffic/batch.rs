@@ -34,6 +34,16 @@ pub struct Batch {
     pub reached: Vec<Str>,
     #[serde(default)]
     pub coverage: Coverage,
+    /// Bytes of HTTP bodies, or of a connection's data, from the caller. Only a proxy that delivers
+    /// a peer's calls to the application counts bytes.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub received_bytes: u64,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub sent_bytes: u64,
+}
+
+const fn is_zero(bytes: &u64) -> bool {
+    *bytes == 0
 }
 
 /// The built-in proxy's report to `/v1/agent/connect/proxy-traffic`.
@@ -60,14 +70,25 @@ impl Batch {
             failed_dials: Vec::new(),
             reached: Vec::new(),
             coverage: Coverage::default(),
+            received_bytes: 0,
+            sent_bytes: 0,
         }
     }
 
     pub fn is_empty(&self) -> bool {
-        self.counts.calls == 0
-            && self.open.is_none()
-            && self.failed_dials.is_empty()
-            && self.reached.is_empty()
+        !self.has_outcomes() && self.received_bytes == 0 && self.sent_bytes == 0
+    }
+
+    /// Returns `true` if the batch has more than bytes, and so can affect the state of its flow.
+    pub fn has_outcomes(&self) -> bool {
+        self.counts.calls > 0
+            || self.open.is_some()
+            || !self.failed_dials.is_empty()
+            || !self.reached.is_empty()
+    }
+
+    pub fn is_from_peer(&self) -> bool {
+        self.key.source.as_ref().is_some_and(|source| !source.peer.is_local())
     }
 
     /// Returns `true` if a call has failed, or is stalled.

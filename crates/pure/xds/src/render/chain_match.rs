@@ -5,7 +5,10 @@ use std::{
     net::IpAddr,
 };
 
-use mesh::plan::{ChainMatch, Discovery, Forwarding, Listener, Plan};
+use mesh::{
+    BindAddress,
+    plan::{ChainMatch, Discovery, Forwarding, Listener, Plan},
+};
 use model::Str;
 
 use super::output::Output;
@@ -79,7 +82,16 @@ impl Conditions {
             filters.push(listener_filter("original_dst", "OriginalDst"));
         }
         let named = self.0.keys().filter(|key| key.server_name.is_some());
-        let ports: BTreeSet<Option<u16>> = named.map(|key| key.port).collect();
+        let mut ports: BTreeSet<Option<u16>> = named.map(|key| key.port).collect();
+        // RBAC knows the server name only from the inspector. Beside a permissive chain, only the
+        // listener's own port has TLS.
+        if listener.filter_chains.iter().any(|chain| !chain.required_names.is_empty()) {
+            let is_permissive = self.0.keys().any(|key| key.port.is_some());
+            ports.insert(match &listener.address {
+                BindAddress::Tcp(own) if is_permissive => Some(own.port),
+                _ => None,
+            });
+        }
         if !ports.is_empty() {
             // The inspector waits for the client's first bytes, which would stall a protocol in
             // which the server speaks first.

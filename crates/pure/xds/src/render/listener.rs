@@ -18,7 +18,7 @@ use model::{PeerName, join::HostId};
 use super::{
     access_log::AccessLogs,
     chain_match::Conditions,
-    client_cert, cluster, gateway_certificate, http, jwt,
+    client_cert, cluster, gateway_certificate, http, jwt, limits,
     output::Output,
     rbac::{self, Grants, Layer, Removed},
     removals::Removals,
@@ -175,7 +175,7 @@ impl<'a> ListenerRenderer<'a> {
             let trust = || self.plan.trust_for(peers);
             filters.push(client_cert::filter(is_forwarded, trust, self.output.envoy));
         }
-        filters.extend(chain.max_connections.filter(|max| *max > 0).map(connection_limit));
+        filters.extend(limits::network_filters(chain, self.output.envoy));
         let (transport_socket, mut metadata, callers) = match &chain.forwarding {
             Forwarding::Closed { reason } => return Err(reason.clone()),
             Forwarding::Tcp { cluster, idle_timeout } => {
@@ -199,6 +199,7 @@ impl<'a> ListenerRenderer<'a> {
                 let Guard { filters: mut rbac, metadata, draining } =
                     self.guard(chain, Layer::Http);
                 rbac.extend(route_jwt::filters(settings, self.output));
+                rbac.extend(chain.max_rate.map(limits::request_filter));
                 route::render(settings, self.output);
                 let reply = chain
                     .authorization
@@ -324,15 +325,6 @@ impl<'a> ListenerRenderer<'a> {
         self.gateway_guards.insert((peers, layer), guard.clone());
         guard
     }
-}
-
-fn connection_limit(max_connections: u32) -> Filter {
-    let config = proto::ConnectionLimit {
-        stat_prefix: "inbound_connection_limit".into(),
-        max_connections: Some(max_connections.into()),
-    };
-    let type_name = "envoy.extensions.filters.network.connection_limit.v3.ConnectionLimit";
-    Filter::inline("envoy.filters.network.connection_limit", Any::pack(type_name, &config))
 }
 
 fn address(address: &BindAddress) -> Result<Address, &'static str> {

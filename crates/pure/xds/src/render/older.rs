@@ -148,6 +148,7 @@ fn adapt_permission(permission: &mut Permission, envoy: Release) {
         Some(Rule::NotRule(inner)) => adapt_permission(inner, envoy),
         Some(Rule::Header(header)) => adapt_header(header, envoy),
         Some(Rule::UrlPath(matcher)) => adapt_string(matcher.path.as_mut(), envoy),
+        Some(Rule::RequestedServerName(name)) => adapt_string(Some(name), envoy),
         Some(Rule::Any(_)) | None => {}
     }
 }

@@ -16,7 +16,11 @@ use std::{
     mem::take,
 };
 
-use mesh::{DefaultPolicy, Rule, Trust, jwt::Provider, plan::Authorization};
+use mesh::{
+    DefaultPolicy, Rule, Trust,
+    jwt::Provider,
+    plan::{Authorization, RequiredName},
+};
 use model::Str;
 
 use self::{
@@ -134,6 +138,15 @@ pub(super) fn ambiguous_certificates(trust: &Trust, forbidden: &str) -> Rbac {
     let with_dns_name = Policy { condition, ..policy(permission::any(), peers) };
     let policies = [("ambiguous".into(), ambiguous), ("dns-name".into(), with_dns_name)].into();
     Rbac { policies, denies: true }
+}
+
+/// Returns rules that deny the callers of each trust domain unless they send a required name.
+pub(super) fn other_server_names(required: &[RequiredName]) -> Rbac {
+    let policies = required.iter().map(|RequiredName { trust_domain, suffixes, .. }| {
+        let callers = vec![caller::in_domain(trust_domain)];
+        (trust_domain.to_string(), policy(permission::other_server_name(suffixes), callers))
+    });
+    Rbac { policies: policies.collect(), denies: true }
 }
 
 /// Returns the rules of a mesh gateway's chain, whose callers the next proxy authorizes.

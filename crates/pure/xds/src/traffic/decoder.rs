@@ -140,6 +140,17 @@ impl Decoder {
             self.answering.extend(name.cloned());
         }
         let reaches_application = plan.reaches_application(group.batch.key.direction);
+        let weight = weight.saturating_mul(scale);
+        // The log of all calls has one final entry for each, whatever its outcome.
+        let is_final = entry.kind.log() == Some(Log::Calls) && !entry.is_open;
+        if is_final && reaches_application && group.batch.is_from_peer() {
+            let Batch { received_bytes, sent_bytes, .. } = &mut group.batch;
+            for (sum, bytes) in
+                [(received_bytes, entry.request_bytes), (sent_bytes, entry.response_bytes)]
+            {
+                *sum = sum.saturating_add(bytes.saturating_mul(weight));
+            }
+        }
         let mut flow = self.open_calls.flow(&group.batch, now);
         let given_up = flow.as_mut().and_then(|flow| flow.end(entry, now));
         let reason = match entry.outcome(reaches_application, group.connect_timeout) {
@@ -162,7 +173,6 @@ impl Decoder {
             }
             error
         });
-        let weight = weight.saturating_mul(scale);
         // A sidecar's application has only one address, which the call's error already names.
         let has_one_address = reaches_application && plan.kind == ProxyKind::Sidecar;
         if let Some(flow) = flow.filter(|_| !has_one_address) {

@@ -140,7 +140,7 @@ impl Format {
             latency,
             when(is_call, "%DURATION%"),
             when(is_open, "%ACCESS_LOG_TYPE%"),
-            when(is_call && !is_request, "%BYTES_RECEIVED%"),
+            when(is_call && (!is_request || self.has_caller), "%BYTES_RECEIVED%"),
             when(is_call, "%BYTES_SENT%"),
             when(is_call, id),
             when(is_request, "%RESP(content-length):20%"),
@@ -371,6 +371,10 @@ impl<'a> Entry<'a> {
         }
         if let Some(reason) = self.dependency_failure() {
             return Some(reason);
+        }
+        // The rate limit sets this flag alone. After failed dials, it accompanies their own flag.
+        if self.flags == "URX" && self.endpoint.is_empty() {
+            return Some(Reason::RateLimited);
         }
         // Count 90 % of the timeout as a timeout, because Envoy's timers may fire a little early.
         let is_late = connect_timeout.is_some_and(|it| self.duration >= it - it / 10);

@@ -69,6 +69,7 @@ fn entries_become_weighted_calls_with_a_reason() {
         ("R;-;503;;NEW;unknown", 1, Some(Other)),
         ("C;;;;UF,URX;-;TLS_error:|1:system_library", 1, Some(Reset)),
         ("L;;;;-;over_connection_limit L;;;;-;-", 1, Some(ConnectionLimit)),
+        ("L;;;;URX;local_ratelimit_close_over_limit C;;;;URX", 1, Some(RateLimited)),
         ("c;;;;-;-;-;h;500;1998;TcpPeriodic;5;5 c;;;;-;-;-;h;500;2200;End;5;5", 1, None),
         ("c;;;;-;-;-;h;500;3;End;5;0 c;;;;-;-;-;h;500;3;End;5;5", 1, None),
         ("c;;;;-;-;-;h;500;3;End;5;5 c;;;;-;-;-;h;500;3;End;5;0", 2, Some(Reset)),

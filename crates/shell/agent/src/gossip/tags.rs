@@ -22,6 +22,7 @@ pub(super) fn build(config: &AgentConfig, node_id: &str) -> Tags {
         (tag::BUILD, Some(format!("{COMPATIBLE_VERSION}:"))),
         (tag::PARTITION, text(&config.node.partition).filter(|name| name != DEFAULT)),
         (tag::FETCHES_KEYS, flag(config.agent_ca.is_some())),
+        (tag::TERMS, flag(!config.server)),
         ("segment", text("")),
         ("vsn", text("2")),
         ("vsn_min", text("2")),

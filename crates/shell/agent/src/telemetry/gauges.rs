@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
 
-use model::{Caller, Timestamp, member::MemberStatus, release::COMPATIBLE_VERSION};
+use model::{
+    Caller, Timestamp, member::MemberStatus, release::COMPATIBLE_VERSION, tenancy::DEFAULT,
+};
 use server::{LocalStatus, Server, ServerHealth};
 use state::query;
 use tokio::runtime::Handle;
@@ -43,6 +45,7 @@ pub(super) fn agent_gauges(agent: &Agent) -> Vec<Gauge> {
     }
     gauges.extend(gossip_gauges(agent));
     gauges.extend(certificate_gauges(agent));
+    gauges.extend(peer_usage_gauges(agent));
     let streams = agent.xds_streams();
     gauges.extend([
         Gauge::new("xds.server.streams", streams.all.load(Relaxed)).with_label("version", "v3"),
@@ -131,6 +134,32 @@ fn usage_gauges(agent: &Agent) -> Vec<Gauge> {
         gauge.labels.insert(0, ("datacenter", agent.local().node().datacenter.to_string()));
     }
     gauges.push(Gauge::new("xds.server.idealStreamsMax", max_streams));
+    gauges
+}
+
+/// Collects the totals of peers' calls. They are gauges because a counter's labels are constants,
+/// and its series is never removed.
+fn peer_usage_gauges(agent: &Agent) -> Vec<Gauge> {
+    let mut gauges = Vec::new();
+    for ((peer, service), usage) in agent.proxy_configs().peer_usage() {
+        let mut labels =
+            vec![("peer_name", peer.to_string()), ("service", service.name.to_string())];
+        let tenancy = &service.tenancy;
+        for (label, name) in [("partition", &tenancy.partition), ("namespace", &tenancy.namespace)]
+        {
+            labels.extend((&**name != DEFAULT).then(|| (label, name.to_string())));
+        }
+        let values = [
+            ("peering.usage.calls", usage.calls),
+            ("peering.usage.received_bytes", usage.received_bytes),
+            ("peering.usage.sent_bytes", usage.sent_bytes),
+        ];
+        let gauge = |(name, value): (&str, u64)| Gauge {
+            labels: labels.clone(),
+            ..Gauge::new(name, value)
+        };
+        gauges.extend(values.map(gauge));
+    }
     gauges
 }
 

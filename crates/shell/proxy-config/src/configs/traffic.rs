@@ -1,13 +1,15 @@
 //! Collects the calls that proxies report. Callers authorize the reports.
 
+use std::collections::BTreeMap;
+
 use mesh::traffic::{Batch, Report};
-use model::{agent::ScopedId, mesh::traffic::Traffic};
+use model::{PeerName, agent::ScopedId, intention::Service, mesh::traffic::Traffic};
 use troubleshoot::report::Finding;
 
 use super::{
     ProxyConfigs,
     proxy_key::{CatalogProxy, ProxyKey},
-    status::StatusBoard,
+    status::{StatusBoard, usage::PeerUsage},
     watch::ProxySource,
 };
 
@@ -50,6 +52,14 @@ impl ProxyConfigs {
     /// Like [`Self::traffic_changed`], for [`Self::catalog_traffic`].
     pub async fn catalog_traffic_changed(&self) {
         self.shared.catalog_statuses.traffic_changed.notified().await;
+    }
+
+    /// Returns each peer's use of the services whose proxies have their streams here.
+    pub fn peer_usage(&self) -> BTreeMap<(PeerName, Service), PeerUsage> {
+        let mut totals = BTreeMap::new();
+        self.shared.statuses.add_usage_to(&mut totals);
+        self.shared.catalog_statuses.add_usage_to(&mut totals);
+        totals
     }
 
     fn board_of(&self, source: &ProxySource) -> Option<(&StatusBoard, ProxyKey)> {

@@ -17,7 +17,7 @@ use super::reply::LocalReply;
 use crate::{
     access_log::Record,
     dialer::Target,
-    flows::{BodyProgress, FlowStats, failure},
+    flows::{BodyProgress, FlowStats, Usage, failure},
 };
 
 /// Size of a request's body from which it may take long to send, in bytes.
@@ -34,6 +34,7 @@ pub(super) struct Call {
     /// The failure of the current attempt, if more is known about it than its [`LocalReply`] says.
     pub(super) cause: Option<Box<LastError>>,
     pub(super) record: Record,
+    pub(super) usage: Option<Arc<Usage>>,
 }
 
 impl Call {
@@ -49,6 +50,7 @@ impl Call {
         };
         let number = flow.as_ref().map_or(0, |flow| flow.begin_request(is_open_ended()));
         Self {
+            usage: flow.as_ref().and_then(|flow| flow.usage.clone()),
             counted: flow.map(|flow| (flow, Instant::now())),
             number,
             target: None,

@@ -150,7 +150,7 @@ impl Session {
         if is_last && !opens_tunnel(&head.method, response.status()) {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        LoggedBody::wrap(response, record)
+        LoggedBody::wrap(response, record, call.usage.take())
     }
 
     /// Brings the request into the form in which it is forwarded, and authorizes that form.
@@ -192,7 +192,7 @@ impl Session {
             }
             LocalReply::Denied(reason)
         })?;
-        Ok(target)
+        if chain.take_token() { Ok(target) } else { Err(LocalReply::RateLimited) }
     }
 
     /// Routes an authorized request and sends it to the upstream. Clears `is_body_abandoned` if the
@@ -229,7 +229,7 @@ impl Session {
         let progress = deadline.as_ref().map(|deadline| Arc::clone(&deadline.progress));
         let capacity = if route.retry.max_retries > 0 { MAX_RETRY_BYTES } else { MAX_RESEND_BYTES };
         let body = BodySource::new(body, capacity, progress);
-        body.count_into(call.record.received());
+        body.count_into(call.record.received(), call.usage.as_ref());
         let delivery = Delivery {
             head,
             verbatim_target,
@@ -278,7 +278,9 @@ impl Session {
         let upstream = hyper::upgrade::on(&mut response);
         let idle_timeout = route.idle_timeout;
         let is_verbatim = verbatim_target.is_some();
-        let tunnel = Tunnel { downstream, upstream, head: *head, is_verbatim, idle_timeout, lease };
+        let usage = call.usage.take();
+        let tunnel =
+            Tunnel { downstream, upstream, head: *head, is_verbatim, idle_timeout, lease, usage };
         *self.tunnel.lock() = Some(Box::new(tunnel));
         Ok(response.map(|_| Either::Right(Full::default())))
     }

@@ -15,6 +15,7 @@ use mesh::request::unmask;
 use super::{call::Call, reply::LocalReply, request_body::BodyError, response_body::ResponseBody};
 use crate::{
     access_log::{AccessLog, Record},
+    flows::Usage,
     logged_connection::Origin,
 };
 
@@ -47,6 +48,7 @@ pub(super) fn finish(call: &mut Call, result: Result<(), &LocalReply>) -> Record
         Ok(()) => ("", "via_upstream"),
         Err(LocalReply::Rejected(_)) => ("", "invalid_request"),
         Err(LocalReply::Denied(_)) => ("", "rbac_access_denied"),
+        Err(LocalReply::RateLimited) => ("RL", "local_rate_limited"),
         Err(LocalReply::NoRoute) => ("NR", "route_not_found"),
         Err(LocalReply::Closed) => ("NR", "listener_closed"),
         Err(LocalReply::NoUpstream) => ("UH", "no_healthy_upstream"),
@@ -72,15 +74,20 @@ pub(super) fn finish(call: &mut Call, result: Result<(), &LocalReply>) -> Record
 pub(super) struct LoggedBody {
     inner: ResponseBody,
     record: Record,
+    usage: Option<Arc<Usage>>,
 }
 
 impl LoggedBody {
-    pub(super) fn wrap(response: Response<ResponseBody>, mut record: Record) -> Response<Self> {
+    pub(super) fn wrap(
+        response: Response<ResponseBody>,
+        mut record: Record,
+        usage: Option<Arc<Usage>>,
+    ) -> Response<Self> {
         record.edit(|entry| {
             entry.status = response.status().as_u16();
             entry.response_headers = response.headers().clone();
         });
-        response.map(|inner| Self { inner, record })
+        response.map(|inner| Self { inner, record, usage })
     }
 }
 
@@ -97,7 +104,12 @@ impl Body for LoggedBody {
             self.record.set_outcome("UC", "upstream_reset_after_response_started");
         }
         match frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref()) {
-            Some(data) => self.record.edit(|entry| entry.bytes_sent += data.len() as u64),
+            Some(data) => {
+                self.record.edit(|entry| entry.bytes_sent += data.len() as u64);
+                if let Some(usage) = &self.usage {
+                    usage.add(0, data.len() as u64);
+                }
+            }
             None => self.record = Record::default(),
         }
         Poll::Ready(frame)

@@ -16,6 +16,7 @@ use crate::dialer::DialError;
 pub(super) enum LocalReply {
     Rejected(Rejection),
     Denied(Reason),
+    RateLimited,
     NoRoute,
     /// The proxy is suspended, or the filter chain no longer serves HTTP.
     Closed,
@@ -63,6 +64,7 @@ impl LocalReply {
             Self::Rejected(Rejection::Redirect(_)) => return None,
             Self::Rejected(_) => Reason::InvalidRequest,
             Self::Denied(reason) => *reason,
+            Self::RateLimited => Reason::RateLimited,
             Self::NoRoute => Reason::NoRoute,
             Self::Closed => Reason::Other,
             Self::NoUpstream => Reason::NoHealthyEndpoint,
@@ -82,6 +84,7 @@ impl LocalReply {
             Self::Rejected(Rejection::Redirect(_)) => (StatusCode::TEMPORARY_REDIRECT, ""),
             Self::Rejected(Rejection::NoPath) | Self::NoRoute => (StatusCode::NOT_FOUND, ""),
             Self::Denied(_) => (StatusCode::FORBIDDEN, "RBAC: access denied"),
+            Self::RateLimited => (StatusCode::TOO_MANY_REQUESTS, "local_rate_limited"),
             Self::Closed => (UNAVAILABLE, "the proxy is suspended, or its listener is closed"),
             Self::NoUpstream => (UNAVAILABLE, "no healthy upstream"),
             Self::ConnectFailure => (UNAVAILABLE, reset!("remote connection failure")),
@@ -130,7 +133,7 @@ const fn grpc_status(status: StatusCode) -> u16 {
         400 => INTERNAL,
         403 => PERMISSION_DENIED,
         404 => UNIMPLEMENTED,
-        502..=504 => UNAVAILABLE,
+        429 | 502..=504 => UNAVAILABLE,
         _ => UNKNOWN,
     }
 }

@@ -13,7 +13,7 @@ use mesh::request::FORWARDED_CLIENT_CERT;
 use parking_lot::Mutex;
 
 use super::deadline::Progress;
-use crate::stats::Counter;
+use crate::{flows::Usage, stats::Counter};
 
 pub(super) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -44,6 +44,7 @@ struct Recording {
     waker: Option<Waker>,
     progress: Option<Arc<Progress>>,
     received: Option<Arc<Counter>>,
+    usage: Option<Arc<Usage>>,
 }
 
 /// The body of one attempt.
@@ -78,13 +79,16 @@ impl BodySource {
             waker: None,
             progress,
             received: None,
+            usage: None,
         }))))
     }
 
-    /// Adds the size of the body to `counter` as it arrives.
-    pub(super) fn count_into(&self, counter: Option<Arc<Counter>>) {
-        if let Some((recording, counter)) = self.0.as_ref().zip(counter) {
-            recording.lock().received = Some(counter);
+    /// Adds the size of the body to `counter` and `usage` as it arrives.
+    pub(super) fn count_into(&self, counter: Option<Arc<Counter>>, usage: Option<&Arc<Usage>>) {
+        if let Some(recording) = &self.0 {
+            let mut recording = recording.lock();
+            recording.received = counter;
+            recording.usage = usage.cloned();
         }
     }
 
@@ -173,6 +177,9 @@ impl Recording {
         if let Some(chunk) = &chunk {
             if let Some(received) = &self.received {
                 received.add(chunk.len());
+            }
+            if let Some(usage) = &self.usage {
+                usage.add(chunk.len() as u64, 0);
             }
             let cost = chunk.len().max(MIN_CHUNK_COST);
             self.capacity = self.capacity.and_then(|capacity| capacity.checked_sub(cost));

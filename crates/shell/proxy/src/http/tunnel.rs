@@ -1,6 +1,6 @@
 //! Connections that an upgrade or `CONNECT` has switched to another protocol, such as WebSocket.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use http::request::Parts;
 use hyper::upgrade::OnUpgrade;
@@ -10,7 +10,10 @@ use tokio::io::AsyncWriteExt;
 use super::{
     client::Client, client_io::ClientIo, opaque::may_relay, pool::Lease, server_io::ServerIo,
 };
-use crate::{chain::ChainHandle, connection::ConnectionContext, stream::Stream, tcp_call::TcpCall};
+use crate::{
+    chain::ChainHandle, connection::ConnectionContext, flows::Usage, stream::Stream,
+    tcp_call::TcpCall,
+};
 
 #[derive(Debug)]
 pub(super) struct Tunnel {
@@ -23,6 +26,7 @@ pub(super) struct Tunnel {
     pub(super) is_verbatim: bool,
     pub(super) idle_timeout: Option<Duration>,
     pub(super) lease: Lease,
+    pub(super) usage: Option<Arc<Usage>>,
 }
 
 impl Tunnel {
@@ -32,7 +36,8 @@ impl Tunnel {
         mut handle: ChainHandle,
         connections: &ConnectionContext,
     ) {
-        let Self { downstream, upstream, head, is_verbatim, idle_timeout, lease: _lease } = self;
+        let Self { downstream, upstream, head, is_verbatim, idle_timeout, lease: _lease, usage } =
+            self;
         let Some((mut downstream, mut upstream)) = Box::pin(streams(downstream, upstream)).await
         else {
             return;
@@ -54,7 +59,7 @@ impl Tunnel {
                 &mut upstream,
                 idle_timeout,
                 revoked,
-                TcpCall::default(),
+                TcpCall::upgraded(usage),
             )
             .await;
     }

@@ -1,7 +1,10 @@
 //! The L7 permissions of an intention as RBAC permissions.
 
 use mesh::request::DOT_SEGMENT_PATTERN;
-use model::config_entry::{Action, HeaderPermission, IntentionPermission, JwtRequirement};
+use model::{
+    Str,
+    config_entry::{Action, HeaderPermission, IntentionPermission, JwtRequirement},
+};
 
 use crate::{
     proto::{
@@ -13,6 +16,15 @@ use crate::{
 
 pub(super) const fn any() -> Permission {
     wrap(Rule::Any(true))
+}
+
+/// Matches a connection whose server name is missing, or ends with none of `suffixes`.
+pub(super) fn other_server_name(suffixes: &[Str]) -> Permission {
+    let names = suffixes.iter().map(|suffix| {
+        let name = matcher::string(MatchPattern::Suffix(suffix.to_string()), true);
+        wrap(Rule::RequestedServerName(name))
+    });
+    combine(Rule::OrRules, names).map_or_else(any, |own| wrap(Rule::NotRule(Box::new(own))))
 }
 
 /// Returns the requests that `permissions` allow, grouped by the JWT that the deciding permission

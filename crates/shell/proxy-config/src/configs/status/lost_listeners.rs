@@ -235,6 +235,8 @@ mod tests {
                 authorization: None,
                 stat_prefix: "db".into(),
                 max_connections: None,
+                max_rate: None,
+                required_names: Vec::new(),
                 forwarding: Forwarding::Tcp { cluster: "db".into(), idle_timeout: None },
             }],
             handshake_timeout: Duration::ZERO,

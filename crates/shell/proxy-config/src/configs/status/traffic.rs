@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use mesh::{plan::Destinations, traffic::Report};
+use mesh::{
+    plan::Destinations,
+    traffic::{Batch, Report},
+};
 use model::mesh::{
     proxy_status::ReportGap,
     traffic::{Direction, Flow, Traffic},
@@ -62,9 +65,15 @@ impl StatusBoard {
         &self,
         proxy: &ProxyKey,
         ack_key: Option<u64>,
-        report: Report,
+        mut report: Report,
     ) -> bool {
         let mut records = self.records.lock();
+        let streams = records.by_proxy.get(proxy).map(|record| record.streams.values());
+        let stream = streams.and_then(|mut all| all.rfind(|it| it.ack_key == ack_key));
+        if let Some(plan) = stream.and_then(|it| it.plan.clone()) {
+            records.add_usage(proxy, &plan, &report.batches);
+        }
+        report.batches.retain(Batch::has_outcomes);
         let Some(record) = records.by_proxy.get_mut(proxy) else { return false };
         let Record { streams, calls, reported_at, listeners, .. } = record;
         let Some(stream) = streams.values_mut().rfind(|it| it.ack_key == ack_key) else {
