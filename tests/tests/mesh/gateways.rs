@@ -404,7 +404,7 @@ fn every_mix_of_proxies_calls_through_gateways() {
 }
 
 /// Returns the page about mesh gateways, after the commands that start and peer its clusters.
-fn read_mesh_gateway_page() -> String {
+pub(crate) fn read_mesh_gateway_page() -> String {
     ["tests/data/pages/clusters.md", "tests/data/pages/peering.md", "docs/peering/gateways.md"]
         .map(page::read)
         .concat()

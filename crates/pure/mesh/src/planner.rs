@@ -22,6 +22,7 @@ mod builder;
 mod chain;
 mod clusters;
 mod locality;
+mod peer_limits;
 
 mod exposed;
 mod public_listener;
@@ -225,6 +226,7 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
         Locality::inherited(service.locality.as_ref(), node.locality.as_ref()).cloned();
     add_listeners(&mut builder, &proxy);
     jwt::apply(&mut builder);
+    peer_limits::require_names(&mut builder);
     ipv6::extend_listeners(&mut builder.plan, &proxy, is_built_in);
     let runtime = extensions::Runtime {
         is_built_in,

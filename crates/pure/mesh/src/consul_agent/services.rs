@@ -51,7 +51,8 @@ pub enum MeshServices {
     Destinations(ServiceName, DefaultPolicy),
     /// The imported services that have a virtual IP, each with its peer.
     Imported,
-    /// The exported services, once for each peer that consumes them.
+    /// The exported services, once for each peer that consumes them. Peers with limits are omitted,
+    /// because the gateway of a Consul agent would forward their calls without any.
     Exported,
 }
 
@@ -85,7 +86,10 @@ impl MeshServices {
             }
             Self::Exported => {
                 let exports = reader.exports(DEFAULT);
-                for peer in live_peers(reader) {
+                let has_limits = |peer: &PeerName| {
+                    reader.peering_terms(DEFAULT, peer).is_some_and(|terms| terms.has_limits())
+                };
+                for peer in live_peers(reader).into_iter().filter(|peer| !has_limits(peer)) {
                     let names = exports.to_peer(&peer).into_iter();
                     let names = names.filter(|it| &*it.namespace == DEFAULT);
                     services.extend(names.map(|it| (peer.clone(), it.name)));

@@ -16,6 +16,7 @@ mod jwt;
 mod locality;
 mod mesh_gateway;
 mod peer_access;
+mod peer_limits;
 mod plans;
 mod references;
 mod registrations;

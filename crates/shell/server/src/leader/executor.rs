@@ -4,6 +4,7 @@
 mod config_trial;
 mod confinement;
 mod gateway_certificate;
+mod peer_limits;
 mod running;
 mod transact;
 
@@ -132,6 +133,10 @@ impl Executor {
             check_caller_kind(caller, &command.required_permissions(&EMPTY_STORE))?;
         }
         gateway_certificate::validate_inline_certificate(command)?;
+        if let Command::PeeringTermsPut { terms, .. } = command {
+            let members = self.replica.options().links.gossip.members().borrow().clone();
+            peer_limits::check(&self.replica.store(), &members, terms)?;
+        }
         // Try a config write on the current store before proposing it, unless it is a repeat. A
         // repeat's first attempt may still be in the log, so only applying the log may reject it.
         if matches!(command, Command::ConfigPut { .. } | Command::ConfigDelete { .. })

@@ -1,0 +1,109 @@
+//! A peer's limits: on its chains at a mesh gateway, and on the server names that it may use.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
+
+use model::{
+    PeerName, Tenancy,
+    connect::peered_sni,
+    intention::Service,
+    mesh::discovery_chain::{Overrides, ServiceId},
+};
+
+use super::builder::Builder;
+use crate::plan::{DownstreamTls, FilterChain, Protocol, RequiredName};
+
+/// Applies the limits of `peer` to its chain for one export.
+pub(super) fn limit(builder: &Builder<'_>, peer: &PeerName, chain: &mut FilterChain) {
+    if let Some(terms) = builder.reader.peering_terms(&builder.plan.tenancy.partition, peer) {
+        chain.max_connections = terms.max_connections;
+        chain.max_rate = terms.max_rate;
+    }
+}
+
+/// Makes a sidecar or a terminating gateway accept limited peers only under their own names.
+pub(super) fn require_names(builder: &mut Builder<'_>) {
+    if builder
+        .plan
+        .listeners
+        .iter()
+        .flat_map(|it| &it.filter_chains)
+        .all(|it| it.authorization.is_none())
+    {
+        return;
+    }
+    let domains = limited_domains(builder);
+    if domains.is_empty() {
+        return;
+    }
+    let mut by_service = BTreeMap::new();
+    let mut listeners = mem::take(&mut builder.plan.listeners);
+    for chain in listeners.iter_mut().flat_map(|listener| &mut listener.filter_chains) {
+        if let (Some(authorization), Some(DownstreamTls::Mutual { peers, .. })) =
+            (&chain.authorization, &chain.tls)
+        {
+            let required = by_service
+                .entry(authorization.destination.clone())
+                .or_insert_with_key(|service| required_names(builder, service, peers, &domains));
+            chain.required_names.clone_from(required);
+        }
+    }
+    builder.plan.listeners = listeners;
+}
+
+fn trust_domain(builder: &Builder<'_>, peer: &PeerName) -> Option<String> {
+    Some(builder.plan.trust.peers.get(peer)?.trust_domain.to_ascii_lowercase())
+}
+
+/// Returns the trust domains of the callers with limits. The local one is omitted, because local
+/// services use other names, and a peer that shares the CA can pose as one of them.
+fn limited_domains(builder: &Builder<'_>) -> BTreeSet<String> {
+    let plan = &builder.plan;
+    let limited = plan.trust.callers.iter().filter(|peer| {
+        builder
+            .reader
+            .peering_terms(&plan.tenancy.partition, peer)
+            .is_some_and(|it| it.has_limits())
+    });
+    let domains = limited.filter_map(|peer| trust_domain(builder, peer));
+    domains.filter(|it| !it.eq_ignore_ascii_case(&plan.trust.local.trust_domain)).collect()
+}
+
+fn required_names(
+    builder: &Builder<'_>,
+    service: &Service,
+    callers: &BTreeSet<PeerName>,
+    domains: &BTreeSet<String>,
+) -> Vec<RequiredName> {
+    let partition = &service.tenancy.partition;
+    let local_domain = &builder.plan.trust.local.trust_domain;
+    let suffix = |peer: &PeerName| {
+        let tenancy = Tenancy { partition: partition.clone(), namespace: "".into() };
+        let unnamed = peered_sni("", &tenancy, peer, local_domain).to_ascii_lowercase();
+        format!(".{}", unnamed.trim_start_matches('.')).into()
+    };
+    let mut required = Vec::new();
+    for domain in domains {
+        let is_member = |peer: &&PeerName| trust_domain(builder, peer).as_ref() == Some(domain);
+        let peers: BTreeSet<PeerName> = callers.iter().filter(is_member).cloned().collect();
+        if !peers.is_empty() {
+            let suffixes = peers.iter().map(suffix).collect();
+            required.push(RequiredName { trust_domain: domain.as_str().into(), peers, suffixes });
+        }
+    }
+    if !required.is_empty() && is_passed_through(builder, service) { required } else { Vec::new() }
+}
+
+/// Returns `false` if only HTTP exports lead to `service`. The gateway verifies their callers
+/// itself, so their sidecars are spared the change, which makes Envoy drain its connections.
+fn is_passed_through(builder: &Builder<'_>, Service { name, tenancy }: &Service) -> bool {
+    let own = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
+    builder.reader.exports_reaching(&own).into_iter().any(|export| {
+        let mut id = ServiceId { name: export.service.name, ..own.clone() };
+        id.tenancy.namespace = export.service.namespace;
+        let chain = builder.compile(&id, Overrides::default());
+        !chain.is_ok_and(|chain| Protocol::from(&chain.protocol).is_http())
+    })
+}
