@@ -38,6 +38,8 @@ pub enum Case {
     SidecarCalls,
     /// Requests through a mesh gateway, and through a sidecar that checks HTTP intentions.
     Gateways,
+    /// Requests through the tunnel of an outbound-only cluster, and the memory of idle sites.
+    Tunnels,
     /// Memory and update time with many xDS streams.
     Xds,
     /// Memory, idle CPU and start time with many proxies that have no agent.
@@ -89,7 +91,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 41] = [
+    pub const ALL: [Self; 42] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -107,6 +109,7 @@ impl Case {
         Self::Peering,
         Self::SidecarCalls,
         Self::Gateways,
+        Self::Tunnels,
         Self::Xds,
         Self::Dataplanes,
         Self::Reporting,
@@ -175,6 +178,7 @@ impl Case {
             Self::Peering => "peering",
             Self::SidecarCalls => "calls",
             Self::Gateways => "gateways",
+            Self::Tunnels => "tunnels",
             Self::Xds => "xds",
             Self::Dataplanes => "dataplanes",
             Self::Reporting => "reporting",

@@ -40,6 +40,7 @@ mod start;
 mod subscribers;
 mod sync;
 mod tokens;
+mod tunnels;
 mod txn;
 mod xds;
 
@@ -79,6 +80,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::Peering => peering::run(harness, target).await,
             Case::SidecarCalls => calls::run(harness, target).await,
             Case::Gateways => gateways::run(harness, target).await,
+            Case::Tunnels => Box::pin(tunnels::run(harness, target)).await,
             Case::Xds => xds::run(harness, target).await,
             Case::Dataplanes => Box::pin(dataplanes::run(harness, target)).await,
             Case::Reporting => Box::pin(reporting::run(harness, target)).await,

@@ -64,6 +64,7 @@ impl Target {
                     && !matches!(
                         case,
                         Case::Gateways
+                            | Case::Tunnels
                             | Case::Xds
                             | Case::Dataplanes
                             | Case::Reports

@@ -20,7 +20,7 @@ impl Metric {
     pub fn has_baseline(&self) -> bool {
         match self.case {
             Case::Expiry | Case::Tokens | Case::Gateways | Case::Xds | Case::Dataplanes => false,
-            Case::Reports | Case::ConsulQueries => false,
+            Case::Reports | Case::ConsulQueries | Case::Tunnels => false,
             Case::Peering => self.id == "change",
             Case::SidecarCalls => ["rate", "p99", "stream"].contains(&self.id),
             Case::Growth | Case::Keys | Case::ConfigEntries | Case::Exports | Case::Hub => false,
@@ -46,6 +46,7 @@ pub enum Goal {
     AtMostOrNearBaseline(f64, f64),
     /// Met if the value is at most this absolute limit.
     AtMostAbsolute(f64),
+    AtLeastAbsolute(f64),
 }
 
 impl Goal {
@@ -57,6 +58,7 @@ impl Goal {
         match self {
             Self::None => None,
             Self::AtMostAbsolute(bound) => Some(first <= bound),
+            Self::AtLeastAbsolute(bound) => Some(first >= bound),
             Self::AtLeast(factor) => scaled_other(factor).map(|bound| first >= bound),
             Self::AtMost(factor) => scaled_other(factor).map(|bound| first <= bound),
             Self::AtLeastOrNearBaseline(factor, baseline_factor) => either_met(
@@ -82,6 +84,7 @@ impl Goal {
             Self::AtMostOrNearBaseline(factor, baseline_factor) => {
                 format!("≤ {}, or {baseline_factor}× the limit", format_fraction(factor))
             }
+            Self::AtLeastAbsolute(bound) => format!("≥ {bound} (absolute)"),
             Self::AtMostAbsolute(bound) => format!("≤ {bound} (absolute)"),
         }
     }
@@ -320,6 +323,11 @@ pub const METRICS: &[Metric] = &[
         "2,000 exports, one health change, CPU relative to 5 exports",
         Goal::AtMostAbsolute(2.0),
     ),
+    metric(Case::Tunnels, "rate", "tunnel, share of the direct rate", Goal::AtLeastAbsolute(0.85)),
+    bounded(Case::Tunnels, "p99", "tunnel, multiple of the direct p99", 1.25),
+    metric(Case::Tunnels, "stream", "tunnel, share of a direct stream", Goal::AtLeastAbsolute(0.7)),
+    metric(Case::Tunnels, "distant", "tunnel at 50 ms, MB per s", Goal::AtLeastAbsolute(30.0)),
+    bounded(Case::Tunnels, "site", "hub gateway, 1,000 idle sites, kB each", 150.0),
     metric(Case::Xds, "memory", "1,000 xDS streams, memory, kB per proxy", Goal::AtMost(1.0 / 3.0)),
     metric(
         Case::Xds,

@@ -17,8 +17,9 @@ use tokio::sync::watch;
 use super::commit::CommitLog;
 use super::relay::{RELAY_PATH, Relay};
 
-const MAX_RESPONSE_BYTES: usize = 1 << 20;
-static RESPONSE_FILLER: [u8; MAX_RESPONSE_BYTES] = [b'x'; MAX_RESPONSE_BYTES];
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
+/// The body of the responses that fit in it, which then cost no allocation.
+static RESPONSE_FILLER: [u8; 1 << 20] = [b'x'; 1 << 20];
 
 /// Serves connections until accepting one fails.
 pub(super) async fn serve_connections(
@@ -68,14 +69,16 @@ async fn handle(
         return ok_response(Bytes::from_static(b"true"));
     }
     let mut parts = path.split('/').skip(2).map(|part| part.parse::<usize>().ok());
-    let Some(body) = parts.next().flatten().and_then(|bytes| RESPONSE_FILLER.get(..bytes)) else {
+    let Some(bytes) = parts.next().flatten().filter(|bytes| *bytes <= MAX_RESPONSE_BYTES) else {
         return internal_error();
     };
+    let body =
+        RESPONSE_FILLER.get(..bytes).map_or_else(|| vec![b'x'; bytes].into(), Bytes::from_static);
     if let Some(seen) = parts.next().flatten() {
         // `wait_for` cannot fail, because the sender outlives every request.
         let _ = wakeups.subscribe().wait_for(|count| *count > seen).await;
     }
-    ok_response(Bytes::from_static(body))
+    ok_response(body)
 }
 
 fn ok_response(body: Bytes) -> Response<Full<Bytes>> {

@@ -98,7 +98,7 @@ fn has_builtin_gateway(binary: &Path) -> Result<bool, String> {
     Ok(String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).contains("-gateway"))
 }
 
-async fn start_agent(harness: &Harness, target: &Target) -> Result<Server, String> {
+pub(super) async fn start_agent(harness: &Harness, target: &Target) -> Result<Server, String> {
     let spec = AgentSpec { grpc_port: Some(free_port()), ..harness.define_agent(target, "")? };
     let (_, mut server) = harness.spawn_agent(spec)?;
     server.wait_for_first_write().await?;
