@@ -33,6 +33,7 @@ mod jwt;
 mod locality;
 mod namespaces;
 mod pairwise;
+mod peer_limits;
 mod proxy_status;
 mod reasons;
 mod renderings;

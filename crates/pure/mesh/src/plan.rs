@@ -38,7 +38,7 @@ pub use extension::Extension;
 pub use http::{ClientCertHeader, Http, Route, VirtualHost, WeightedCluster};
 pub use listener::{
     Authorization, Certificate, CertificateSource, ChainMatch, Direction, DownstreamTls,
-    FilterChain, Forwarding, Listener,
+    FilterChain, Forwarding, Listener, RequiredName,
 };
 pub use removed_hosts::{HOST_WAS_REMOVED, Issuer, RemovedHosts};
 pub use tunnels::{Hub, TunnelPeer, Tunnels};

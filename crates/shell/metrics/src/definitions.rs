@@ -59,6 +59,7 @@ const fn gauge(name: &'static str, description: &'static str) -> Definition {
 const OP_LABELS: &[&str] = &["op"];
 const DC_LABELS: &[&str] = &["datacenter"];
 const DC_KIND_LABELS: &[&str] = &["datacenter", "kind"];
+const USAGE_LABELS: &[&str] = &["peer_name", "service", "partition", "namespace"];
 const PEER_LABELS: &[&str] = &["peer_name", "peer_id", "partition"];
 
 /// Definitions of all metrics, grouped by section. Excludes the Prometheus-only `process_*`
@@ -337,6 +338,20 @@ pub const GROUPS: &[Group] = &[
                  none reports how long it has waited. Not reported for a connected Consul peer.",
             )
             .with_labels(PEER_LABELS),
+        ],
+    },
+    Group {
+        title: "Usage by peers",
+        note: "The agent of the destination's proxy reports these \
+               [running totals](../peering/limits.md#measure-usage). The labels `partition` and \
+               `namespace` are omitted for `default`.",
+        metrics: &[
+            gauge("peering.usage.calls", "Number of the peer's HTTP requests or TCP connections")
+                .with_labels(USAGE_LABELS),
+            gauge("peering.usage.received_bytes", "Bytes of bodies or TCP data from the peer")
+                .with_labels(USAGE_LABELS),
+            gauge("peering.usage.sent_bytes", "Bytes of bodies or TCP data to the peer")
+                .with_labels(USAGE_LABELS),
         ],
     },
     Group {

@@ -105,6 +105,8 @@ pub(super) fn chain(stat_prefix: &str, forwarding: Forwarding) -> FilterChain {
         authorization: None,
         stat_prefix: stat_prefix.into(),
         max_connections: None,
+        max_rate: None,
+        required_names: Vec::new(),
         forwarding,
     }
 }

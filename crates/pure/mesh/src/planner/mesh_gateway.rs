@@ -31,7 +31,7 @@ use super::{
     chain::ChainOptions,
     clusters::UpstreamOptions,
     gateway::{self, NamedChains},
-    names,
+    names, peer_limits,
     proxy_ref::LocalProxy,
 };
 use crate::plan::{
@@ -122,6 +122,7 @@ fn add_export(builder: &mut Builder<'_>, export: &MeshExport, chains: &mut Named
         let domain = &builder.plan.trust.local.trust_domain;
         let server_name = peered_sni(&id.name, &id.tenancy, &peer, domain);
         let mut chain = FilterChain::plaintext(prefix.clone(), forwarding.clone());
+        peer_limits::limit(builder, &peer, &mut chain);
         chain.tls = identity.clone().map(|identity| builder.mutual_tls(identity, [peer]));
         chains.add(builder, &server_name, chain);
     }

@@ -102,6 +102,8 @@ pub(crate) fn plan() -> Plan {
         }),
         stat_prefix: "public_listener".into(),
         max_connections: None,
+        max_rate: None,
+        required_names: Vec::new(),
         forwarding: Forwarding::Tcp { cluster: "db".into(), idle_timeout: None },
     };
     let listener = Listener {

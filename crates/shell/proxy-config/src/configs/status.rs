@@ -11,6 +11,7 @@
 
 mod lost_listeners;
 mod traffic;
+pub(super) mod usage;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -110,6 +111,7 @@ struct Record {
     awaited_leaves: BTreeMap<u64, String>,
     calls: mesh::traffic::Window,
     listeners: lost_listeners::Listeners,
+    usage: usage::Counters,
 }
 
 /// A rejection of the proxy's token that is not published yet, because the proxy may reconnect with
@@ -334,6 +336,7 @@ impl Reporter {
             self.service = Some((plan.tenancy.clone(), plan.service.clone()));
             self.closed = closed_chains(plan);
             self.compare_listeners(plan);
+            self.prune_usage(plan);
             if !self.unsigned.is_empty() {
                 let needed = plan.identities();
                 self.unsigned.retain(|subject| needed.contains(subject));

@@ -114,6 +114,8 @@ impl HttpProxy {
             authorization: None,
             stat_prefix: "db".into(),
             max_connections: None,
+            max_rate: None,
+            required_names: Vec::new(),
             forwarding: Forwarding::Http(Box::new(http)),
         };
         let listener = Listener {

@@ -158,6 +158,8 @@ pub(crate) fn tcp_chain(cluster: &str) -> FilterChain {
         authorization: None,
         stat_prefix: cluster.into(),
         max_connections: None,
+        max_rate: None,
+        required_names: Vec::new(),
         forwarding: Forwarding::Tcp { cluster: cluster.into(), idle_timeout: None },
     }
 }
