@@ -1,7 +1,7 @@
 //! Outbound connections, shared by health checks, auth methods, peering and the CLI.
 //!
 //! [`connect`] opens a TCP connection with Happy Eyeballs. [`proxy`] selects the forward proxy for
-//! a URL and opens `CONNECT` tunnels through it.
+//! a URL and opens `CONNECT` tunnels through it. [`forward`] does both for the address of a peer.
 //!
 //! [`client`] sends HTTP requests, and [`redirect`] resolves their redirects. Trust, retries and
 //! the wording of errors are left to the callers, because their requirements conflict.
@@ -16,6 +16,7 @@ mod roots;
 mod tcp;
 
 pub mod client;
+pub mod forward;
 pub mod proxy;
 pub mod redirect;
 pub mod tls_probe;

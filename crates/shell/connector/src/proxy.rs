@@ -1,6 +1,6 @@
 //! Forward proxy support, configured by `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
 
-use std::{env, io, net::IpAddr, sync::OnceLock};
+use std::{env, error::Error, fmt, io, net::IpAddr, sync::OnceLock};
 
 use http::Uri;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
@@ -8,6 +8,63 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// Maximum length of the proxy's response to `CONNECT`, in bytes.
 const MAX_RESPONSE_HEAD_BYTES: usize = 8 * 1024;
+
+/// The cause of a failure to connect through a proxy. It never holds credentials, or text that the
+/// proxy has sent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ProxyError {
+    /// The URL is malformed, or needs SOCKS or TLS.
+    InvalidUrl,
+    /// There is no TCP connection to the proxy, for this reason.
+    Unreachable(String),
+    /// Status 407.
+    Unauthorized { has_credentials: bool },
+    /// Any other status but 200.
+    Refused { status: u16 },
+    /// The response is missing or is not HTTP.
+    NoResponse(&'static str),
+}
+
+impl ProxyError {
+    pub const fn remedy(&self) -> &'static str {
+        match self {
+            Self::InvalidUrl => {
+                "write it as http://USER:PASSWORD@HOST:PORT, and percent-encode the password"
+            }
+            Self::Unreachable(_) => "check the proxy's address, and that it runs",
+            Self::Unauthorized { has_credentials: false } => {
+                "add USER:PASSWORD@ to HTTPS_PROXY; only Basic authentication is supported"
+            }
+            Self::Unauthorized { has_credentials: true } => {
+                "correct the credentials in HTTPS_PROXY; only Basic authentication is supported"
+            }
+            Self::Refused { status: 502..=504 } | Self::NoResponse(_) => {
+                "check that the proxy can reach the address"
+            }
+            Self::Refused { .. } => "allow the address there, or add it to NO_PROXY",
+        }
+    }
+}
+
+impl fmt::Display for ProxyError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::InvalidUrl => f.write_str("invalid or unsupported URL"),
+            Self::Unreachable(cause) => f.write_str(cause),
+            Self::Unauthorized { .. } => f.write_str("status 407"),
+            Self::Refused { status } => write!(f, "status {status}"),
+            Self::NoResponse(cause) => f.write_str(cause),
+        }
+    }
+}
+
+impl Error for ProxyError {}
+
+impl From<ProxyError> for io::Error {
+    fn from(error: ProxyError) -> Self {
+        Self::other(error)
+    }
+}
 
 /// Returns the proxy settings of this process, which are read from the environment on first use.
 pub fn from_env() -> &'static Matcher {
@@ -23,14 +80,17 @@ pub fn matcher(variable: impl Fn(&str) -> Option<String>) -> Matcher {
 
 /// Like [`matcher`], but also applies the `host:port` entries of `NO_PROXY` that have this port.
 pub fn matcher_for_port(variable: impl Fn(&str) -> Option<String>, port: Option<u16>) -> Matcher {
-    let non_empty = |name: &str| variable(name).filter(|value| !value.is_empty());
-    let lookup = |name: &str| {
-        non_empty(name).or_else(|| non_empty(&name.to_lowercase())).unwrap_or_default()
-    };
-    let no_proxy = lookup("NO_PROXY");
+    let value = |name| lookup(&variable, name);
+    let no_proxy = value("NO_PROXY");
     let exceptions: Vec<&str> = no_proxy.split(',').map(|it| exception(it.trim(), port)).collect();
-    let proxies = Matcher::builder().http(lookup("HTTP_PROXY")).https(lookup("HTTPS_PROXY"));
+    let proxies = Matcher::builder().http(value("HTTP_PROXY")).https(value("HTTPS_PROXY"));
     proxies.no(exceptions.join(",")).build()
+}
+
+/// Returns the value of the variable `name`, or else that of its lower-case form.
+pub(crate) fn lookup(variable: &impl Fn(&str) -> Option<String>, name: &str) -> String {
+    let non_empty = |name: &str| variable(name).filter(|value| !value.is_empty());
+    non_empty(name).or_else(|| non_empty(&name.to_lowercase())).unwrap_or_default()
 }
 
 /// Rewrites the entries of `NO_PROXY` that Go understands and [`Matcher`] does not.
@@ -74,26 +134,38 @@ pub async fn tunnel<S: AsyncRead + AsyncWrite + Unpin>(
 ) -> io::Result<S> {
     let host = target.host().ok_or_else(|| io::Error::other("the URL has no host"))?;
     let target = format!("{host}:{}", target.port_u16().unwrap_or(443));
+    let accepted = handshake(&mut stream, proxy, &target).await;
+    accepted.map_err(|error| io::Error::other(format!("{error} for CONNECT {target}")))?;
+    Ok(stream)
+}
+
+/// Sends `CONNECT` for the `host:port` in `target`, and reads the response.
+pub(crate) async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: &mut S,
+    proxy: &Intercept,
+    target: &str,
+) -> Result<(), ProxyError> {
     let credentials = proxy.basic_auth().and_then(|value| value.to_str().ok());
     let credentials = credentials.map(|value| format!("Proxy-Authorization: {value}\r\n"));
     let credentials = credentials.unwrap_or_default();
     let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{credentials}\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let failed = |cause: &str| io::Error::other(format!("{cause} for CONNECT {target}"));
+    let closed = |_: io::Error| ProxyError::NoResponse("connection closed");
+    stream.write_all(request.as_bytes()).await.map_err(closed)?;
     // Read byte by byte, because everything after the headers belongs to the tunnel.
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         if head.len() == MAX_RESPONSE_HEAD_BYTES {
-            return Err(failed("oversized response"));
+            return Err(ProxyError::NoResponse("oversized response"));
         }
-        head.push(stream.read_u8().await.map_err(|_| failed("connection closed"))?);
+        head.push(stream.read_u8().await.map_err(closed)?);
     }
     let head = String::from_utf8_lossy(&head);
     let status = head.strip_prefix("HTTP/1.").and_then(|rest| rest.split_whitespace().nth(1));
     match status.and_then(|status| status.parse::<u16>().ok()) {
-        Some(200) => Ok(stream),
-        Some(status) => Err(failed(&format!("status {status}"))),
-        None => Err(failed("malformed response")),
+        Some(200) => Ok(()),
+        Some(407) => Err(ProxyError::Unauthorized { has_credentials: !credentials.is_empty() }),
+        Some(status) => Err(ProxyError::Refused { status }),
+        None => Err(ProxyError::NoResponse("malformed response")),
     }
 }
 

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use connector::forward::{ForwardProxy, ProxyError, ProxySettings};
 use hyper_util::rt::TokioIo;
 use model::{Str, Timestamp, peering::Finding};
 use raft::rt;
@@ -21,7 +22,7 @@ use tonic::{
 use tower::util::{MapRequest, MapResponse};
 use wire_grpc::{MAX_MESSAGE_BYTES, PeerStreamServiceClient};
 
-use super::{forward_proxy::ForwardProxy, outbound::attach_to_request, progress::observe_response};
+use super::{outbound::attach_to_request, progress::observe_response};
 use crate::links::PeerDial;
 
 type Observer = fn(http::Response<Body>) -> http::Response<Body>;
@@ -64,7 +65,7 @@ impl DialTarget {
             return None;
         }
         let (host, port) = split_host_port(&self.address).ok()?;
-        ForwardProxy::select(host, port, |name| std::env::var(name).ok())
+        ProxySettings::from_env().select(host, port)
     }
 }
 
@@ -85,12 +86,12 @@ impl ConnectError {
         Self { finding, is_deadline_exceeded: false, text: text.into() }
     }
 
-    fn at_proxy(address: &str, proxy: &ForwardProxy, reason: String) -> Self {
+    fn at_proxy(address: &str, proxy: &ForwardProxy, error: &ProxyError) -> Self {
         let proxy = proxy.address();
-        let text = format!(
-            "the proxy {proxy} in HTTPS_PROXY opened no tunnel ({reason}); allow the address \
-             there, or add it to NO_PROXY"
-        );
+        let reason = error.to_string();
+        let remedy = error.remedy();
+        let text =
+            format!("the proxy {proxy} in HTTPS_PROXY opened no tunnel ({reason}); {remedy}");
         Self::new(
             Finding::ProxyFailed { address: address.into(), proxy: proxy.into(), reason },
             text,
@@ -145,12 +146,11 @@ pub(crate) async fn connect_transport(target: &DialTarget) -> Result<PeerTranspo
         is_deadline_exceeded: true,
         ..ConnectError::new(Finding::ConnectTimeout { address: address.clone() }, TIMEOUT_MESSAGE)
     };
-    let deadline = rt::now() + TCP_CONNECT_TIMEOUT;
-    let tcp = if let Some(proxy) = target.proxy() {
-        let tunnel = rt::timeout_at(deadline, Box::pin(proxy.connect())).await;
-        let tunnel = tunnel.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()));
-        tunnel.map_err(|error| ConnectError::at_proxy(&address, &proxy, error.to_string()))?
+    let tcp: Box<dyn rpc::Io> = if let Some(proxy) = target.proxy() {
+        let tunnel = Box::pin(proxy.connect(TCP_CONNECT_TIMEOUT)).await;
+        Box::new(tunnel.map_err(|error| ConnectError::at_proxy(&address, &proxy, &error))?)
     } else {
+        let deadline = rt::now() + TCP_CONNECT_TIMEOUT;
         let tcp = rt::timeout_at(deadline, target.dial.connect(host, port)).await;
         tcp.map_err(|_| timed_out())?.map_err(|error| tcp_error(&address, &error))?
     };
