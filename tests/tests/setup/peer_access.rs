@@ -82,6 +82,31 @@ fn grants_access_and_can_be_repeated_on_an_established_peering() {
 }
 
 #[test]
+fn establish_grants_access_only_together_with_the_peering() {
+    let scratch = Scratch::new("peer-access-establish").unwrap();
+    let east = start(&scratch, "east", "west");
+    let west = start(&scratch, "west", "east");
+    west.register("api", 9001);
+    let superseded = run(&east, GENERATE, 0, "");
+    let token = run(&east, GENERATE, 0, "");
+    let establish = |token: &str| {
+        format!(
+            "peering establish -name east -peering-token {} -export api -allow web",
+            token.trim()
+        )
+    };
+    put(&west, "/v1/acl/policy", &json!({"Name": "peer", "Rules": "peering = \"write\""}));
+    let weak = put(&west, "/v1/acl/token", &json!({"Policies": [{"Name": "peer"}]}));
+    let weak = weak["SecretID"].as_str().unwrap();
+    run(&west, &format!("{} -token {weak}", establish(&token)), 1, "mesh:write");
+    run(&west, &establish(&superseded), 1, "Error establishing");
+    assert_eq!(get(&west, "/v1/config/"), json!([]));
+
+    run(&west, &establish(&token), 0, "done       Allow web in east to call api");
+    east.wait_for_imported("api", "passing");
+}
+
+#[test]
 fn writes_nothing_unless_everything_is_permitted() {
     let scratch = Scratch::new("peer-access-denied").unwrap();
     let east = start(&scratch, "east", "west");

@@ -97,8 +97,8 @@ pub use operation::{
 pub use options::{Bootstrap, ServerOptions};
 pub use peers::AcceptedStream;
 pub use peers::operations::{
-    DeletePeering, DiagnosePeerings, DialFromGateways, Establish, GenerateToken, GeneratedToken,
-    GrantPeerAccess, GrantedPeerAccess, InquireOfPeer, RequestProof, RetryPeering,
+    AddPeerAccess, DeletePeering, DiagnosePeerings, DialFromGateways, Establish, GenerateToken,
+    GeneratedToken, GrantPeerAccess, GrantedPeerAccess, InquireOfPeer, RequestProof, RetryPeering,
 };
 pub use proxy_status::ReportProxies;
 pub use raft::OpenError;

@@ -49,10 +49,10 @@ use crate::{
     peers::{
         PeeringManager,
         operations::{
-            DeletePeering, DiagnosePeerings, DialFromGateways, Establish, GenerateToken,
-            GeneratedToken, GrantPeerAccess, GrantedPeerAccess, InquireOfPeer, RequestProof,
-            RetryPeering, delete_peering, diagnose_peerings, establish, generate_token,
-            inquire_of_peer, request_proof, retry_peering,
+            AddPeerAccess, DeletePeering, DiagnosePeerings, DialFromGateways, Establish,
+            GenerateToken, GeneratedToken, GrantPeerAccess, GrantedPeerAccess, InquireOfPeer,
+            RequestProof, RetryPeering, delete_peering, diagnose_peerings, establish,
+            generate_token, inquire_of_peer, request_proof, retry_peering,
         },
     },
     proxy_status::{ProxyStatuses, ReportProxies},
@@ -127,6 +127,8 @@ operations! {
     GenerateToken => GeneratedToken,
     /// Generates a peering token, and adds exports and intentions for the peer.
     GrantPeerAccess => Box<GrantedPeerAccess>,
+    /// Adds exports and intentions for a peer.
+    AddPeerAccess => Box<troubleshoot::peerings::AccessReport>,
     /// Establishes a peering from another cluster's token.
     Establish => (),
     /// Asks a peer to verify that the data imported from it is current. Returns the request's
@@ -224,6 +226,7 @@ impl Operation {
             | Self::BeginOidc(_) => Effect::None,
             Self::GenerateToken(_)
             | Self::GrantPeerAccess(_)
+            | Self::AddPeerAccess(_)
             | Self::Establish(_)
             | Self::DeletePeering(_)
             | Self::ChangeIntention(_)
@@ -269,6 +272,7 @@ impl Operation {
         match self {
             Self::GenerateToken(request) => peering_permission(Write, &request.partition),
             Self::GrantPeerAccess(request) => request.required_permissions(),
+            Self::AddPeerAccess(request) => request.required_permissions(),
             Self::Establish(request) => peering_permission(Write, &request.partition),
             // Checking the freshness of imported data requires only read access to the peering.
             Self::RequestProof(request) => peering_permission(Read, &request.partition),
@@ -364,6 +368,9 @@ impl OperationRouter {
             }
             Operation::GrantPeerAccess(params) => {
                 Outcome::GrantPeerAccess(params.run(&self.peerings, request).await?)
+            }
+            Operation::AddPeerAccess(params) => {
+                Outcome::AddPeerAccess(params.run(&self.peerings).await?)
             }
             Operation::Establish(params) => {
                 Outcome::Establish(establish(&self.peerings, request, params).await?)

@@ -18,7 +18,7 @@ pub use establish::Establish;
 pub(crate) use establish::establish;
 pub(crate) use generate::generate_token;
 pub use generate::{GenerateToken, GeneratedToken};
-pub use grant::{GrantPeerAccess, GrantedPeerAccess};
+pub use grant::{AddPeerAccess, GrantPeerAccess, GrantedPeerAccess};
 pub(crate) use inquire::inquire_of_peer;
 pub use inquire::{DialFromGateways, InquireOfPeer};
 pub use proof::RequestProof;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use model::{PeeringState, PeeringToken, peering::headers};
 use serde_json::{Value, json};
+use troubleshoot::peerings::AccessReport;
 
 use super::require_flag;
 use super::token_source::PeeringTokenInput;
@@ -12,6 +13,7 @@ use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{ApiErrorKind, Client};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
+use crate::outcome::Outcome;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
@@ -21,6 +23,8 @@ pub(crate) struct Establish {
     name: String,
     token: String,
     meta: BTreeMap<String, String>,
+    exports: Vec<String>,
+    callers: Vec<String>,
 }
 
 /// Maximum time to wait for the peering stream to connect.
@@ -60,6 +64,18 @@ async fn is_active_with(client: &Client, name: &str, partition: &str, token: &st
     })
 }
 
+/// Formats the steps and findings of `-export` and `-allow`.
+fn describe(access: AccessReport) -> String {
+    let mut outcome = Outcome::default();
+    for step in access.steps {
+        outcome.step(step.is_change, step.summary);
+    }
+    for finding in access.findings {
+        outcome.finding(finding);
+    }
+    outcome.text()
+}
+
 impl Subcommand for Establish {
     const PAGE: HelpPage = HelpPage {
         path: "peering establish",
@@ -72,6 +88,10 @@ impl Subcommand for Establish {
             "To avoid exposing the token in the process list, read it from a file or from \
              standard input:",
             "$ consul peering establish -name cluster-01 -peering-token @peering_token.json",
+            "To also export a service and allow a service of the peer to call it, add -export and \
+             -allow, as for `consul peering generate-token`. The token is not used if they would \
+             be rejected.",
+            "$ consul peering establish -name hub -peering-token @token -export api -allow web",
         ],
     };
 
@@ -89,6 +109,18 @@ impl Subcommand for Establish {
              it supplies the required name when -name is omitted.",
         );
         set.pairs(&mut self.meta, "meta", super::META_HELP);
+        set.list(
+            &mut self.exports,
+            "export",
+            "Service to export to the peer, as NAME or NAMESPACE/NAME. Requires mesh:write. May \
+             be repeated.",
+        );
+        set.list(
+            &mut self.callers,
+            "allow",
+            "Service of the peer that may call each service named by -export, as NAME, \
+             NAMESPACE/NAME or *. Requires write access to their intentions. May be repeated.",
+        );
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
@@ -96,6 +128,9 @@ impl Subcommand for Establish {
             // Do not echo the arguments, because they may include a peering token that was passed
             // without its flag.
             call.print_stderr("Warning: ignoring the positional arguments");
+        }
+        if self.exports.is_empty() && !self.callers.is_empty() {
+            return Err(Failure::new("-allow requires -export, which names the service to call"));
         }
         let is_indirect = self.token == "-" || self.token.starts_with('@');
         if !is_indirect {
@@ -116,6 +151,10 @@ impl Subcommand for Establish {
         if !meta.is_empty() {
             body["Meta"] = json!(meta);
         }
+        if !self.exports.is_empty() {
+            body["Export"] = json!(self.exports);
+            body["Allow"] = json!(self.callers);
+        }
         let client = call.client(&self.http)?;
         let response = client.post("/v1/peering/establish").json(&body).send_ok().await;
         let context = format!("Error establishing peering for {name}");
@@ -125,9 +164,14 @@ impl Subcommand for Establish {
             && error.api_error_kind() == Some(ApiErrorKind::PeeringTokenRejected)
             && is_active_with(&client, name, partition, &source.token).await
         {
+            let unapplied = if self.exports.is_empty() {
+                ""
+            } else {
+                " To add an export now, use `consul services export` and `consul intention create`."
+            };
             return Err(Failure::new(format!(
                 "{context}: {error}\nYou can ignore this error: a token works only once, and the \
-                 peering with {name} is already active and was not changed."
+                 peering with {name} is already active and was not changed.{unapplied}"
             )));
         }
         if let Err(error) = &response
@@ -138,9 +182,22 @@ impl Subcommand for Establish {
                  other cluster."
             )));
         }
+        if let Err(error) = &response
+            && error.api_error_kind() == Some(ApiErrorKind::UnknownField)
+            && !self.exports.is_empty()
+        {
+            return Err(Failure::new(format!(
+                "{context}: the agent does not support -export and -allow here; upgrade it, or use \
+                 `consul services export` and `consul intention create`"
+            )));
+        }
         let response = response.context(&context)?;
         wait_for_stream(&client, name, partition).await;
-        Ok(Report::text(format!("Successfully established peering connection with {name}"))
-            .warnings(response.warnings()))
+        let mut report =
+            Report::text(format!("Successfully established peering connection with {name}"));
+        if !self.exports.is_empty() {
+            report = report.notice(describe(response.json().context(&context)?));
+        }
+        Ok(report.warnings(response.warnings()))
     }
 }

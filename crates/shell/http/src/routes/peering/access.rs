@@ -1,8 +1,11 @@
-//! The fields `Export`, `Allow` and `DryRun` of a request for a peering token.
+//! The fields `Export`, `Allow` and `DryRun` of a request for a peering token, and the first two
+//! of a request that establishes a peering.
 
 use mesh::peer_access::{PeerAccess, parse_names};
 use model::{Str, tenancy::DEFAULT};
+use server::{AddPeerAccess, Establish};
 use syntax::decoder::Fields;
+use troubleshoot::peerings::AccessReport;
 
 use crate::{call::Call, error::HttpError, request::tenancy::BodyTenancy};
 
@@ -14,14 +17,43 @@ pub(super) struct AccessFields {
 
 impl AccessFields {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self {
-            exports: fields.strings("Export"),
-            callers: fields.strings("Allow"),
-            dry_run: fields.flag("DryRun").unwrap_or_default(),
-        }
+        let names = Self::read_names(fields);
+        Self { dry_run: fields.flag("DryRun").unwrap_or_default(), ..names }
     }
 
-    /// Returns `None` if the request asks only for a token.
+    pub(super) fn read_names(fields: &mut Fields<'_, '_>) -> Self {
+        Self { exports: fields.strings("Export"), callers: fields.strings("Allow"), dry_run: false }
+    }
+
+    /// Establishes a peering, and then adds the exports and intentions, so that a rejected token
+    /// grants nothing. A dry run comes first, so that a rejected grant does not use the token.
+    pub(super) async fn establish(
+        &self,
+        call: &Call,
+        request: Establish,
+    ) -> Result<Option<AccessReport>, HttpError> {
+        let Some(access) = self.resolve(call, &request.partition)? else {
+            call.operate(request).await?;
+            return Ok(None);
+        };
+        let addition = AddPeerAccess {
+            partition: request.partition.clone(),
+            peer_name: request.peer_name.clone(),
+            access,
+            dry_run: false,
+        };
+        call.operate(AddPeerAccess { dry_run: true, ..addition.clone() }).await?;
+        call.operate(request).await?;
+        let report = call.operate(addition).await.map_err(|error| {
+            HttpError::internal(format!(
+                "the peering is established, but not every export and intention was added; use \
+                 `consul services export` and `consul intention create`. Cause: {error}"
+            ))
+        })?;
+        Ok(Some(*report))
+    }
+
+    /// Returns `None` if the request has none of the fields.
     pub(super) fn resolve(
         &self,
         call: &Call,
