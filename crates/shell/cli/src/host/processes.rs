@@ -12,12 +12,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
 use super::child::Child;
+use super::gateway_proxy::GatewayProxy;
 use super::layout::Host;
 use super::systemd::Unit;
 use crate::report::{Console, Failure, Report, ResultExt};
 use crate::system::interrupt::Interrupt;
 
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const GATEWAY_UNIT: &str = "consul-gateway.service";
 
 enum Process {
     /// Not started, or run by another command.
@@ -101,14 +103,25 @@ impl Processes {
         result
     }
 
-    /// Starts the gateway. `arguments` are those of `consul` that the unit has in `ExecStart`.
-    pub(crate) async fn start_gateway(&mut self, arguments: &[&str]) -> Result<(), Failure> {
+    /// Starts the gateway. `arguments` are those of `consul` that the unit has in `ExecStart`, and
+    /// `proxy` has the settings that it reads from the gateway's files.
+    pub(crate) async fn start_gateway(
+        &mut self,
+        arguments: &[&str],
+        proxy: &GatewayProxy,
+    ) -> Result<(), Failure> {
         let Some(logs) = &self.host.logs else {
-            self.gateway = Process::start_unit("consul-gateway.service").await?;
+            if proxy.is_changed {
+                Unit::new(GATEWAY_UNIT).stop().await?;
+            }
+            self.gateway = Process::start_unit(GATEWAY_UNIT).await?;
             return Ok(());
         };
         let mut command = Child::command()?;
         command.args(arguments);
+        for (name, value) in proxy.settings.expose_variables() {
+            command.env(name, value).env_remove(name.to_ascii_lowercase());
+        }
         if let Some(child) = Child::start("gateway", command, logs).await? {
             self.gateway = Process::Child(Box::new(child));
         }

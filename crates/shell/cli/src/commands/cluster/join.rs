@@ -10,6 +10,7 @@ use super::network;
 use super::pinned_client::PinnedClient;
 use super::settings::{self, Generated};
 use super::setup::{Setup, SetupFlags, failpoint};
+use crate::commands::connect::HostGateway;
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -169,6 +170,14 @@ impl Join {
         let mut servers =
             PinnedClient { token: token.clone(), source: setup.bind, timeout: setup.timeout };
         let (mut accepted, address) = servers.send(&request).await?;
+        if self.shared.gateway("") == HostGateway::OUTBOUND
+            && &*accepted.token.partition != model::tenancy::DEFAULT
+        {
+            return Err(Failure::new(
+                "Only the default partition can have an outbound-only gateway; use a join token \
+                 of that partition, or give -gateway an address",
+            ));
+        }
         let identity = Identity {
             datacenter: token.datacenter.to_string(),
             node: request.node.to_string(),

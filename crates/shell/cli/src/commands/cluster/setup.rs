@@ -12,6 +12,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
 use config::AgentConfig;
+use connector::forward::ProxySettings;
 use model::agent_ca::REMOVED_FILE;
 use model::join::{TokenPurpose, validate_node_name};
 use syntax::duration::GoDuration;
@@ -23,7 +24,7 @@ use crate::commands::connect::HostGateway;
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
 use crate::host::record::{Differences, Identity, LOCK_FILE, RECORD_FILE, Record, SetupFile};
-use crate::host::{Host, Processes, SavedTokens, check_agent_unit};
+use crate::host::{GatewayProxy, Host, Processes, SavedTokens, check_agent_unit};
 use crate::outcome::{Outcome, OutcomeFlags};
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::Invocation;
@@ -94,6 +95,7 @@ impl SetupFlags {
         match self.gateway.as_str() {
             "" => saved.to_owned(),
             "none" => String::new(),
+            "outbound" => HostGateway::OUTBOUND.to_owned(),
             address => address.to_owned(),
         }
     }
@@ -125,6 +127,8 @@ pub(super) struct Setup {
     pub(super) bind: Option<IpAddr>,
     pub(super) timeout: Duration,
     https: bool,
+    /// The forward proxy that replaces the saved one of an outbound-only gateway.
+    proxy: Option<ProxySettings>,
     lock: Option<File>,
     /// The socket that excludes other runs; see [`Self::lock_without_file`].
     socket_lock: Option<UnixDatagram>,
@@ -159,6 +163,10 @@ impl Setup {
         environment.variables.retain(|name, _| !name.starts_with("CONSUL_"));
         let interfaces = (environment.list_interfaces)();
         HostGateway::parse(&flags.gateway(""), &interfaces)?;
+        // Read the proxy only with the flag, so that a plain restart from an operator's shell does
+        // not replace the gateway's credentials.
+        let is_outbound = flags.gateway("") == HostGateway::OUTBOUND;
+        let proxy = if is_outbound { GatewayProxy::given(environment)? } else { None };
         let timeout = flags.timeout.unwrap_or(DEFAULT_TIMEOUT).to_std().filter(|it| !it.is_zero());
         let mut setup = Self {
             outcome: flags.output.start()?,
@@ -169,6 +177,7 @@ impl Setup {
             saved_tokens: SavedTokens::locate(environment)?,
             record: Record::default(),
             https: flags.https,
+            proxy,
             lock: None,
             socket_lock: None,
         };
@@ -347,7 +356,7 @@ impl Setup {
         agent: &LocalAgent,
     ) -> Result<(), Failure> {
         let interfaces = (call.environment.list_interfaces)();
-        let Some(gateway) = HostGateway::parse(&self.record.gateway, &interfaces)? else {
+        let Some(mut gateway) = HostGateway::parse(&self.record.gateway, &interfaces)? else {
             if let Some(token) = self.record.acl_token(&TokenPurpose::Gateway)
                 && !self.outcome.is_dry_run()
                 && let Some(finding) =
@@ -357,6 +366,10 @@ impl Setup {
             }
             return Ok(());
         };
+        if self.record.gateway == HostGateway::OUTBOUND {
+            let given = self.proxy.take();
+            gateway.proxy = GatewayProxy::save_or_load(&self.host, given, &mut self.outcome)?;
+        }
         let started = if self.outcome.is_dry_run() {
             HostGateway::plan(&self.host)?
         } else {

@@ -14,7 +14,7 @@ use crate::goflag::FlagSet;
 use crate::report::{Failure, ResultExt};
 use crate::subcommand::Invocation;
 
-const DEFAULT_PORT: u16 = 8443;
+pub(super) const DEFAULT_PORT: u16 = 8443;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum GatewayKind {

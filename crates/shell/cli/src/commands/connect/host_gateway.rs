@@ -7,15 +7,16 @@ use std::time::Duration;
 use config::Interface;
 use model::Secret;
 use model::join::GATEWAY_SERVICE;
+use model::peering::OUTBOUND_ONLY;
 use model::tenancy::DEFAULT;
 use serde_json::{Value, json};
 use troubleshoot::report::{Code, Finding};
 
-use super::gateway::GatewayAddress;
+use super::gateway::{DEFAULT_PORT, GatewayAddress};
 use super::readiness;
 use crate::client::Client;
 use crate::client::flags::ClientFlags;
-use crate::host::{Host, Processes};
+use crate::host::{GatewayProxy, Host, Processes};
 use crate::outcome::Outcome;
 use crate::report::{Failure, ResultExt};
 use crate::subcommand::Invocation;
@@ -40,26 +41,39 @@ pub(crate) struct Started {
 
 #[derive(Clone, Debug)]
 pub(crate) struct HostGateway {
-    /// The address that peers dial.
-    wan: GatewayAddress,
+    /// The address that peers dial, or `None` if the gateway is outbound-only.
+    wan: Option<GatewayAddress>,
     is_local: bool,
+    pub(crate) proxy: GatewayProxy,
 }
 
 impl fmt::Display for HostGateway {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.wan.fmt(f)
+        match &self.wan {
+            Some(wan) => wan.fmt(f),
+            None => f.write_str("outbound"),
+        }
     }
 }
 
 impl HostGateway {
     pub(crate) const FLAG_HELP: &str = "Also run a mesh gateway, which peers reach at this \
         address, as HOST or HOST:PORT. The default port is 8443. Peering and calls to peers then \
-        use the gateways. With `none`, the command no longer starts the gateway.";
+        use the gateways. With `outbound`, the gateway accepts no connection from peers, and \
+        dials them instead, through the proxy in HTTPS_PROXY if that is set. With `none`, the \
+        command no longer starts the gateway.";
+    /// The saved form of `-gateway outbound`. It is no host name, because a record of an earlier
+    /// release may name the host `outbound`.
+    pub(crate) const OUTBOUND: &str = "outbound only";
 
     /// Parses the flag. Returns `None` if it is empty or `none`.
     pub(crate) fn parse(flag: &str, interfaces: &[Interface]) -> Result<Option<Self>, Failure> {
         if matches!(flag, "" | "none") {
             return Ok(None);
+        }
+        let proxy = GatewayProxy::default();
+        if flag == Self::OUTBOUND {
+            return Ok(Some(Self { wan: None, is_local: true, proxy }));
         }
         let text = if flag.contains([':', '{']) { flag.to_owned() } else { format!("{flag}:") };
         let wan = GatewayAddress::parse(&text, interfaces).context("Invalid -gateway")?;
@@ -73,7 +87,7 @@ impl HostGateway {
                  as 203.0.113.5:8443"
             )));
         }
-        Ok(Some(Self { is_local: wan.is_local(interfaces), wan }))
+        Ok(Some(Self { is_local: wan.is_local(interfaces), wan: Some(wan), proxy }))
     }
 
     /// Returns the effects that [`Self::start`] can have.
@@ -84,8 +98,12 @@ impl HostGateway {
     }
 
     pub(crate) fn report(&self, started: Started, outcome: &mut Outcome) {
-        let summary =
-            format!("Run a mesh gateway at {self}, which every peer must be able to reach");
+        let summary = match &self.wan {
+            Some(wan) => {
+                format!("Run a mesh gateway at {wan}, which every peer must be able to reach")
+            }
+            None => "Run an outbound-only mesh gateway, which dials its peers".to_owned(),
+        };
         outcome.step(!started.was_running, summary);
         for write in started.writes {
             outcome.step(true, write);
@@ -133,7 +151,14 @@ impl HostGateway {
             &["connect", "proxy", "-gateway=mesh", "-proxy-id", GATEWAY_SERVICE][..],
             &["-token-file", &token_file, "-http-addr", agent],
         ];
-        processes.start_gateway(&arguments.concat()).await?;
+        processes.start_gateway(&arguments.concat(), &self.proxy).await?;
+        if was_running && self.proxy.is_changed && !host.uses_systemd() {
+            started.warnings.push(
+                "The running gateway still has its earlier proxy settings; press Ctrl-C where it \
+                 runs, and repeat the command"
+                    .to_owned(),
+            );
+        }
         match processes.watch(wait_until_healthy(&client)).await {
             Ok(()) if is_new => {}
             Ok(()) => return Ok(started),
@@ -152,9 +177,13 @@ impl HostGateway {
             processes.watch(route_through_gateways(&client, &mut started.writes)).await?;
         let peerings = client.get("/v1/peerings").fetch::<Vec<Value>>().await;
         if !peerings.is_ok_and(|all| all.is_empty()) {
+            let condition = match &self.wan {
+                Some(wan) => format!("it can reach {wan}"),
+                None => "this cluster dials it and it accepts tunnels".to_owned(),
+            };
             started.warnings.push(format!(
-                "Calls from an existing peer now fail unless it can reach {self}; run `consul \
-                 peering doctor` in each peer"
+                "Calls from an existing peer now fail unless {condition}; run `consul peering \
+                 doctor` in each peer"
             ));
         }
         files.replace(CONFIGURED, "")?;
@@ -169,7 +198,10 @@ impl HostGateway {
     ) -> Result<(), Failure> {
         let body = self.definition(lan);
         let services: Value = client.get("/v1/agent/services").fetch().await.context(CONTEXT)?;
-        let wan = |service: &Value| service["TaggedAddresses"]["wan"].clone();
+        let wan = |service: &Value| {
+            let outbound_only = &service["Proxy"]["Config"][OUTBOUND_ONLY];
+            (service["TaggedAddresses"]["wan"].clone(), outbound_only.clone())
+        };
         // Register the gateway even if it already has this WAN address, because that gives the
         // agent the current token for syncing the gateway to the catalog.
         if services.get(GATEWAY_SERVICE).is_none_or(|current| wan(current) == wan(&body)) {
@@ -184,13 +216,19 @@ impl HostGateway {
     }
 
     fn definition(&self, lan: IpAddr) -> Value {
-        let is_separate = self.is_local && self.wan.host.parse() != Ok(lan);
-        let lan = GatewayAddress { host: lan.to_string(), port: self.wan.port };
+        let is_separate =
+            self.is_local && self.wan.as_ref().is_some_and(|wan| wan.host.parse() != Ok(lan));
+        let port = self.wan.as_ref().map_or(DEFAULT_PORT, |wan| wan.port);
+        let lan = GatewayAddress { host: lan.to_string(), port };
         let mut body = json!({
             "Kind": "mesh-gateway", "Name": GATEWAY_SERVICE, "Port": lan.port,
-            "TaggedAddresses": {"lan": lan.to_json(), "wan": self.wan.to_json()},
+            "TaggedAddresses": {"lan": lan.to_json()},
             "Check": {"Name": "mesh-gateway listening", "TCP": lan.to_string(), "Interval": "1s"},
         });
+        match &self.wan {
+            Some(wan) => body["TaggedAddresses"]["wan"] = wan.to_json(),
+            None => body["Proxy"] = json!({"Config": {OUTBOUND_ONLY: true}}),
+        }
         // If the WAN address is another address of this host, give it its own listener, which does
         // not forward to peers. If it is a host name or a translated address, it can lead to any
         // interface, so the gateway listens on all of them.
@@ -297,6 +335,9 @@ mod tests {
         assert_eq!(parse("gw.example").unwrap(), "gw.example:8443");
         assert_eq!(parse("203.0.113.5:443").unwrap(), "203.0.113.5:443");
         assert_eq!(parse("fd00::5").unwrap(), "[fd00::5]:8443");
+        // Only the flag reserves the word, which a saved record may have as a host name.
+        assert_eq!(parse("outbound").unwrap(), "outbound:8443");
+        assert_eq!(parse(HostGateway::OUTBOUND).unwrap(), "outbound");
         for flag in [":8443", "8443", "0.0.0.0", "10.0.0.256", "https://gw", "gw:0", "-service"] {
             assert!(parse(flag).is_err(), "{flag}");
         }
