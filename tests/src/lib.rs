@@ -13,7 +13,8 @@
 //! - `mirror` checks that imported services match what the peer exports.
 //! - `walkthrough`, `storm` and `soak` are the long scenarios: the documented tutorial, crash
 //!   recovery and leak detection.
-//! - `quick_start` runs the documented set-up commands on six hosts.
+//! - `quick_start` runs the documented set-up commands on six hosts, and `outbound` those of a site
+//!   behind a firewall.
 //! - `failover` kills the leaders of two peered clusters under traffic.
 //! - `browser`, `clients`, `ecosystem`, `lint` and `promtool` drive external programs.
 
@@ -39,6 +40,7 @@ pub mod mirror;
 pub mod namespace;
 pub mod notice;
 pub mod openssl;
+pub mod outbound;
 pub mod peers;
 pub mod poll;
 pub mod ports;

@@ -37,11 +37,12 @@ pub fn steps(page: &str, heading: &str) -> Vec<Step> {
     let mut steps = Vec::new();
     for line in blocks.flat_map(str::lines) {
         let (line, hosts) = line.split_once(" # ").unwrap_or_else(|| panic!("no host: {line}"));
-        let after_sudo = line.strip_prefix("sudo ");
+        // `sudo -E` follows the variables that it passes on.
+        let without_sudo = line.replacen("sudo -E ", "", 1).replacen("sudo ", "", 1);
         let step = |host: &str| Step {
             host: host.to_owned(),
-            line: after_sudo.unwrap_or(line).trim().to_owned(),
-            uses_sudo: after_sudo.is_some(),
+            line: without_sudo.trim().to_owned(),
+            uses_sudo: without_sudo != line,
         };
         steps.extend(hosts.split(", ").map(step));
     }
@@ -109,8 +110,8 @@ impl QuickStart {
             self.tokens.insert("PEERING_TOKEN".to_owned(), output.stdout.trim().to_owned());
         }
         // The clients' token is printed last, after the servers' token if there is one.
-        let client = if step.host.starts_with("east") { "EAST_TOKEN" } else { "WEST_TOKEN" };
-        let names = [client, "SERVER_TOKEN"].map(str::to_owned);
+        let cluster = step.host.split('-').next().unwrap_or_default().to_uppercase();
+        let names = [format!("{cluster}_TOKEN"), "SERVER_TOKEN".to_owned()];
         self.tokens.extend(names.into_iter().zip(output.join_tokens().into_iter().rev()));
     }
 }

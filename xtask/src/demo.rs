@@ -1,21 +1,24 @@
 //! `cargo xtask demo`: starts two clusters and runs docs/start/walkthrough.md against them.
 //! `--gateways` and `--envoy` run docs/peering/gateways.md instead, and `--cluster` runs the
-//! failover scenario on clusters of several servers.
+//! failover scenario on clusters of several servers. `--outbound` runs docs/peering/outbound.md.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use product_tests::binary::{self, Build};
 use product_tests::mesh::{Proxy, envoy};
 use product_tests::random::Random;
 use product_tests::walkthrough::{self, Settings};
-use product_tests::{curl, failover};
+use product_tests::{curl, failover, namespace, outbound};
 
 use product_tests::project::root;
 
 use crate::arguments;
 
 const USAGE: &str = "cargo xtask demo [--gateways | --envoy] [--keep] [--seed=N] \
-                     [--fail-at=export], or --cluster alone";
+                     [--fail-at=export], or --cluster or --outbound alone";
+
+/// The argument, followed by the path of `consul`, with which `--outbound` reruns this program.
+const IN_NAMESPACES: &str = "--outbound-in-namespaces";
 
 /// Environment variable that enables the failpoint that blocks peering exports.
 const BLOCK_EXPORT_ENV: (&str, &str) = ("FAILPOINTS", "peering-export=return");
@@ -55,6 +58,15 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     if args == ["--cluster"] {
         return run_failover();
     }
+    if args == ["--outbound"] {
+        return run_outbound();
+    }
+    if let [flag, consul] = args
+        && flag == IN_NAMESPACES
+    {
+        let outcome = outbound::demonstrate(Path::new(consul), &mut std::io::stdout());
+        return outcome.map_err(|error| error.to_string());
+    }
     let options = parse(args)?;
     run_walkthrough(options.page(), &prepare(&options)?)
 }
@@ -64,6 +76,17 @@ fn run_failover() -> Result<(), String> {
     failover::run(&binary::path(Build::Plain)?, "", &mut std::io::stdout())?;
     println!("\nBoth clusters lost their leader, with the default timers, and no request failed.");
     Ok(())
+}
+
+fn run_outbound() -> Result<(), String> {
+    curl::require()?;
+    let mut launcher = namespace::unprivileged_launcher()?;
+    // A process in a new user namespace may not follow the link that `current_program` returns.
+    let xtask = std::env::current_exe().map_err(|e| format!("cannot locate xtask: {e}"))?;
+    println!("Building consul …");
+    launcher.arg(xtask).args(["demo", IN_NAMESPACES]).arg(binary::path(Build::Plain)?);
+    let status = launcher.status().map_err(|error| format!("cannot start unshare: {error}"))?;
+    if status.success() { Ok(()) } else { Err(format!("a command of {} failed", outbound::PAGE)) }
 }
 
 fn run_walkthrough(page: &str, settings: &Settings) -> Result<(), String> {

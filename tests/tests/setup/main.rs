@@ -12,6 +12,7 @@ mod init_and_join;
 mod install;
 mod join_tokens;
 mod operation;
+mod outbound;
 mod own_host;
 mod package;
 mod peer_access;

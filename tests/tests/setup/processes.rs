@@ -110,9 +110,10 @@ enable) echo "$2" >> enabled ;;
 is-active) kill -0 "$(cat "$2.pid")" ;;
 start)
   "$0" is-active "$2" && exit
-  line=$(sed -n 's|/usr/bin/consul|/opt/binary|; s/\$\$/$/; s/^ExecStart=//p' "/etc/systemd/system/$2")
+  line=$(sed -n 's|/usr/bin/consul|/opt/binary|; s/\$\$/$/g; s/^ExecStart=//p' "/etc/systemd/system/$2")
   setsid setpriv --reuid "$(stat -c %u /opt/consul)" env -C / sh -c "exec $line" > "$2.log" 2>&1 &
   echo $! > "$2.pid" ;;
+stop) [ ! -e "$2.pid" ] || kill -KILL "$(cat "$2.pid")"; rm -f "$2.pid" ;;
 *) exit 1 ;;
 esac
 "#;
@@ -133,5 +134,30 @@ fn starts_the_packaged_units_with_a_mock_systemctl() {
         host.connect(host.address, 8443).unwrap();
         assert_eq!(read_entry(&host, "mesh", "mesh")["Peering"]["PeerThroughMeshGateways"], true);
         host.ok(init);
+    });
+}
+
+#[test]
+fn gateway_unit_gets_the_saved_proxy_until_it_is_removed() {
+    hosts::test(|network| {
+        let [host] = network.hosts(["site"]);
+        host.write("bin/systemctl", SYSTEMCTL);
+        host.ok(&format!("PACKAGE='{}'\n{INSTALL}", project::path("packaging/linux").display()));
+        let init = "PATH=~/bin:$PATH consul cluster init -gateway outbound";
+        let error = host.fails(&format!("HTTPS_PROXY=http://user:1/secret@10.0.0.9 {init}"));
+        assert!(error.contains("percent-encode") && !error.contains("secret"), "{error}");
+        host.fails("test -e /opt/consul/cluster-setup.json");
+
+        let environment = "tr '\\0' ' ' < /proc/$(cat consul-gateway.service.pid)/environ";
+        let url = "http://user:a$b@10.0.0.9:3128";
+        host.ok(&format!("https_proxy='{url}' no_proxy=.example {init}"));
+        let started = host.eventually(environment, &format!("HTTPS_PROXY={url} "));
+        assert_contains(&started, &["NO_PROXY=.example "]);
+        assert_contains(
+            &host.ok(init),
+            &["unchanged  Reach peers through the proxy 10.0.0.9:3128"],
+        );
+        assert_contains(&host.ok(&format!("HTTPS_PROXY= {init}")), &["without a proxy"]);
+        host.eventually(environment, "NO_PROXY= ");
     });
 }
