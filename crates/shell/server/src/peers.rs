@@ -36,7 +36,6 @@ mod dialer;
 mod dispatcher;
 mod end_dates;
 mod fallback;
-mod forward_proxy;
 mod gateways;
 pub(crate) mod grpc;
 mod import_driver;

@@ -107,11 +107,14 @@ fn read_peer_name(fields: &mut Fields<'_, '_>) -> PeerName {
 
 /// `POST /v1/peering/establish`
 pub(super) async fn establish(call: Call) -> Result<Reply, HttpError> {
-    let mut request = call.decode_body(DECODE_FAILED, |fields| Establish {
+    let read_request = |fields: &mut Fields<'_, '_>| Establish {
         peer_name: read_peer_name(fields),
         partition: fields.text("Partition"),
         peering_token: Secret::new(fields.text("PeeringToken").to_string()),
         meta: fields.string_map("Meta"),
+    };
+    let (mut request, extra) = call.decode_body(DECODE_FAILED, |fields| {
+        (read_request(fields), AccessFields::read_names(fields))
     })?;
     let missing = |key: &str| {
         let text = format!("{key} is required in the payload when establishing a peering.");
@@ -125,8 +128,9 @@ pub(super) async fn establish(call: Call) -> Result<Reply, HttpError> {
     }
     request.partition = call.scope().partition_with_body(&request.partition)?;
     let warnings = name_reuse::before_peering(&call, &request.partition, &request.peer_name).await;
-    call.operate(request).await?;
-    let reply = call.json(&serde_json::Map::new())?;
+    let report = Box::pin(extra.establish(&call, request)).await?;
+    let reply =
+        call.json(&PeeringTokenResponse { peering_token: None, report, expires_at: None })?;
     Ok(warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
 }
 

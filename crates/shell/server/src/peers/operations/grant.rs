@@ -1,11 +1,11 @@
-//! Generates a peering token together with exports and intentions for the peer.
+//! Adds exports and intentions for a peer, alone or together with a peering token.
 //!
 //! Everything is checked before the first write. The token is generated last, so that a failure
 //! leaves an earlier token valid.
 
 use mesh::peer_access::{EntryPlan, PeerAccess};
 use model::{
-    Secret, Tenancy, Timestamp,
+    PeerName, Secret, Str, Tenancy, Timestamp,
     acl::{Access::Write, Permission, Required, Resource},
 };
 use raft::rt;
@@ -38,12 +38,18 @@ pub struct GrantedPeerAccess {
     pub expires_at: Option<Timestamp>,
 }
 
+/// A request for exports and intentions alone, which accompanies an `Establish`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AddPeerAccess {
+    pub partition: Str,
+    pub peer_name: PeerName,
+    pub access: PeerAccess,
+    pub dry_run: bool,
+}
+
 impl GrantPeerAccess {
     pub(crate) fn required_permissions(&self) -> Required {
-        let partition = &self.token.partition;
-        let tenancy = Tenancy::of_partition(partition);
-        let peering = Permission::unnamed(Resource::Peering, Write, &tenancy);
-        Required::All(vec![peering, self.access.required_permissions(partition)])
+        self.addition().required_permissions()
     }
 
     pub(crate) async fn run(
@@ -52,14 +58,51 @@ impl GrantPeerAccess {
         request: RequestId,
     ) -> Result<Box<GrantedPeerAccess>, RpcError> {
         let (_, warnings) = check_request(peerings, &self.token).await?;
+        let addition = self.addition();
+        let AddPeerAccess { partition, peer_name, .. } = &addition;
+        state::peering::check_can_generate(&peerings.replica.store(), partition, peer_name)?;
+        let report = *Box::pin(addition.run(peerings)).await?;
         if self.dry_run {
-            let (_, report) = self.plan(peerings).await?;
             return Ok(Box::new(GrantedPeerAccess {
                 token: None,
                 warnings,
                 report,
                 expires_at: None,
             }));
+        }
+        let changes = report.steps.iter().filter(|step| step.is_change);
+        let applied: Vec<String> = changes.map(|step| step.summary.clone()).collect();
+        let generated = Box::pin(generate_token(peerings, request, self.token)).await;
+        let GeneratedToken { token, expires_at, .. } =
+            generated.map_err(|error| with_progress(error, &applied))?;
+        Ok(Box::new(GrantedPeerAccess { token: Some(token), warnings, report, expires_at }))
+    }
+
+    fn addition(&self) -> AddPeerAccess {
+        AddPeerAccess {
+            partition: self.token.partition.clone(),
+            peer_name: self.token.peer_name.clone(),
+            access: self.access.clone(),
+            dry_run: self.dry_run,
+        }
+    }
+}
+
+impl AddPeerAccess {
+    pub(crate) fn required_permissions(&self) -> Required {
+        let partition = &self.partition;
+        let tenancy = Tenancy::of_partition(partition);
+        let peering = Permission::unnamed(Resource::Peering, Write, &tenancy);
+        Required::All(vec![peering, self.access.required_permissions(partition)])
+    }
+
+    pub(crate) async fn run(
+        &self,
+        peerings: &PeeringManager,
+    ) -> Result<Box<AccessReport>, RpcError> {
+        if self.dry_run {
+            let (_, report) = self.plan(peerings).await?;
+            return Ok(Box::new(report));
         }
         let mut applied = Vec::new();
         // The writes need no stable request IDs, because a retry plans only what is still missing.
@@ -71,19 +114,15 @@ impl GrantPeerAccess {
         for step in &mut report.steps {
             step.is_change |= applied.contains(&step.summary);
         }
-        let generated = Box::pin(generate_token(peerings, request, self.token)).await;
-        let GeneratedToken { token, expires_at, .. } =
-            generated.map_err(|error| with_progress(error, &applied))?;
-        Ok(Box::new(GrantedPeerAccess { token: Some(token), warnings, report, expires_at }))
+        Ok(Box::new(report))
     }
 
     async fn plan(
         &self,
         peerings: &PeeringManager,
     ) -> Result<(Vec<EntryPlan>, AccessReport), RpcError> {
-        let GenerateToken { partition, peer_name, .. } = &self.token;
+        let Self { partition, peer_name, .. } = self;
         let store = peerings.replica.store();
-        state::peering::check_can_generate(&store, partition, peer_name)?;
         // An existing peering keeps its spelling, which exports must match.
         let query = query::PeeringGet { partition: partition.clone(), name: peer_name.clone() };
         let existing = store.query(&query).filter(|row| row.peering.state.is_live());
