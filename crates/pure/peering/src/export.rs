@@ -7,6 +7,7 @@
 
 mod check;
 mod flatten;
+pub(crate) mod hidden;
 mod row;
 
 pub use flatten::flatten_namespace;

@@ -76,6 +76,8 @@ pub enum ImportRequest {
     /// peer no longer exports. The link derives this request from the first service list of a
     /// stream; the peer does not send it.
     RemoveProxies(Vec<QualifiedName>),
+    /// Removes the services that the allow-list excludes. The writer queues this request itself.
+    Prune,
     /// Replaces the peer's CA roots. The next connection to the peer is verified against the new
     /// roots. Also replaces the peer's removed hosts, if it sent them.
     TrustBundle(TrustBundle, Option<Vec<DeniedHost>>),

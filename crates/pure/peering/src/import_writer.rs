@@ -21,7 +21,10 @@
 //! Submodules plan the commands: [`patches`] writes what differs from the store, [`whole_services`]
 //! replaces it during an upgrade, and [`list`] removes unlisted services. [`trust_domain`] detects
 //! trust bundles that claim another cluster's trust domain, which are rejected.
+//! [`admission`] discards the services that the peering's [`AllowList`] excludes.
 
+mod admission;
+mod allow_list;
 mod batch;
 mod entries;
 mod list;
@@ -48,6 +51,9 @@ use crate::resume::stored_fingerprint;
 use crate::write_attempt::RETRY_DELAYS_MS;
 use crate::{Code, Event, ImportRequest, Ticket, WriteAttempt, WriteError};
 
+pub use allow_list::AllowList;
+
+use admission::Admission;
 use batch::{Batch, QueuedRequest};
 use quota_watch::QuotaWatch;
 use rate_limit::RateLimit;
@@ -116,6 +122,7 @@ pub struct ImportWriter {
     /// Sequence number of the last patch or staged part that was written.
     sequence: u64,
     pruning: Pruning,
+    admission: Admission,
     quota: QuotaWatch,
     rate_limit: RateLimit,
     /// Set when the rate limit delays a write, and cleared when the queue is empty.
@@ -141,6 +148,7 @@ impl ImportWriter {
             is_staging_full: false,
             sequence: 0,
             pruning: Pruning::default(),
+            admission: Admission::default(),
             quota: QuotaWatch::default(),
             rate_limit: RateLimit::default(),
             is_throttled: false,
@@ -201,6 +209,9 @@ impl ImportWriter {
             }
             if self.is_writing {
                 return None;
+            }
+            if self.batch.is_none() && self.follow_terms(store, now) {
+                continue;
             }
             let received_at = self.requests.front()?.received_at;
             if self.batch.is_none() {
@@ -336,6 +347,9 @@ impl ImportWriter {
     /// Plans a batch against the current `store`, rejects the next request, or ends the stream.
     fn plan_batch(&mut self, store: &Store) {
         let Some(next) = self.requests.front() else { return };
+        if !self.admission.admits(&next.request) {
+            return self.discard_next(store);
+        }
         if let Some((_, batch)) = self.suspended.take_if(|(ticket, _)| *ticket == next.ticket) {
             self.batch = Some(batch);
             return;
@@ -362,6 +376,7 @@ impl ImportWriter {
             ImportRequest::RemoveProxies(names) => {
                 list::remove_proxies(names, store, &self.options)
             }
+            ImportRequest::Prune => self.plan_pruning(store),
             ImportRequest::TrustBundle(bundle, removed) => {
                 if let Some(conflict) = trust_domain::find_conflict(bundle, &id, store) {
                     let result = Err(conflict.to_string());
@@ -398,6 +413,8 @@ impl ImportWriter {
         // If digests are tracked, a batch must not update a service twice, because each delta's
         // digest is compared with the store after the whole batch is written.
         let mut count = batch::count_leading(&self.requests, max_bytes, self.digests.is_some());
+        let leading = self.requests.iter().take(count);
+        count = leading.take_while(|next| self.admission.admits(&next.request)).count();
         let has_patches = store.apply_version() >= IMPORT_PATCHES_VERSION;
         let first_delta = self.requests.iter().position(|next| next.request.as_delta().is_some());
         if let Some(position) = first_delta.filter(|_| !has_patches) {
@@ -483,6 +500,11 @@ impl ImportWriter {
         store: &Store,
     ) -> Event {
         let mut event = Event::Imported { ticket, result: Ok(()) };
+        match request {
+            ImportRequest::Prune => event = Event::Pruning { is_done: true },
+            ImportRequest::List(list) => self.admission.retain_listed(list),
+            _ => {}
+        }
         if let Some(withheld) = withheld {
             self.quota.watch_capacity();
             if let Some(delta) = request.as_delta() {
@@ -512,7 +534,9 @@ impl ImportWriter {
                     digests.remove(&qualified_proxy_name(name));
                 }
             }
-            ImportRequest::TrustBundle(..) | ImportRequest::ServerAddresses(_) => {}
+            ImportRequest::Prune
+            | ImportRequest::TrustBundle(..)
+            | ImportRequest::ServerAddresses(_) => {}
         }
         event
     }

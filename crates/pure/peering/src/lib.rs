@@ -60,10 +60,11 @@ mod rejection;
 pub use backoff::Backoff;
 pub use code::Code;
 pub use encoded::EncodedService;
+pub use export::hidden::{hides_instances, is_withheld};
 pub use export_cache::{ExportCache, ExportJob};
 pub use identity::{ClusterIdentity, WireName};
 pub use import::{ImportError, ImportRequest};
-pub use import_writer::{ImportStep, ImportWriter, ImportWriterOptions};
+pub use import_writer::{AllowList, ImportStep, ImportWriter, ImportWriterOptions};
 pub use link::{
     Effect, Event, ExportsChanged, InquiryEffect, InquiryError, Link, LinkOptions, LinkStatus,
     MAX_OPEN_INQUIRIES, NackRecord, RemovalStatus, Role, Ticket, VerifiedProof,

@@ -3,6 +3,7 @@
 use std::{
     cell::Cell,
     collections::BTreeSet,
+    net::{IpAddr, Ipv4Addr},
     sync::Arc,
     task::{Poll, ready},
 };
@@ -13,10 +14,12 @@ use model::{
 };
 use state::{
     Key, Reader, Store,
-    exports::{Affected, is_mesh_service},
+    exports::{Affected, has_mesh_gateway, is_mesh_service},
     feed::InstanceGroup,
+    query::PeeringGet,
 };
 
+use crate::export::{adapt_names, hidden, service_payload};
 use crate::export_view::{Contents, Tally, View, ViewKind};
 use crate::identity::is_unqualified;
 use crate::store_route::{Export, Members};
@@ -54,6 +57,45 @@ pub struct StoreExports<'s> {
 }
 
 impl StoreExports<'_> {
+    /// Returns the address that `Open` reports for the leader at `actual`. A hidden one is not left
+    /// out, because the acceptor would then ignore the cluster ID that protects the stream.
+    pub fn leader_address(&self, actual: IpAddr) -> IpAddr {
+        if self.is_hidden() { Ipv4Addr::UNSPECIFIED.into() } else { actual }
+    }
+
+    fn is_hidden(&self) -> bool {
+        hidden::hides_instances(&Reader::new(&self.store), self.partition, self.peer_name)
+    }
+
+    /// Returns `false` if the terms hide the servers, and the peer has no need to dial them.
+    fn may_name_servers(&self) -> bool {
+        let reader = Reader::new(&self.store);
+        let query = PeeringGet { partition: self.partition.into(), name: self.peer_name.into() };
+        let is_acceptor = || self.store.query(&query).is_some_and(|row| !row.is_dialer());
+        let lacks_gateway =
+            || reader.peers_through_gateways() && !has_mesh_gateway(&reader, DEFAULT);
+        !self.is_hidden() || (is_acceptor() && !lacks_gateway())
+    }
+
+    /// Returns the placeholder of `service`, or no instance if it has none. It is built from the
+    /// instances' health alone, and never from the encoding that other peers share.
+    fn placeholder(
+        &self,
+        service: &str,
+        flatten: bool,
+        min_index: Option<u64>,
+    ) -> Poll<EncodedService> {
+        let name = self.store_name(service);
+        let kind = ViewKind::Target { members: Members::Typical, subset: Subset::default() };
+        let view = ready!(self.view(service, &name, Members::Typical, kind, min_index));
+        let health = view.tally.summary().health;
+        let row = (view.count() > 0)
+            .then(|| hidden::placeholder(&name, health, self.partition, self.datacenter));
+        let mut payload = service_payload(row.as_slice());
+        adapt_names(&mut payload, service, flatten);
+        Poll::Ready(EncodedService::new(service, payload))
+    }
+
     /// Reads a view of the instances of `name`, which is cached under the exported name `export`.
     fn view(
         &self,
@@ -87,9 +129,10 @@ impl StoreExports<'_> {
     }
 
     /// Converts exported names to their wire form, omitting names that would be ambiguous on the
-    /// wire. Returns no names while exports are suspended.
+    /// wire. Returns no names while exports are suspended or withheld.
     fn wire_names(&self, names: Vec<QualifiedName>) -> Vec<Str> {
-        if self.suspended {
+        let reader = Reader::new(&self.store);
+        if self.suspended || hidden::is_withheld(&reader, self.partition, self.peer_name) {
             return Vec::new();
         }
         // Skip a service whose name looks like `<partition>/<namespace>/<name>`. Its wire name
@@ -132,6 +175,9 @@ impl ExportSource for StoreExports<'_> {
         flatten: bool,
         min_index: Option<u64>,
     ) -> Poll<EncodedService> {
+        if self.is_hidden() {
+            return self.placeholder(service, flatten, min_index);
+        }
         // Flattening changes nothing in the default namespace, so turn it off there. Peers with and
         // without namespaces then share one cached encoding.
         let flatten = flatten && !is_unqualified(service);
@@ -141,6 +187,9 @@ impl ExportSource for StoreExports<'_> {
     }
 
     fn direct_proxy(&self, service: &str, min_index: Option<u64>) -> Poll<Option<EncodedService>> {
+        if self.is_hidden() {
+            return Poll::Ready(None);
+        }
         let name = self.store_name(service);
         let members = Members::Sidecars;
         let all = ViewKind::Target { members, subset: Subset::default() };
@@ -158,7 +207,8 @@ impl ExportSource for StoreExports<'_> {
     }
 
     fn gateways(&self) -> Option<Vec<CheckServiceNode>> {
-        Some(Reader::new(&self.store).mesh_gateways(self.partition))
+        let gateways = Reader::new(&self.store).mesh_gateways(self.partition);
+        Some(if self.is_hidden() { hidden::gateways(gateways, self.datacenter) } else { gateways })
     }
 
     fn mesh_route(
@@ -167,6 +217,8 @@ impl ExportSource for StoreExports<'_> {
         has_gateways: bool,
         min_index: Option<u64>,
     ) -> Poll<MeshRoute> {
+        // A route without gateways would list the sidecars.
+        let has_gateways = has_gateways || self.is_hidden();
         let is_pending = Cell::new(false);
         let summarize = |target: &QualifiedName, members: Members, subset: &Subset| {
             let kind = ViewKind::Target { members, subset: subset.clone() };
@@ -202,6 +254,9 @@ impl ExportSource for StoreExports<'_> {
     }
 
     fn server_addresses(&self) -> Vec<String> {
+        if !self.may_name_servers() {
+            return self.former_gateways.to_vec();
+        }
         [self.former_gateways, &(self.server_addresses)(&self.store)].concat()
     }
 }

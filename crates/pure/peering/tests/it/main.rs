@@ -19,4 +19,5 @@ mod simulation;
 mod store;
 mod store_pair;
 mod sync;
+mod terms;
 mod transcript;

@@ -118,6 +118,7 @@ impl Side {
                     self.services.remove(&*format!("{name}-sidecar-proxy"));
                 }
             }
+            ImportRequest::Prune => unreachable!("a link does not request it"),
             ImportRequest::TrustBundle(bundle, _) => self.bundle = Some(bundle),
             ImportRequest::ServerAddresses(addresses) => self.addresses = Some(addresses),
         }

@@ -24,10 +24,11 @@ impl Simulation {
         for (exporter, importer) in [(0, 1), (1, 0)] {
             let (from, to) = (&self.sides[exporter], &self.sides[importer]);
             let title = format!("imported by {} from {}", to.datacenter, from.datacenter);
-            compare_rows(&title, &exported_rows(from), &imported_rows(to))?;
+            let names = to.accepted(from.exported_names());
+            compare_rows(&title, &exported_rows(from, &names), &imported_rows(to))?;
             compare_rows(
                 &format!("nodes {title}"),
-                &exported_nodes(from),
+                &exported_nodes(from, &names),
                 &node_rows(to, &import_scope(to)),
             )?;
             let checks = checks(&to.store, &import_scope(to)).len();
@@ -109,6 +110,17 @@ impl Simulation {
 }
 
 impl Side {
+    /// Returns the names that this side's terms admit, without using the code under test.
+    fn accepted(&self, mut names: Vec<QualifiedName>) -> Vec<QualifiedName> {
+        let terms = Reader::new(&self.store).peering_terms(&self.partition, &self.peer_name);
+        let Some(terms) = terms else { return names };
+        names.retain(|name| {
+            let is_named = |listed: &Str| listed.eq_ignore_ascii_case(&name.to_string());
+            !terms.suspended && terms.imports.as_ref().is_none_or(|all| all.iter().any(is_named))
+        });
+        names
+    }
+
     fn trusted_roots(&self) -> Option<Vec<String>> {
         let query = query::TrustBundleGet {
             partition: self.partition.clone(),
@@ -181,11 +193,10 @@ fn imported_rows(side: &Side) -> Rows {
 
 /// Computes the instance rows that the peer of `side` must have imported, without using the
 /// exporter code under test.
-fn exported_rows(side: &Side) -> Rows {
+fn exported_rows(side: &Side, names: &[QualifiedName]) -> Rows {
     let reader = Reader::new(&side.store);
     let mut rows = Rows::new();
-    let names = side.exported_names();
-    for name in &names {
+    for name in names {
         for instance in reader.exported_instances(&side.partition, name) {
             let id = &instance.service.id;
             let text = format!(
@@ -196,7 +207,7 @@ fn exported_rows(side: &Side) -> Rows {
             rows.insert(instance_key(&instance.service, &instance.node), text);
         }
     }
-    for (name, index, gateway) in proxy_instances(side, &names) {
+    for (name, index, gateway) in proxy_instances(side, names) {
         let sidecars = reader.sidecars(&side.partition, &name);
         let QualifiedName { namespace, name } = name;
         let mut service = NodeService::clone(&gateway.service);
@@ -250,12 +261,11 @@ fn proxy_instances(
     proxies
 }
 
-fn exported_nodes(side: &Side) -> Rows {
+fn exported_nodes(side: &Side, names: &[QualifiedName]) -> Rows {
     let reader = Reader::new(&side.store);
-    let names = side.exported_names();
     let service_rows =
         names.iter().flat_map(|name| reader.exported_instances(&side.partition, name));
-    let proxy_rows = proxy_instances(side, &names).into_iter().map(|(_, _, gateway)| gateway);
+    let proxy_rows = proxy_instances(side, names).into_iter().map(|(_, _, gateway)| gateway);
     service_rows.chain(proxy_rows).map(|row| node_row(&row.node)).collect()
 }
 

@@ -6,6 +6,7 @@
 //! the `random_scenarios_converge` tests.
 
 mod accept;
+mod allow_lists;
 mod defects;
 mod dial;
 mod invariants;

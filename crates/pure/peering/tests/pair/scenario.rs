@@ -60,7 +60,7 @@ impl Simulation {
         self.sides[0].skip_unexport = defect == Some(Defect::SkipUnexport);
     }
 
-    fn run_random_step(&mut self, no_faults: bool) {
+    pub(crate) fn run_random_step(&mut self, no_faults: bool) {
         let side = self.rng.pick_side();
         match self.rng.below(100) {
             0..=61 => self.mutate_catalog(side),

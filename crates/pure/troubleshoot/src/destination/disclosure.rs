@@ -8,7 +8,7 @@
 
 use mesh::DefaultPolicy;
 use model::{
-    PeerName, QualifiedName, Str, Tenancy,
+    NodeName, PeerName, QualifiedName, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
     intention::Caller,
     tenancy::default_name,
@@ -83,15 +83,38 @@ impl Inquiry {
     ) -> (Facts, GatewayDials) {
         let source = Caller { peer, service: service_in(&default_name(), &self.source) };
         let destination = service_in(&partition, &self.destination);
-        DestinationQuery { source, destination, datacenter, default }
-            .read_without_export_hints(&Reader::new(store), leader)
+        let query = DestinationQuery { source, destination, datacenter, default };
+        let reader = Reader::new(store);
+        if peering::is_withheld(&reader, &partition, &query.source.peer) {
+            return (query.unexported(), GatewayDials::default());
+        }
+        let (mut facts, dials) = query.read_without_export_hints(&reader, leader);
+        facts.hides_instances = peering::hides_instances(&reader, &partition, &query.source.peer);
+        (facts, dials)
     }
 }
 
 impl Facts {
     /// Encodes the part that the source's peer is entitled to.
     pub fn to_reply(&self) -> Vec<u8> {
-        serde_json::to_vec(&self.restricted()).unwrap_or_default()
+        let mut reply = self.restricted();
+        if self.hides_instances {
+            reply.remove_names();
+        }
+        serde_json::to_vec(&reply).unwrap_or_default()
+    }
+
+    /// Removes the node names and instance IDs that [`Self::restricted`] keeps.
+    fn remove_names(&mut self) {
+        let targets = self.targets.iter_mut().flat_map(|target| &mut target.paths.listed);
+        for path in targets.chain(&mut self.gateways.listed) {
+            path.node = NodeName::default();
+            path.instance = Str::default();
+        }
+        for observation in &mut self.observations.listed {
+            observation.node = NodeName::default();
+        }
+        self.reachability.remove_names();
     }
 
     /// Decodes a peer's reply. Returns `None` if it is too large or malformed.
@@ -131,6 +154,7 @@ impl Facts {
             has_rewrite: self.has_rewrite,
             observations: self.observations.restricted(),
             reachability: self.reachability.restricted(),
+            hides_instances: false,
             hints: Vec::new(),
         }
     }

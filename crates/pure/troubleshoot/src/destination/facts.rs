@@ -50,6 +50,9 @@ pub struct Facts {
     pub(super) observations: Observations,
     #[serde(default)]
     pub(super) reachability: Reachability,
+    /// `true` if a reply must name no node or instance, because of the terms of the source's peer.
+    #[serde(skip)]
+    pub(super) hides_instances: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -122,7 +122,7 @@ impl DestinationQuery {
         (facts, dials)
     }
 
-    fn unexported(&self) -> Facts {
+    pub(super) fn unexported(&self) -> Facts {
         let consumer = self.source.peer.clone();
         Facts { consumer, partition: self.partition().clone(), ..Facts::default() }
     }

@@ -162,6 +162,13 @@ impl Reachability {
         }
     }
 
+    pub(super) fn remove_names(&mut self) {
+        let listed = self.listed.iter_mut().flat_map(|it| [&mut it.gateway, &mut it.node]);
+        for node in listed.chain(&mut self.frozen_gateway) {
+            *node = NodeName::default();
+        }
+    }
+
     /// Returns `true` if every gateway has just connected to every proxy.
     pub(super) const fn is_proven(&self) -> bool {
         self.pairs > 0 && self.tested == self.pairs && self.failed == 0

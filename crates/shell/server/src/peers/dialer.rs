@@ -415,7 +415,8 @@ async fn open_stream_on_client(
         && let Some(id) = peerings.replica.consensus().identity().cluster_id
     {
         open.cluster_id = id.to_string();
-        open.leader_address = peerings.replica.options().advertise.to_string();
+        open.leader_address =
+            source.leader_address(peerings.replica.options().advertise).to_string();
     }
     if let Some(Payload::Open(open)) = &mut open.payload
         && let Some(remote) = &mut open.remote

@@ -1,13 +1,15 @@
 //! Reconciles streams with peering rows: dials live peerings and tombstones, terminates the streams
-//! of deleted peerings, and removes their imported data.
+//! of deleted peerings, and removes their imported data. It also applies the allow-list of a
+//! peering that has no stream.
 //!
 //! After the first pass of a term, only the peerings whose rows or streams changed are visited.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::Str;
+use peering::AllowList;
 use raft::{Change, rt};
-use state::{Store, TableId, Touched, query};
+use state::{ApplyError, Store, TableId, Touched, query};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -15,10 +17,14 @@ use super::{
     dialer::{DialConfig, dial_loop},
     streams::Control,
 };
-use crate::tasks::{RETRY_INTERVAL, Term};
+use crate::{
+    RpcError,
+    tasks::{RETRY_INTERVAL, Term},
+};
 
 /// Tables whose changes wake this task.
-const WATCHED_TABLES: [TableId; 5] = [
+const WATCHED_TABLES: [TableId; 6] = [
+    TableId::PeeringTerms,
     TableId::Peerings,
     TableId::PeeringsById,
     TableId::Secrets,
@@ -74,6 +80,10 @@ pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
                 tracing::warn!(%error, peering_id = %id, "failed to remove the data of an ended peering; retrying");
                 failed.insert(id.clone());
             }
+            if let Err(error) = Box::pin(remove_excluded(peerings, id)).await {
+                tracing::warn!(%error, peering_id = %id, "failed to remove the imports that the peering's terms exclude; retrying");
+                failed.insert(id.clone());
+            }
         }
         let is_clean = peerings.pending_routes.remove_unused(&peerings.replica, &store).await
             && failed.is_empty();
@@ -103,13 +113,35 @@ fn touched_id(store: &Store, row: &Touched) -> Option<Str> {
         TableId::PeeringsById | TableId::Secrets | TableId::Farewells => {
             row.key.parts().pop().map(Str::from)
         }
-        TableId::Peerings => {
+        TableId::Peerings | TableId::PeeringTerms => {
             let [partition, name] = <[String; 2]>::try_from(row.key.parts()).ok()?;
             let query = query::PeeringGet { partition: partition.into(), name: name.into() };
             store.query(&query).map(|row| row.peering.id.clone())
         }
         _ => None,
     }
+}
+
+/// Removes the imports that the allow-list excludes, unless a stream runs and does so itself.
+async fn remove_excluded(peerings: &PeeringManager, id: &Str) -> Result<(), RpcError> {
+    let removals = |epoch: u64| {
+        let store = peerings.replica.store();
+        let row = store.peering_by_id(id).filter(|row| row.peering.state.is_live());
+        let Some(peering) = row.as_ref().map(|row| &row.peering) else { return Vec::new() };
+        AllowList::read(&store, &peering.partition, &peering.name).removals(&store, peering, epoch)
+    };
+    if peerings.streams.is_running(id) || removals(0).is_empty() {
+        return Ok(());
+    }
+    // A new epoch rejects the late writes of the last stream. The next stream's epoch rejects these
+    // removals in turn.
+    for command in removals(peerings.begin_import(id, None).await?) {
+        match peerings.replica.command(command).await {
+            Err(RpcError::Rejected(ApplyError::StaleEpoch)) => break,
+            result => drop(result?),
+        }
+    }
+    Ok(())
 }
 
 fn stored_ids(store: &Store) -> Vec<Str> {

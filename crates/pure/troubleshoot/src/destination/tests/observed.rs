@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Returns a flow of 4,321 failed calls. An end is `[PEER/]NAME`, or empty if it is unknown.
-fn flow(direction: Direction, source: &str, destination: &str, reason: Reason) -> Flow {
+pub(super) fn flow(direction: Direction, source: &str, destination: &str, reason: Reason) -> Flow {
     let end = |text: &str| {
         let (peer, name) = text.split_once('/').unwrap_or(("", text));
         (!text.is_empty()).then(|| FlowEnd::new(&peer.into(), "default", "default", name))

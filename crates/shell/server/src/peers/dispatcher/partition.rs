@@ -59,6 +59,13 @@ impl Partition {
         if commit.export_list {
             self.reload(store, name, deliver);
         }
+        // Terms affect the form of every export, and the stream's imports too.
+        for changed in &commit.terms {
+            let named = self.slots.iter().filter(|(peer, _)| peer.matches(changed));
+            for slot in named.flat_map(|(_, slots)| slots) {
+                deliver(*slot, &Pending::add_everything);
+            }
+        }
         // Notify every stream, because gateways can change any peer's export list and synthetic
         // proxies.
         if commit.gateways || commit.proxies {
