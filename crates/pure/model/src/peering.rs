@@ -167,6 +167,10 @@ pub struct StreamStatus {
     /// Services that the peer exports to this cluster. Serialized as `null` when empty.
     #[serde(default, with = "shape::null_when_empty_list")]
     pub imported_services: Vec<Str>,
+    /// Services that the peer exports, but that the peering's terms do not admit. They are not
+    /// among `imported_services`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub offered_services: Vec<Str>,
     /// Services that this cluster exports to the peer. Serialized as `null` when empty.
     #[serde(default, with = "shape::null_when_empty_list")]
     pub exported_services: Vec<Str>,

@@ -194,6 +194,7 @@ impl Link {
                 self.importer.ack_completed(now, &mut self.status);
             }
             Event::Diverged(names) => self.importer.repairs.set_diverged(names, now),
+            Event::Pruning { is_done } => self.on_pruning(is_done),
             Event::QuotaChanged(quota) => {
                 self.quota.update(quota);
                 self.status.throttled = quota.throttled;
@@ -454,6 +455,18 @@ impl Link {
         if self.resend_requests.is_empty() {
             self.resend_requests = self.importer.repairs.request_diverged(now).into();
             self.status.repairs += self.resend_requests.len() as u64;
+        }
+    }
+
+    /// Restarts the stream after a pruning if a service is rejected. That service may be excluded
+    /// now, but the peer would neither resend it nor send a proof.
+    fn on_pruning(&mut self, is_done: bool) {
+        self.status.pruning = !is_done;
+        let has_rejections =
+            self.status.over_quota.is_some() || !self.status.rejected_services.is_empty();
+        if is_done && has_rejections && self.phase == Phase::Running {
+            let message = "the peering's terms may exclude a rejected service; resynchronizing";
+            self.fail(Code::FailedPrecondition, message.to_owned());
         }
     }
 

@@ -38,6 +38,8 @@ pub enum Event {
     /// The stored rows of these services, by lowercase name, differ from their acknowledged
     /// version. Each event has the complete set, and supersedes the previous one.
     Diverged(Vec<QualifiedName>),
+    /// The removal of the services that the allow-list excludes has begun or ended.
+    Pruning { is_done: bool },
     /// The peering's quota or its use has changed.
     QuotaChanged(LocalQuota),
     /// Asks the peer for an immediate freshness proof, which confirms that the imported data is

@@ -58,6 +58,9 @@ pub struct LinkStatus {
     pub proof_withheld: bool,
     /// `true` if received resources have not been committed yet.
     pub importing: bool,
+    /// `true` while services that the allow-list excludes may still be stored.
+    #[serde(default)]
+    pub pruning: bool,
     /// `true` if the peer's list and every service on it have been imported.
     pub received_all: bool,
     /// `true` if all exports as of `notified_index` were sent and acknowledged.

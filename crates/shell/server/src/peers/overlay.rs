@@ -8,7 +8,7 @@ use model::{
     import_quota::QuotaStatus,
     peering::{Freshness, LiveStatus, Peering, StoredPeering, StreamStatus},
 };
-use peering::{LinkStatus, StreamRecord, VerifiedProof, WireName, reported_state};
+use peering::{AllowList, LinkStatus, StreamRecord, VerifiedProof, WireName, reported_state};
 use state::query::LeaderView;
 
 use super::{
@@ -57,7 +57,10 @@ impl StreamOverlay {
         let stream = self.observe(row);
         let mut row = self.live_state(row, stream.as_ref());
         if let Some(stream) = &stream {
-            row.peering.stream_status = stream_status(stream, row.peering.state.is_live());
+            let Peering { partition, name, .. } = &row.peering;
+            let allowed = AllowList::read(&self.replica.store(), partition, name);
+            row.peering.stream_status =
+                stream_status(stream, row.peering.state.is_live(), &allowed);
         }
         if let Some(live) = &mut row.live {
             live.import_quota.get_or_insert_with(|| Box::new(self.stored_quota(&row.peering)));
@@ -254,7 +257,11 @@ fn live_status(
             .map(|link| link.verified.map_or(0, |proof| proof.request_number)),
         synced: record.connected
             && link.is_some_and(|link| {
-                link.sent_all && link.notified_index >= index && !link.importing && received(link)
+                link.sent_all
+                    && link.notified_index >= index
+                    && !link.importing
+                    && !link.pruning
+                    && received(link)
             }),
         trouble: dial_error
             .or_else(|| record.last_error.clone())
@@ -276,7 +283,7 @@ fn live_status(
 
 /// Builds the stream status reported by the API. A deleted or terminated peering lists no services.
 /// Its times are on the leader's clock, so that every server reports the same values.
-fn stream_status(stream: &ObservedStream, is_live: bool) -> StreamStatus {
+fn stream_status(stream: &ObservedStream, is_live: bool, allowed: &AllowList) -> StreamStatus {
     let Some(link) = &stream.view.record.link else { return StreamStatus::default() };
     let at = |millis: Option<u64>| {
         millis.map(|at| Timestamp::from_millis(at.saturating_add_signed(stream.leader_wall_offset)))
@@ -286,8 +293,10 @@ fn stream_status(stream: &ObservedStream, is_live: bool) -> StreamStatus {
         Some(mirrored) => ServiceLists::clone(mirrored),
         None => ServiceLists::of(link),
     };
+    let (imported_services, offered_services) = allowed.split(lists.imported);
     StreamStatus {
-        imported_services: lists.imported,
+        imported_services,
+        offered_services,
         exported_services: lists.exported,
         last_heartbeat: at(link.last_heartbeat),
         last_receive: at(link.last_receive),

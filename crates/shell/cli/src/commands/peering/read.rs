@@ -27,6 +27,8 @@ pub(crate) struct Read {
     timeout: GoDuration,
 }
 
+/// Maximum number of offered services that the text format names.
+const MAX_OFFERED_NAMES: usize = 20;
 /// Polling interval for `-wait`.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum timeout of each request, even if `-timeout` would expire sooner.
@@ -222,6 +224,13 @@ fn format_peering(peering: &Peering) -> Result<String, Error> {
     }
     let status = &peering.stream_status;
     writeln!(out, "\nImported Services: {}", status.imported_services.len())?;
+    if !status.offered_services.is_empty() {
+        let count = status.offered_services.len();
+        let names = status.offered_services.iter().take(MAX_OFFERED_NAMES);
+        let names: Vec<_> = names.map(|name| terminal::escape_cell(name)).collect();
+        let more = if count > MAX_OFFERED_NAMES { ", ..." } else { "" };
+        writeln!(out, "Offered Services:  {count} ({}{more})", names.join(", "))?;
+    }
     writeln!(out, "Exported Services: {}", status.exported_services.len())?;
     writeln!(out, "\nLast Heartbeat:    {}", format_timestamp(status.last_heartbeat))?;
     writeln!(out, "Last Send:         {}", format_timestamp(status.last_send))?;
