@@ -182,6 +182,8 @@ pub enum Finding {
     QuotaNearlyFull { at_peer: bool, limits: Vec<LimitUsage> },
     /// The rate limit of an import quota delays updates.
     QuotaThrottled { at_peer: bool, bytes_per_second: u64 },
+    /// A condition that has no variant of its own. `code` names its row in the table of findings.
+    Coded { code: Str, reason: String, is_broken: bool },
     /// A kind of finding that this release does not recognize.
     #[serde(other)]
     Other,

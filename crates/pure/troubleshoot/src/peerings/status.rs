@@ -68,7 +68,9 @@ pub fn label(diagnosis: &Diagnosis) -> String {
 /// A risk that affects no call yet is a warning.
 pub fn effect_on_calls(finding: &Finding) -> Status {
     match finding {
-        Finding::CallsFailed { is_broken: false, .. } => Status::Warning,
+        Finding::CallsFailed { is_broken: false, .. } | Finding::Coded { is_broken: false, .. } => {
+            Status::Warning
+        }
         Finding::NoMeshGateway => Status::Ok,
         _ => code(finding).statuses().first().copied().unwrap_or_default(),
     }
@@ -102,8 +104,8 @@ pub(super) const fn is_informational(finding: &Finding) -> bool {
 }
 
 /// Returns the code of the condition. The variants of [`Finding`] are released JSON, and are
-/// frozen: a new condition gets a row in the table of findings, and no variant.
-pub const fn code(finding: &Finding) -> Code {
+/// frozen: a new condition gets a row in the table of findings, and is [`Finding::Coded`].
+pub fn code(finding: &Finding) -> Code {
     match finding {
         Finding::ConnectionRefused { .. }
         | Finding::ConnectTimeout { .. }
@@ -161,6 +163,7 @@ pub const fn code(finding: &Finding) -> Code {
         Finding::QuotaExceeded { .. } => Code::PeeringQuotaExceeded,
         Finding::QuotaNearlyFull { .. } => Code::PeeringQuotaNearlyFull,
         Finding::QuotaThrottled { .. } => Code::PeeringThrottled,
+        Finding::Coded { code, .. } => Code::decode(code),
         Finding::Other => Code::PeeringUnrecognized,
     }
 }
