@@ -17,6 +17,7 @@ mod report;
 mod session;
 mod spare;
 mod transport;
+mod tunnels;
 mod watch;
 
 pub use access::TokenStatus;

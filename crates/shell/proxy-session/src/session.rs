@@ -17,12 +17,15 @@ use crate::agent_client::{AgentClient, ClientFactory};
 use crate::authorizer::{AgentAuthority, AuthorizeRequest, serve_requests};
 use crate::errors::SessionError;
 use crate::report::report_calls;
+use crate::tunnels::report_tunnels;
 use crate::watch::{ConfigWatch, Event};
 
 const CONFIG_PATH: &str = "/v1/agent/connect/proxy-config";
 /// Minimum time for which a deregistered proxy goes on admitting HTTP requests, so that callers
 /// learn of the deregistration before their requests fail.
 const DEREGISTRATION_GRACE: Duration = Duration::from_secs(2);
+/// Maximum time for which a stopping gateway accepts connections while it withdraws its tunnels.
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Source of the proxy's configuration.
 #[derive(Debug)]
@@ -94,6 +97,15 @@ impl<'s> Session<'s> {
                 tokio::join!(acknowledge_updates(connect, id, forwarded, &counters), reporting);
             }
         };
+        let withdraw = CancellationToken::new();
+        let withdrawn = CancellationToken::new();
+        let tunnelling = Box::pin(async {
+            if let ProxySource::Registered(id) = source {
+                let sites = counters.connected_sites();
+                report_tunnels(connect, id, sites, || counters.tunnels(), &withdraw).await;
+            }
+            withdrawn.cancel();
+        });
         let workers = (threads.get() > 1).then(|| {
             let mut builder = tokio::runtime::Builder::new_multi_thread();
             builder.worker_threads(threads.get()).enable_all().build()
@@ -115,6 +127,7 @@ impl<'s> Session<'s> {
             tokio::join!(
                 follow(watch, &updates, token_status, &position),
                 acknowledging,
+                tunnelling,
                 a,
                 b,
                 c,
@@ -125,6 +138,12 @@ impl<'s> Session<'s> {
             result = &mut running => return result,
             () = &mut following => return Ok(()),
             () = interrupted() => {}
+        }
+        withdraw.cancel();
+        tokio::select! {
+            result = &mut running => return result,
+            () = &mut following => return Ok(()),
+            _ = tokio::time::timeout(WITHDRAWAL_TIMEOUT, withdrawn.cancelled()) => {}
         }
         tracing::info!("stopped accepting connections; draining the open ones");
         stop.cancel();

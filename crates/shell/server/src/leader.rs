@@ -4,3 +4,4 @@
 pub(crate) mod executor;
 pub(crate) mod request;
 pub(crate) mod tasks;
+pub(crate) mod tunnel_reports;

@@ -126,6 +126,7 @@ impl Server {
         let acl = Arc::new(AclResolver::new(replica.clone()));
         let executor =
             Executor::new(replica.clone(), acl.clone(), operations.clone(), status.clone());
+        let tunnel_reports = executor.tunnel_reports.clone();
         let backend = Arc::new(LocalBackend {
             replica: replica.clone(),
             acl,
@@ -152,6 +153,7 @@ impl Server {
             ca: ca.clone(),
             peerings: peerings.clone(),
             restorer,
+            tunnel_reports,
         };
         leader_tasks.start();
         if PlantedBug::OldLeaderExpiresSessions.is_planted() {

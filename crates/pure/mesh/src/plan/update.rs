@@ -1,8 +1,12 @@
 //! The messages that keep a proxy's configuration current, and their wire format.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
-use model::Secret;
+use model::{Secret, Str, mesh::tunnel::TunnelStatus};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{Endpoints, EndpointsDelta, EndpointsQuery, Identity, Plan, RemovedHosts};
@@ -60,6 +64,15 @@ pub struct Acknowledgement {
     /// [`RemovedHosts::index`] of the applied lists. A proxy that ignores them omits it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub removals_index: Option<u64>,
+}
+
+/// A built-in mesh gateway's report to `/v1/agent/connect/proxy-tunnels`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct TunnelReport {
+    /// IDs of the peerings that can be called through this gateway.
+    pub sites: BTreeSet<Str>,
+    pub statuses: Vec<TunnelStatus>,
 }
 
 /// Reason that a proxy is no longer entitled to a configuration. If its token was rejected, the

@@ -10,3 +10,4 @@ mod silent_clients;
 mod tenancy;
 mod tokens;
 mod tombstones;
+mod tunnels;

@@ -10,11 +10,11 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use mesh::{
     builtin::{self, Unsupported},
-    plan::{Acknowledgement, DeltaCodec, Message, StreamError, Update},
+    plan::{Acknowledgement, DeltaCodec, Message, StreamError, TunnelReport, Update},
     planner::Implementation,
 };
 use model::{
-    Node, ServiceName, Tenancy,
+    Node, ServiceKind, ServiceName, Tenancy,
     acl::{
         Access::{Read, Write},
         Permission, Resource,
@@ -24,6 +24,7 @@ use model::{
     tenancy::ALL_NAMESPACES,
 };
 use proxy_config::{ConfigWatch, Delivery, ProxySource};
+use state::{Command, GatewayId};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use troubleshoot::proxies::ProxyStatusQuery;
@@ -96,6 +97,25 @@ pub(super) async fn record_traffic(call: Call) -> Result<Reply, HttpError> {
         return Err(HttpError::new(StatusCode::CONFLICT, text));
     }
     call.json(&true)
+}
+
+/// `PUT /v1/agent/connect/proxy-tunnels/ID`: records a built-in mesh gateway's tunnels. Returns
+/// `false` if the servers cannot store them yet.
+pub(super) async fn record_tunnels(call: Call) -> Result<Reply, HttpError> {
+    let id = authorize_as_proxy(&call)?;
+    let (_, tenancy, proxy) = local_proxy(&call)?;
+    if proxy.kind != ServiceKind::MeshGateway {
+        return Err(HttpError::bad_request(format!("proxy \"{id}\" is not a mesh gateway")));
+    }
+    let TunnelReport { sites, statuses } = serde_json::from_slice(call.body_bytes()?)
+        .map_err(|error| HttpError::decode_failed(DECODE_FAILED, &error))?;
+    let agent = call.api.agent();
+    agent.proxy_configs().record_tunnels(&id, statuses);
+    let node = agent.local().node().node.clone();
+    let gateway = GatewayId { tenancy, service: proxy.service, node, id: id.id };
+    let command = Command::GatewayTunnelsPut { gateway, peerings: Some(sites) };
+    let is_stored = call.apply_command(command).await?.is_success();
+    call.json(&is_stored)
 }
 
 /// `GET /v1/agent/connect/xds-credential/ID`. Requires no permission: the credential shows only

@@ -7,7 +7,10 @@ use mesh::plan::{
 };
 use model::{
     Timestamp,
-    mesh::proxy_status::{ConfigState, LeafValidity, ProxyStatus, ReportGap},
+    mesh::{
+        proxy_status::{ConfigState, LeafValidity, ProxyStatus, ReportGap},
+        tunnel::TunnelStatus,
+    },
 };
 use tokio::time::Instant;
 use troubleshoot::proxies::upstreams::{self, Upstream};
@@ -41,6 +44,8 @@ pub(super) struct Progress {
     drain_end: Option<(Instant, Timestamp)>,
     /// See [`ProxyStatus::removals_index`].
     pub(super) removals_index: Option<u64>,
+    /// A mesh gateway's last report of its tunnels, with the time at which it expires.
+    pub(super) tunnels: Option<(Instant, Vec<TunnelStatus>)>,
     sent: u64,
     applied: u64,
     pub(super) plan: Option<Arc<Plan>>,
@@ -64,6 +69,7 @@ impl Progress {
             drain_end: None,
             // Every Envoy can enforce removals. A built-in proxy says so when it acknowledges.
             removals_index: (!is_built_in).then_some(0),
+            tunnels: None,
             sent: 0,
             applied: 0,
             plan: None,
@@ -147,7 +153,8 @@ impl Progress {
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         let grace_ends_at = self.pending_since.map(|since| since + PENDING_GRACE);
         let times = [grace_ends_at, self.unresponsive_at(), self.drain_end.map(|(at, _)| at)];
-        times.into_iter().flatten().filter(|at| *at > now).min()
+        let tunnels_expire_at = self.tunnels.as_ref().map(|(at, _)| *at);
+        times.into_iter().flatten().chain(tunnels_expire_at).filter(|at| *at > now).min()
     }
 
     /// An xDS session has its own timeout.
@@ -171,6 +178,8 @@ impl Progress {
         status.report_gap = self.report_gap.filter(|_| should_report);
         status.leaf = self.leaves.values().min_by_key(|leaf| leaf.valid_before).copied();
         status.hidden_upstreams = self.hidden_upstreams();
+        let tunnels = self.tunnels.as_ref().filter(|(expires_at, _)| now < *expires_at);
+        status.tunnels = tunnels.map(|(_, tunnels)| tunnels.clone()).unwrap_or_default();
     }
 
     pub(super) fn upstreams(&self) -> Option<Vec<Upstream>> {
@@ -202,6 +211,19 @@ mod tests {
         let mut status = ProxyStatus::default();
         progress.describe(&mut status, now);
         status.state
+    }
+
+    #[test]
+    fn tunnels_of_a_frozen_gateway_expire() {
+        let now = Instant::now();
+        let mut progress = Progress::new(ProxyStatus::BUILT_IN.into(), None);
+        progress.tunnels = Some((now + SECOND, vec![TunnelStatus::default()]));
+        assert_eq!(progress.deadline(now), Some(now + SECOND));
+        for (at, count) in [(now, 1), (now + SECOND, 0)] {
+            let mut status = ProxyStatus::default();
+            progress.describe(&mut status, at);
+            assert_eq!(status.tunnels.len(), count);
+        }
     }
 
     fn ack(stream: u64, updates: u64, error: Option<&str>) -> Acknowledgement {

@@ -29,6 +29,7 @@ use crate::{
     archives::SnapshotRestorer,
     ca::CaManager,
     initial_state::InitialState,
+    leader::tunnel_reports::TunnelReports,
     links::NEW_LEADER_EVENT,
     membership::{
         autopilot::{Autopilot, maintain_autopilot_config},
@@ -61,6 +62,7 @@ pub(crate) struct LeaderTasks {
     pub(crate) ca: Arc<CaManager>,
     pub(crate) peerings: PeeringManager,
     pub(crate) restorer: Arc<SnapshotRestorer>,
+    pub(crate) tunnel_reports: Arc<TunnelReports>,
 }
 
 impl LeaderTasks {
@@ -172,6 +174,9 @@ impl LeaderTasks {
         });
         self.spawn_for_term(term, |this, term| async move {
             term.run(watch_unverified_gateways(&this.replica, &term)).await
+        });
+        self.spawn_for_term(term, |this, term| async move {
+            term.run(this.tunnel_reports.expire(&this.replica, &term)).await
         });
         self.spawn_for_term(term, |this, term| async move {
             reap_tombstones(&this.replica, &term).await

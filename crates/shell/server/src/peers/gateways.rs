@@ -1,7 +1,11 @@
 //! The addresses of the local mesh gateways, for peering through them
 //! (docs/internals/peering-protocol.md, "Peering through mesh gateways").
 
-use model::{CheckServiceNode, CheckStatus, Str, peering::Finding, tenancy::DEFAULT};
+use model::{
+    CheckServiceNode, CheckStatus, Str,
+    peering::{Finding, is_outbound_only},
+    tenancy::DEFAULT,
+};
 use state::{Reader, Store};
 use troubleshoot::peerings::NO_GATEWAY_WARNING;
 
@@ -46,7 +50,12 @@ fn control_plane_gateways(store: &Store) -> Option<Vec<CheckServiceNode>> {
 /// Returns the sorted WAN addresses that peers dial in place of the servers, or `None` if they dial
 /// the servers. Health is ignored, because a disconnected peer would never learn of a recovery.
 pub(super) fn advertised_addresses(store: &Store) -> Option<Vec<String>> {
-    let gateways = control_plane_gateways(store)?;
+    let mut gateways = control_plane_gateways(store)?;
+    // A site keeps its addresses here, so that its gateways do not count as missing. It only dials,
+    // and so never sends them.
+    if gateways.iter().any(|gateway| !is_outbound_only(&gateway.service)) {
+        gateways.retain(|gateway| !is_outbound_only(&gateway.service));
+    }
     let mut addresses: Vec<String> = gateways.iter().filter_map(wan_address).collect();
     addresses.sort();
     addresses.dedup();

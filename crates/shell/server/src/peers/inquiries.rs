@@ -143,7 +143,7 @@ async fn build_reply(
     let inquiry = Inquiry::decode(&body)?;
     let (store, options) = (replica.store(), replica.options());
     // A later peering may have taken over the name, and with it the exports.
-    store.peering_by_id(&stream.id).filter(|row| row.peering.state.is_live())?;
+    store.peering_by_id(&stream.id).filter(|row| row.admits_calls())?;
     let datacenter = options.datacenter.clone();
     let default = DefaultPolicy::Explicit(options.links.allows_peers_by_default());
     let peering = (stream.partition, stream.peer_name);

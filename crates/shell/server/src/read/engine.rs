@@ -23,7 +23,7 @@ use model::{
 };
 use raft::rt;
 use serde::{Deserialize, Serialize};
-use state::{Reader, query::LeaderView};
+use state::{Reader, query::LeaderView, tunnels};
 
 use super::{
     cache::ResultCache,
@@ -132,6 +132,7 @@ impl WithMeta<AnyResult> {
 /// The state in a server's memory that queries read besides the store.
 #[derive(Debug)]
 struct Overlay {
+    replica: Replica,
     streams: StreamOverlay,
     replies: Arc<ReplyCache>,
     proxies: Arc<ProxyStatuses>,
@@ -148,7 +149,13 @@ impl LeaderView for Overlay {
     }
 
     fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
-        self.streams.with_stream_status(row)
+        let mut row = self.streams.with_stream_status(row);
+        if row.tunnel.is_some()
+            && let Some(summary) = tunnels::summary(&Reader::new(&self.replica.store()), self, &row)
+        {
+            Arc::make_mut(&mut row).live.get_or_insert_default().tunnel = Some(Box::new(summary));
+        }
+        row
     }
 
     fn denies_calls_by_default(&self) -> bool {
@@ -198,7 +205,13 @@ impl QueryEngine {
         proxies: Arc<ProxyStatuses>,
     ) -> Self {
         let denies_calls_by_default = replica.options().denies_calls_by_default;
-        let overlay = Arc::new(Overlay { streams, replies, proxies, denies_calls_by_default });
+        let overlay = Arc::new(Overlay {
+            replica: replica.clone(),
+            streams,
+            replies,
+            proxies,
+            denies_calls_by_default,
+        });
         Self {
             replica,
             overlay,

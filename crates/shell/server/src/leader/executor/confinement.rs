@@ -10,6 +10,9 @@ pub(super) fn check_command(identity: &Identity, command: &Command) -> Result<()
     match command {
         Command::Register(it) => identity.confine(&it.scope.partition, &it.node.node),
         Command::Deregister(it) => identity.confine(&it.scope.partition, &it.node),
+        Command::GatewayTunnelsPut { gateway, .. } => {
+            identity.confine(&gateway.tenancy.partition, &gateway.node)
+        }
         Command::Txn(all) => all.iter().try_for_each(|it| check_operation(identity, it)),
         _ => Ok(()),
     }

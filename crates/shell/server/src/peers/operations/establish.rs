@@ -6,10 +6,13 @@ use std::{collections::BTreeMap, sync::Arc};
 use model::{
     PeerName, PeeringState, PeeringToken, Secret, Str,
     error_phrase::SAME_CLUSTER,
-    peering::{Peering, RemoteInfo, StoredPeering, StreamStatus},
+    peering::{Peering, RemoteInfo, StoredPeering, StreamStatus, TunnelRole},
 };
 use serde::{Deserialize, Serialize};
-use state::{ApplyError, Command, RequestId, query};
+use state::{
+    ApplyError, Command, Reader, RequestId, Store, TUNNELS_VERSION, exports::is_outbound_only,
+    query,
+};
 use uuid::Uuid;
 
 use super::exchange::exchange_secret;
@@ -28,6 +31,9 @@ pub struct Establish {
     pub peering_token: Secret<String>,
     /// User-defined metadata.
     pub meta: BTreeMap<Str, Str>,
+    /// If `true`, this outbound-only cluster calls the peer, but exports nothing to it.
+    #[serde(default)]
+    pub one_way: bool,
 }
 
 /// Establishes a peering. The stream opens shortly after this returns.
@@ -40,7 +46,7 @@ pub(crate) async fn establish(
     request: RequestId,
     params: Establish,
 ) -> Result<(), RpcError> {
-    let Establish { peer_name, partition, peering_token, meta } = params;
+    let Establish { peer_name, partition, peering_token, meta, one_way } = params;
     peerings.validate_peering_request(&partition, &peer_name, &meta)?;
     let token = parse_token(peering_token.expose())?;
     peerings.replica.wait_ready().await?;
@@ -49,12 +55,14 @@ pub(crate) async fn establish(
     }
     reject_self_peering_token(peerings, &token).await?;
     require_name_available(peerings, &partition, &peer_name)?;
+    let tunnel = tunnel_role(&peerings.replica.store(), &partition, &token, one_way)?;
     // The exchange consumes the token, so fail early if the log cannot accept writes.
     if let Some(reason) = peerings.replica.consensus().health().borrow().rejection_reason() {
         return Err(RpcError::Unavailable(reason.to_string()));
     }
     Box::pin(clean_up_terminated(peerings, &partition, &peer_name)).await?;
-    let peering = new_dialer_row(peer_name.clone(), partition.clone(), meta, &token);
+    let mut peering = new_dialer_row(peer_name.clone(), partition.clone(), meta, &token);
+    peering.tunnel = tunnel;
     // The route is held until the peering's row provides the same one.
     let (gateways, _route) = Box::pin(route_through_gateways(peerings, &peering)).await?;
     let active = Box::pin(exchange_secret(peerings, &token, &gateways)).await?;
@@ -71,6 +79,30 @@ pub(crate) async fn establish(
         peerings.streams.send_control(&before.peering.id, Control::Replaced);
     }
     Ok(())
+}
+
+/// Returns this cluster's role if it is outbound-only. Fails if the peer could not call it.
+fn tunnel_role(
+    store: &Store,
+    partition: &str,
+    token: &PeeringToken,
+    one_way: bool,
+) -> Result<Option<TunnelRole>, RpcError> {
+    let problem = match (is_outbound_only(&Reader::new(store), partition), one_way) {
+        (false, false) => return Ok(None),
+        (false, true) => {
+            "-one-way is only for a cluster whose mesh gateways are all outbound-only; omit it, and export nothing to the peer"
+        }
+        _ if store.apply_version() < TUNNELS_VERSION => {
+            "this cluster's mesh gateways are outbound-only, which some of its servers do not support; upgrade all servers"
+        }
+        (true, true) => return Ok(Some(TunnelRole::OneWay)),
+        (true, false) if token.tunnels => return Ok(Some(TunnelRole::Site)),
+        (true, false) => {
+            "this cluster is outbound-only, and the token's cluster accepts no tunnels, so it could not call services here; there, peer through a built-in mesh gateway of Proconsul 0.5 or later and generate a new token, or pass -one-way here to call the peer and export nothing"
+        }
+    };
+    Err(RpcError::InvalidRequest(format!("{problem} (the token was not used)")))
 }
 
 /// Returns the local mesh gateways to exchange the secret through, and their route to the peer.
