@@ -89,7 +89,8 @@ pub(crate) async fn establish(
 ) -> Result<(), RpcError> {
     cluster.command(CALLER, export(&EXPORTED)).await?;
     let (peer_name, partition, meta) = (PEER.into(), default_name(), Default::default());
-    cluster.operate(CALLER, Establish { peer_name, partition, peering_token, meta }).await
+    let request = Establish { peer_name, partition, peering_token, meta, one_way: false };
+    cluster.operate(CALLER, request).await
 }
 
 /// Returns the command that exports only `names`.

@@ -42,7 +42,9 @@ pub use listener::{
 };
 pub use removed_hosts::{HOST_WAS_REMOVED, Issuer, RemovedHosts};
 pub use tunnels::{Hub, TunnelPeer, Tunnels};
-pub use update::{Acknowledgement, DecodeError, DeltaCodec, Leaf, Message, StreamError, Update};
+pub use update::{
+    Acknowledgement, DecodeError, DeltaCodec, Leaf, Message, StreamError, TunnelReport, Update,
+};
 
 use crate::trust::Trust;
 

@@ -45,6 +45,7 @@ mod write_attempt;
 
 mod export_cache;
 mod export_view;
+mod outbound;
 mod store_route;
 
 mod import_writer;

@@ -36,6 +36,7 @@ mod status;
 mod timers;
 mod transfer;
 mod transfers;
+mod tunnel;
 mod window;
 
 use std::collections::VecDeque;
@@ -375,6 +376,7 @@ impl Link {
                 self.exporter.subscribe(resource, &abilities, &request.stored);
                 self.inquiries.is_supported |= abilities.inquiries;
                 self.quota.is_supported |= abilities.quotas;
+                self.status.peer_accepts_tunnel |= abilities.tunnels;
                 if abilities.proofs {
                     self.importer.expect_proxies_first();
                 }

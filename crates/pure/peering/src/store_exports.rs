@@ -22,6 +22,7 @@ use state::{
 use crate::export::{adapt_names, hidden, service_payload};
 use crate::export_view::{Contents, Tally, View, ViewKind};
 use crate::identity::is_unqualified;
+use crate::outbound::exported_gateways;
 use crate::store_route::{Export, Members};
 use crate::{
     CacheLease, ClusterIdentity, EncodedService, ExportCache, ExportSource, ExportsChanged,
@@ -207,7 +208,9 @@ impl ExportSource for StoreExports<'_> {
     }
 
     fn gateways(&self) -> Option<Vec<CheckServiceNode>> {
-        let gateways = Reader::new(&self.store).mesh_gateways(self.partition);
+        let reader = Reader::new(&self.store);
+        let gateways = reader.mesh_gateways(self.partition);
+        let gateways = exported_gateways(&reader, self.partition, self.peer_name, gateways);
         Some(if self.is_hidden() { hidden::gateways(gateways, self.datacenter) } else { gateways })
     }
 

@@ -175,6 +175,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/agent/connect/proxy-upstreams/", [GET], proxy_config::upstreams),
     endpoint!("/v1/agent/connect/proxy-ack/", [PUT], proxy_config::acknowledge),
     endpoint!("/v1/agent/connect/proxy-traffic/", [PUT], proxy_config::record_traffic),
+    endpoint!("/v1/agent/connect/proxy-tunnels/", [PUT], proxy_config::record_tunnels),
     endpoint!("/v1/agent/connect/xds-credential/", [GET], proxy_config::xds_credential),
     endpoint!("/v1/connect/proxy-status", [GET], proxy_config::list),
     endpoint!("/v1/connect/traffic", [GET], traffic::list),

@@ -24,7 +24,10 @@ use model::{
     Str, acl,
     agent::ScopedId,
     intention::Service,
-    mesh::proxy_status::{ConfigState, ProxyStatus},
+    mesh::{
+        proxy_status::{ConfigState, ProxyStatus},
+        tunnel::TunnelStatus,
+    },
 };
 use server::ClusterClient;
 use tokio::{sync::watch::Receiver, time::Instant};
@@ -160,6 +163,11 @@ impl ProxyConfigs {
     /// Records a built-in proxy's acknowledgement. Returns `false` if its stream has ended.
     pub fn acknowledge(&self, id: &ScopedId, ack: Acknowledgement) -> bool {
         self.shared.statuses.acknowledge(id, ack)
+    }
+
+    /// Adds a built-in mesh gateway's tunnels to its status, if it is connected.
+    pub fn record_tunnels(&self, id: &ScopedId, tunnels: Vec<TunnelStatus>) {
+        self.shared.statuses.record_tunnels(id, tunnels);
     }
 
     /// Returns the next time at which a status may change without an event.

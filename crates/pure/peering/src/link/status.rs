@@ -119,6 +119,9 @@ pub struct LinkStatus {
     /// service over quota do not count.
     #[serde(default)]
     pub repairs: u64,
+    /// `true` if the peer has confirmed that it calls this cluster through tunnels.
+    #[serde(default)]
+    pub peer_accepts_tunnel: bool,
     /// `None` until the peer has subscribed to the trust bundle. Only the leader has it.
     #[serde(skip)]
     pub removals: Option<RemovalStatus>,

@@ -21,3 +21,4 @@ mod store_pair;
 mod sync;
 mod terms;
 mod transcript;
+mod tunnels;

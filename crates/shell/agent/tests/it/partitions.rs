@@ -33,6 +33,7 @@ async fn establish(server: &Server, partition: &str, peer: &str, token: Secret<S
         partition: partition.into(),
         peering_token: token,
         meta: Default::default(),
+        one_way: false,
     };
     server.cluster().operate(&Caller::Server, request).await.unwrap();
 }

@@ -150,6 +150,7 @@ pub(super) async fn establish(server: &Server, peer: &str, token: &str) -> Resul
         partition: "default".into(),
         peering_token: Secret::new(token.to_owned()),
         meta: Default::default(),
+        one_way: false,
     };
     server.cluster().operate(&Caller::Server, request).await
 }

@@ -12,6 +12,7 @@ mod retry;
 mod suspend;
 pub(crate) mod terms;
 mod token_source;
+mod tunnel;
 
 pub(crate) use delete::Delete;
 pub(crate) use doctor::Doctor;

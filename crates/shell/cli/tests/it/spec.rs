@@ -198,7 +198,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("peering delete", "CP", "name"),
     // `peering doctor` exists only in Proconsul.
     ("peering doctor", "CP", "name format"),
-    ("peering establish", "CP", "name peering-token meta export allow"),
+    ("peering establish", "CP", "name peering-token meta export allow one-way"),
     ("peering exported-services", "CP", "name format"),
     // `-export`, `-allow`, `-dry-run`, `-expires-in` and `-namespace` exist only in Proconsul.
     (

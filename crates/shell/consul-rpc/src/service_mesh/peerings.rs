@@ -49,6 +49,7 @@ pub(super) async fn establish(call: Call) -> Result<GrpcReply, Status> {
         partition: default_name(),
         peering_token: Secret::new(request.text(2).to_owned()),
         meta: request.string_map(4).map_err(malformed)?,
+        one_way: false,
     };
     match call.cluster().operate(&call.caller, operation).await {
         // Set the status code explicitly, because the text for a rejected secret would not make the

@@ -112,6 +112,7 @@ pub(super) async fn establish(call: Call) -> Result<Reply, HttpError> {
         partition: fields.text("Partition"),
         peering_token: Secret::new(fields.text("PeeringToken").to_string()),
         meta: fields.string_map("Meta"),
+        one_way: fields.flag("OneWay").unwrap_or_default(),
     };
     let (mut request, extra) = call.decode_body(DECODE_FAILED, |fields| {
         (read_request(fields), AccessFields::read_names(fields))

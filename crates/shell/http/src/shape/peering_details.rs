@@ -3,7 +3,7 @@
 use model::{
     Timestamp,
     import_quota::QuotaStatus,
-    peering::{Peering, PeeringTerms, Period, StoredPeering},
+    peering::{Peering, PeeringTerms, Period, StoredPeering, TunnelSummary},
 };
 use serde::Serialize;
 
@@ -23,6 +23,9 @@ pub(crate) struct PeeringDetails<'a> {
     import_quota: Option<&'a QuotaStatus>,
     /// The peer's quota for this cluster; `null` unless the peer reports it.
     export_quota: Option<&'a QuotaStatus>,
+    /// Present only if one of the two clusters is outbound-only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tunnel: Option<&'a TunnelSummary>,
     #[serde(skip_serializing_if = "Option::is_none")]
     terms: Option<&'a PeeringTerms>,
     /// The suspension or end date that the peer has announced.
@@ -58,6 +61,7 @@ impl<'a> PeeringDetails<'a> {
             }),
             import_quota: live.and_then(|live| live.import_quota.as_deref()),
             export_quota: live.and_then(|live| live.export_quota.as_deref()),
+            tunnel: live.and_then(|live| live.tunnel.as_deref()),
             terms: live.and_then(|live| live.terms.as_deref()),
             peer_terms: live.map(|live| live.peer_period).filter(|it| *it != Period::default()),
         }

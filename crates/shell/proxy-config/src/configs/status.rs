@@ -11,6 +11,7 @@
 
 mod lost_listeners;
 mod traffic;
+mod tunnels;
 pub(super) mod usage;
 
 use std::{

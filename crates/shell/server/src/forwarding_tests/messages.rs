@@ -61,7 +61,8 @@ async fn peering_and_mesh_operations_survive() {
     };
     let peering_token = run(cluster, generate).await.token;
     let (peer_name, meta) = (name(), self::meta());
-    let establish = Establish { peer_name, partition: partition(), peering_token, meta };
+    let establish =
+        Establish { peer_name, partition: partition(), peering_token, meta, one_way: true };
     assert_survives(&Operation::from(establish));
     for name in [name(), "missing".into()] {
         let (partition, domain) = (partition(), "consul".into());

@@ -25,7 +25,10 @@ use crate::{
     Operation, Outcome, RpcError, TxnOutcome,
     acl::{AclResolver, check_caller_kind},
     forward::Effect,
-    leader::request::{LeaderRequest, LeaderResponse, Served, Submission},
+    leader::{
+        request::{LeaderRequest, LeaderResponse, Served, Submission},
+        tunnel_reports::TunnelReports,
+    },
     operation::OperationRouter,
     replica::Replica,
     status::StatusReporter,
@@ -43,6 +46,7 @@ pub(crate) struct Executor {
     status: StatusReporter,
     running: RunningRequests,
     config_trial: ConfigTrial,
+    pub(crate) tunnel_reports: Arc<TunnelReports>,
 }
 
 impl Executor {
@@ -59,6 +63,7 @@ impl Executor {
             status,
             running: RunningRequests::default(),
             config_trial: ConfigTrial::default(),
+            tunnel_reports: Arc::default(),
         }
     }
 
@@ -118,9 +123,10 @@ impl Executor {
         if self.replica.options().acl.enabled {
             let required = command.required_permissions(&self.replica.store());
             let extent = match command {
-                Command::Register(_) | Command::Deregister(_) | Command::GatewayVerify(_) => {
-                    Extent::Instance
-                }
+                Command::Register(_)
+                | Command::Deregister(_)
+                | Command::GatewayVerify(_)
+                | Command::GatewayTunnelsPut { .. } => Extent::Instance,
                 _ => Extent::Service,
             };
             let identity = self.acl.resolve(caller)?;
@@ -131,6 +137,12 @@ impl Executor {
             // With ACLs disabled, only the agent-only and server-only restrictions apply. They do
             // not depend on stored data, so an empty store suffices.
             check_caller_kind(caller, &command.required_permissions(&EMPTY_STORE))?;
+        }
+        if let Command::GatewayTunnelsPut { gateway, peerings } = command
+            && let Some(reply) =
+                self.tunnel_reports.receive(&self.replica.store(), gateway, peerings.as_ref())
+        {
+            return Ok(reply);
         }
         gateway_certificate::validate_inline_certificate(command)?;
         if let Command::PeeringTermsPut { terms, .. } = command {

@@ -122,6 +122,7 @@ fn serializes_secret_but_redacts_debug_output() {
         partition: default_name(),
         peering_token: Secret::new("hunter2".to_owned()),
         meta: BTreeMap::new(),
+        one_way: false,
     });
     let bytes = rmp_serde::to_vec_named(&params).unwrap();
     let Operation::Establish(decoded) = rmp_serde::from_slice(&bytes).unwrap() else {

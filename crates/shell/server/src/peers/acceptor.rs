@@ -5,16 +5,17 @@ use std::{pin::Pin, time::Duration};
 
 use futures_util::{Stream, StreamExt, stream};
 use model::{
-    Secret,
+    Secret, Str,
     catalog::Locality,
-    peering::{DialerCluster, RemoteInfo, StoredPeering},
+    peering::{DialerCluster, RemoteInfo, StoredPeering, TunnelRole},
+    tenancy::DEFAULT,
 };
 use peering::{
     Link, LinkOptions, Role,
     takeover::{Holder, Takeovers},
 };
 use raft::rt;
-use state::{ApplyError, Command};
+use state::{ApplyError, Command, TUNNELS_VERSION};
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 use wire::peerstream::{
@@ -266,7 +267,27 @@ impl PeerStreamHandler {
             return Err(Status::unavailable("Connect CA is not yet initialized"));
         }
         self.admit_dialer(&row, &open, &mut takeovers).await?;
-        self.start_stream(&row, inbound).await
+        let tunnel = self.record_tunnel(&row.peering.id, open.tunnel).await?;
+        self.start_stream(&row, tunnel, inbound).await
+    }
+
+    /// Stores whether the dialer is a site, and returns this cluster's role. This precedes the
+    /// imports, so that a site's instances are never shown as healthy without a tunnel.
+    async fn record_tunnel(&self, id: &Str, is_site: bool) -> Result<Option<TunnelRole>, Status> {
+        let replica = &self.peerings.replica;
+        let is_supported = replica.store().apply_version() >= TUNNELS_VERSION;
+        let row = replica.store().peering_by_id(id);
+        let Some(row) = row.filter(|row| is_supported && &*row.peering.partition == DEFAULT) else {
+            return Ok(None);
+        };
+        let role = is_site.then_some(TunnelRole::Hub);
+        if row.tunnel != role {
+            let committed =
+                replica.command(Command::PeeringTunnel { id: id.clone(), is_site }).await;
+            committed
+                .map_err(|error| Status::internal(format!("failed to register stream: {error}")))?;
+        }
+        Ok(role)
     }
 
     /// Rejects a dialer if another cluster is using the same peering secret. Otherwise records the
@@ -411,6 +432,7 @@ impl PeerStreamHandler {
     async fn start_stream(
         &self,
         row: &StoredPeering,
+        tunnel: Option<TunnelRole>,
         inbound: Inbound,
     ) -> Result<FrameStream, Status> {
         let StoredPeering { peering, .. } = row;
@@ -445,7 +467,9 @@ impl PeerStreamHandler {
             outbound: Some(outbound),
             changes,
             gateways: Default::default(),
+            tunnel,
         });
+        pump.link.announce_tunnel(tunnel);
         self.peerings.tasks.spawn(async move {
             pump.run().await;
         });

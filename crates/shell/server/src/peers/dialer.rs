@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use model::{
     PeerName, Secret, Str,
-    peering::{Finding, PeeringTombstone, StoredPeering},
+    peering::{Finding, PeeringTombstone, StoredPeering, TunnelRole},
 };
 use peering::{
     Backoff, Event, Link, LinkOptions, Role, classify_rejection, link::DRAIN_TIMEOUT_MS,
@@ -405,6 +405,8 @@ async fn open_stream_on_client(
         &stored,
         peerings.replica.clock().millis(),
     );
+    let tunnel = peerings.replica.store().peering_by_id(&dial.id).and_then(|row| row.tunnel);
+    link.announce_tunnel(tunnel);
     let (outbound, frames) = outbound::queue();
     // The acceptor sends nothing, not even headers, until it receives `Open` (`peering/T-4` in
     // `tests/inventory/peering.md`).
@@ -432,7 +434,7 @@ async fn open_stream_on_client(
     request.extensions_mut().insert(EncodedFrames::request(frames));
     let response = client.stream_resources(request).await?;
     let inbound = Arrivals::of(response.extensions()).report_in(response.into_inner());
-    Ok(OpenStream { link, inbound, outbound })
+    Ok(OpenStream { link, inbound, outbound, tunnel })
 }
 
 async fn run_dialed_stream(
@@ -450,7 +452,7 @@ async fn run_dialed_stream(
         }
         Err(error) => return Err(Status::aborted(error.to_string())),
     };
-    let OpenStream { link, inbound, outbound } = stream;
+    let OpenStream { link, inbound, outbound, tunnel } = stream;
     let mut pump = Pump {
         control: peerings.streams.begin(&dial.id, epoch),
         link,
@@ -464,6 +466,7 @@ async fn run_dialed_stream(
         outbound: Some(outbound),
         changes,
         gateways: Default::default(),
+        tunnel,
     };
     peerings.streams.set_dialed(&dial.id, target.clone());
     let mut running = std::pin::pin!(pump.run());
@@ -486,7 +489,7 @@ async fn send_termination(
     dial: &DialConfig,
     stream: OpenStream,
 ) -> Result<StreamEnd, Status> {
-    let OpenStream { mut link, mut inbound, outbound } = stream;
+    let OpenStream { mut link, mut inbound, outbound, .. } = stream;
     link.handle(Event::LocalDelete, peerings.replica.clock().millis());
     let exports = peerings.exports_to(&dial.partition, &dial.peer_name);
     let mut is_sent = true;
@@ -527,6 +530,7 @@ struct OpenStream {
     link: Link,
     inbound: Inbound,
     outbound: Outbound,
+    tunnel: Option<TunnelRole>,
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use model::{
     PeeringState, QualifiedName, Scope, Str, Timestamp,
     import_quota::QuotaStatus,
-    peering::{Freshness, LiveStatus, Peering, StoredPeering, StreamStatus},
+    peering::{Freshness, LiveStatus, Peering, StoredPeering, StreamStatus, TunnelRole},
 };
 use peering::{AllowList, LinkStatus, StreamRecord, VerifiedProof, WireName, reported_state};
 use state::query::LeaderView;
@@ -135,6 +135,9 @@ impl StreamOverlay {
                 live.trouble.get_or_insert_with(|| no_contact.to_owned());
             }
             if let Some(link) = record.link.as_ref().filter(|_| record.connected) {
+                live.peer_rejects_tunnel = row.tunnel == Some(TunnelRole::Site)
+                    && link.last_ack.is_some()
+                    && !link.peer_accepts_tunnel;
                 self.add_quotas(live, &row.peering, link);
             }
         }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream::BoxStream};
-use model::{Elapsed, PeerName, Str};
+use model::{Elapsed, PeerName, Str, peering::TunnelRole};
 use peering::{
     ConnectEvent, Effect, Event, ImportRequest, ImportWriterOptions, Link, LinkOptions, Role,
     Termination,
@@ -67,6 +67,8 @@ pub(crate) struct Pump {
     pub(crate) control: mpsc::Receiver<Control>,
     pub(super) changes: Inbox,
     pub(super) gateways: AdvertisedGateways,
+    /// This cluster's role when the stream opened. The stream ends when the role changes.
+    pub(super) tunnel: Option<TunnelRole>,
 }
 
 impl Pump {
@@ -308,6 +310,10 @@ impl Pump {
                 return Err(self.fail(leadership_lost()));
             }
             let (sent, blocked) = self.transmit();
+            if self.has_new_role() {
+                let message = "the dialer's mesh gateways have changed direction; resynchronizing";
+                return Err(self.fail(Status::failed_precondition(message)));
+            }
             self.peerings.offload.start_exports(&self.peerings.export_cache, &self.peerings.tasks);
             let connect_event =
                 self.peerings.streams.update(&self.id, self.epoch, self.link.status());
@@ -316,6 +322,13 @@ impl Pump {
                 return Ok(blocked);
             }
         }
+    }
+
+    fn has_new_role(&self) -> bool {
+        let row = self.peerings.replica.store().peering_by_id(&self.id);
+        row.is_some_and(|row| {
+            row.is_dialer() && row.peering.state.is_live() && row.tunnel != self.tunnel
+        })
     }
 
     fn log_connect_event(&self, connect_event: Option<ConnectEvent>) {
@@ -396,6 +409,7 @@ impl Pump {
         let mut exports = self.peerings.exports_to(&self.partition, &self.peer_name);
         exports.former_gateways = self.gateways.former(&store, &self.peer_name);
         exports.store = store;
+        exports.suspended |= self.link.withholds_exports(self.tunnel);
         let mut sent = false;
         while let Some(outbound) = &self.outbound {
             let permit = match outbound.try_reserve() {

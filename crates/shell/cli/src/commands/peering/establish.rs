@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::{PeeringState, PeeringToken, peering::headers};
+use model::{
+    PeeringState, PeeringToken,
+    peering::{TunnelRole, headers},
+};
 use serde_json::{Value, json};
 use troubleshoot::peerings::AccessReport;
 
@@ -25,6 +28,7 @@ pub(crate) struct Establish {
     meta: BTreeMap<String, String>,
     exports: Vec<String>,
     callers: Vec<String>,
+    one_way: bool,
 }
 
 /// Maximum time to wait for the peering stream to connect.
@@ -76,6 +80,20 @@ fn describe(access: AccessReport) -> String {
     outcome.text()
 }
 
+/// Fails unless the stored peering is one-way, because earlier releases ignore the request for it.
+async fn confirm_one_way(client: &Client, name: &str, partition: &str) -> Result<(), Failure> {
+    let request = client.get(&super::api_path(name)).override_query("partition", partition);
+    let response = request.query("details", "").send_ok().await;
+    let response = response.context("The peering is established, but -one-way is unconfirmed")?;
+    if super::tunnel::summary(&response).is_some_and(|it| it.role == TunnelRole::OneWay) {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "The peering with {name} is established, but the agent or the leader ignored -one-way; \
+         upgrade them, and establish the peering again with a new token"
+    )))
+}
+
 impl Subcommand for Establish {
     const PAGE: HelpPage = HelpPage {
         path: "peering establish",
@@ -121,6 +139,12 @@ impl Subcommand for Establish {
             "Service of the peer that may call each service named by -export, as NAME, \
              NAMESPACE/NAME or *. Requires write access to their intentions. May be repeated.",
         );
+        set.switch(
+            &mut self.one_way,
+            "one-way",
+            "In an outbound-only cluster, call the peer's services but export nothing to it. Use \
+             this if the peer accepts no tunnels.",
+        );
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
@@ -154,6 +178,9 @@ impl Subcommand for Establish {
         if !self.exports.is_empty() {
             body["Export"] = json!(self.exports);
             body["Allow"] = json!(self.callers);
+        }
+        if self.one_way {
+            body["OneWay"] = json!(true);
         }
         let client = call.client(&self.http)?;
         let response = client.post("/v1/peering/establish").json(&body).send_ok().await;
@@ -192,6 +219,9 @@ impl Subcommand for Establish {
             )));
         }
         let response = response.context(&context)?;
+        if self.one_way {
+            confirm_one_way(&client, name, partition).await?;
+        }
         wait_for_stream(&client, name, partition).await;
         let mut report =
             Report::text(format!("Successfully established peering connection with {name}"));

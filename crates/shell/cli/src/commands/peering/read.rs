@@ -9,7 +9,7 @@ use syntax::duration::GoDuration;
 use syntax::gotime::GoTime;
 
 use super::terms::TermsDetails;
-use super::{Format, not_found_error, parse_format, require_flag};
+use super::{Format, not_found_error, parse_format, require_flag, tunnel};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Client, Response};
 use crate::goflag::FlagSet;
@@ -56,7 +56,8 @@ impl Subcommand for Read {
              replication stream. The command fails if the peering does not exist.",
             "$ consul peering read -name cluster-02",
             "With -wait=synced, the command waits until both clusters have received all of each \
-             other's exported services. It fails if this takes longer than -timeout:",
+             other's exported services, and for the tunnel of an outbound-only cluster. It fails \
+             if this takes longer than -timeout:",
             "$ consul peering read -name cluster-02 -wait=synced -timeout=30s",
         ],
     };
@@ -106,6 +107,7 @@ impl Subcommand for Read {
         if response.header(headers::SYNCED).is_some() {
             let details = fetch_details(&client, name).await?;
             text += &details.json::<TermsDetails>().context(READ_ERROR_CONTEXT)?.lines();
+            text.extend(tunnel::summary(&details).as_ref().map(tunnel::format));
         }
         Ok(Report::text(text))
     }
@@ -118,8 +120,11 @@ impl Read {
         let started = Instant::now();
         let mut proof_request = u64::MAX;
         loop {
-            let request =
-                client.get(&super::api_path(name)).query("verify", "true").send_optional();
+            let request = client
+                .get(&super::api_path(name))
+                .query("verify", "true")
+                .query("details", "")
+                .send_optional();
             // Give the request time to complete, even if the overall timeout has almost expired.
             let remaining = timeout.saturating_sub(started.elapsed()).max(MIN_REQUEST_TIMEOUT);
             let response = tokio::time::timeout(remaining, request).await;
@@ -132,11 +137,16 @@ impl Read {
             // minimum, because request numbers restart when the agent restarts.
             proof_request = proof_request
                 .min(numeric_header(&response, headers::VERIFY_REQUESTED).unwrap_or(u64::MAX));
-            if is_synced(&response, proof_request) {
+            let problem = tunnel::summary(&response).and_then(|summary| summary.problem);
+            let is_synced = is_synced(&response, proof_request);
+            if is_synced && problem.is_none() {
                 return Ok(response);
             }
             if started.elapsed() >= timeout {
-                return Err(Failure::new(not_synced_message(name, &response)));
+                return Err(Failure::new(match problem.filter(|_| is_synced) {
+                    Some(problem) => format!("Peering {name} has no working tunnel: {problem}"),
+                    None => not_synced_message(name, &response),
+                }));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

@@ -36,6 +36,11 @@ impl AccessFields {
             call.operate(request).await?;
             return Ok(None);
         };
+        if request.one_way {
+            return Err(HttpError::bad_request(
+                "a one-way peering exports nothing; omit either -one-way or -export",
+            ));
+        }
         let addition = AddPeerAccess {
             partition: request.partition.clone(),
             peer_name: request.peer_name.clone(),

@@ -8,10 +8,13 @@ use model::{
         Peering, PeeringState, RemoteInfo, StoredPeering, StreamStatus, TokenRemoteInfo,
         is_server_address,
     },
+    tenancy::DEFAULT,
 };
 use peering::identity::wire_tenancy_name;
 use serde::{Deserialize, Serialize};
-use state::{Command, Reader, RequestId, query, tunnels::accepts_tunnels};
+use state::{
+    Command, Reader, RequestId, exports::is_outbound_only, query, tunnels::accepts_tunnels,
+};
 use troubleshoot::peerings::NO_GATEWAY_WARNING;
 use uuid::Uuid;
 
@@ -86,6 +89,12 @@ pub(super) async fn check_request(
     }
     peerings.ca.wait_for_ca().await?;
     let store = peerings.replica.store();
+    if is_unreachable(&Reader::new(&store), partition) {
+        return Err(RpcError::InvalidRequest(
+            "this cluster's mesh gateways are outbound-only, so no peer could use its token; generate the token in the other cluster, and run `consul peering establish` here"
+                .into(),
+        ));
+    }
     let server_addresses = peering_address_lister(options)(&store);
     if server_addresses.is_empty() {
         return Err(RpcError::InvalidRequest(
@@ -103,6 +112,12 @@ pub(super) async fn check_request(
         warnings.insert(0, NO_GATEWAY_WARNING.to_owned());
     }
     Ok((server_addresses, warnings))
+}
+
+/// Returns `true` if a peer of this partition would have to reach an outbound-only gateway. The
+/// servers are behind the default partition's gateways.
+fn is_unreachable(reader: &Reader<'_>, partition: &str) -> bool {
+    is_outbound_only(reader, DEFAULT) && (partition == DEFAULT || reader.peers_through_gateways())
 }
 
 /// Generates a token whose secret replaces that of any earlier token. Nothing is written if
