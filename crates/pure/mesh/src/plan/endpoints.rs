@@ -19,7 +19,8 @@ pub enum EndpointsQuery {
     /// The instances of a service behind a terminating gateway.
     Service { tenancy: Tenancy, name: ServiceName, filter: Str, only_passing: bool },
     /// The local mesh gateways, for an imported service in `local` mode. They are unhealthy while
-    /// the imported service is, so that failover needs no failed call.
+    /// the imported service is, so that failover needs no failed call. For an outbound-only peer,
+    /// the tunnel listeners of the gateways that hold its tunnels.
     LocalGateways { scope: Scope, namespace: Str, name: ServiceName },
     /// The result of [`Self::Connect`] for one target of the prepared query `query` in `partition`,
     /// without the instances that the prepared query rejects.

@@ -31,6 +31,7 @@ pub(super) struct Builder<'r> {
     pub(super) reader: &'r Reader<'r>,
     pub(super) plan: Plan,
     pub(super) default: DefaultPolicy,
+    pub(super) is_built_in: bool,
     /// Set for a sidecar that the built-in proxy runs.
     pub(super) is_built_in_sidecar: bool,
     /// `envoy_listener_tracing_json`, for every HTTP filter chain.
@@ -73,6 +74,7 @@ impl<'r> Builder<'r> {
             reader,
             plan,
             default,
+            is_built_in,
             is_built_in_sidecar: is_built_in && kind == ProxyKind::Sidecar,
             tracing_json: None,
             max_request_headers_kb: None,

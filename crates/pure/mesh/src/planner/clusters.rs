@@ -10,7 +10,11 @@ use model::{
 };
 use state::Reader;
 
-use super::{builder::Builder, endpoints::imported_meta, names};
+use super::{
+    builder::Builder,
+    endpoints::{imported_meta, peering},
+    names,
+};
 use crate::{
     identity::service_uri,
     plan::{
@@ -142,13 +146,16 @@ impl Builder<'_> {
         }
         let namespace = namespace.clone();
         let name = name.clone();
-        let query =
-            if *gateway_mode == MeshGatewayMode::Local && self.check_local_gateway(partition) {
-                EndpointsQuery::LocalGateways { scope, namespace, name }
-            } else {
-                let filter = Str::default();
-                EndpointsQuery::Connect { scope, namespace, name, filter, only_passing: false }
-            };
+        // Whatever the mode, only a hub's gateways reach a site, and only a site's reach the hub.
+        let needs_gateway = peering(self.reader, &scope).is_some_and(|row| row.tunnel.is_some());
+        let query = if needs_gateway
+            || *gateway_mode == MeshGatewayMode::Local && self.check_local_gateway(partition)
+        {
+            EndpointsQuery::LocalGateways { scope, namespace, name }
+        } else {
+            let filter = Str::default();
+            EndpointsQuery::Connect { scope, namespace, name, filter, only_passing: false }
+        };
         let tls = UpstreamTls::Mutual {
             identity: identity.clone(),
             peer: peer.clone(),

@@ -8,11 +8,12 @@ use model::{
     catalog::{CONSUL_SERVICE_NAME, PeerMeta},
     config_entry::Entries,
     member::tag::{GRPC_TLS_PORT, READ_REPLICA},
+    peering::{StoredPeering, tunnel_port},
     tenancy::{DEFAULT, default_name},
 };
 use state::{
     Reader, ServiceQuery,
-    query::{InstancesOfKind, KeyListPolicy, LeaderView, Query},
+    query::{InstancesOfKind, KeyListPolicy, LeaderView, PeeringGet, Query},
 };
 
 use crate::plan::{
@@ -138,7 +139,7 @@ impl EndpointsQuery {
             Self::LocalGateways { scope, namespace, name } => {
                 let lookup = lookup(scope, namespace, name, true);
                 let imported = select(lookups, reader, &lookup, Selection::default());
-                local_gateways(reader, &scope.partition, imported.error)
+                local_gateways(reader, scope, imported.error)
             }
             Self::Servers => with_error(UniqueEndpoints::new(servers(reader)).list),
         }
@@ -204,17 +205,40 @@ fn linked_may_work(
         || found.is_some_and(|endpoints| endpoints.healthy_count() > 0)
 }
 
+pub(super) fn peering(reader: &Reader<'_>, scope: &Scope) -> Option<Arc<StoredPeering>> {
+    let partition = scope.partition.clone();
+    reader.query_unfiltered(&PeeringGet { partition, name: scope.peer.clone() })
+}
+
 fn local_gateways(
     reader: &Reader<'_>,
-    partition: &Str,
-    import_error: Option<UpstreamError>,
+    scope: &Scope,
+    mut import_error: Option<UpstreamError>,
 ) -> Endpoints {
-    let query = InstancesOfKind { scope: Scope::local(partition), kind: ServiceKind::MeshGateway };
-    let mut gateways = reader.query(&query);
-    state::exports::retain_verified_gateways(reader, &mut gateways);
+    let kind = ServiceKind::MeshGateway;
+    let mut instances =
+        reader.query(&InstancesOfKind { scope: Scope::local(&scope.partition), kind });
+    state::exports::retain_verified_gateways(reader, &mut instances);
     let all = Selection::default();
-    let gateways = gateways.iter().filter_map(|it| all.endpoint(it)).collect();
+    let gateways = instances.iter().filter_map(|it| all.endpoint(it)).collect();
     let mut gateways = with_error(UniqueEndpoints::new(gateways).list);
+    // Gateways never forward to each other, so only those with a tunnel can reach a site.
+    if let Some(row) = peering(reader, scope).filter(|row| row.is_tunnelled()) {
+        let tunnel_listener = |gateway: &CheckServiceNode| {
+            let address = gateway.node.address.clone();
+            Some(Endpoint {
+                address,
+                port: tunnel_port(&gateway.service)?,
+                ..all.endpoint(gateway)?
+            })
+        };
+        let holders = instances.iter().filter(|it| reader.holds_tunnel(it, &row.peering.id));
+        gateways.endpoints =
+            UniqueEndpoints::new(holders.filter_map(tunnel_listener).collect()).list;
+        if gateways.endpoints.healthy_count() == 0 {
+            import_error = import_error.or(Some(UpstreamError::Unhealthy));
+        }
+    }
     if import_error.is_some() {
         let unhealthy = |it: &Endpoint| Endpoint { health: Health::Unhealthy, ..it.clone() };
         gateways.endpoints = gateways.endpoints.iter().map(unhealthy).collect();

@@ -134,6 +134,14 @@ pub(super) fn cluster(service: &NodeService, description: &str, discovery: Disco
     Cluster { connect_timeout: timeout.unwrap_or(cluster.connect_timeout), ..cluster }
 }
 
+/// Parses a peer's `HOST:PORT`, where an IPv6 address may lack its brackets.
+pub(super) fn parse_address(address: &str) -> Option<HostPort> {
+    let (host, port) = address.rsplit_once(':')?;
+    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    let port = port.parse().ok().filter(|port| *port != 0 && !host.is_empty())?;
+    Some(HostPort { address: host.into(), port })
+}
+
 /// Returns the limits of every cluster, from the gateway's own `service-defaults`.
 pub(super) fn limits(builder: &Builder<'_>) -> Option<UpstreamLimits> {
     let defaults = builder.reader.service_defaults(&builder.plan.tenancy, &builder.plan.service)?;
@@ -175,6 +183,11 @@ impl NamedChains {
         } else {
             builder.warn(format!("two destinations claim {name:?}; only the first is forwarded"));
         }
+    }
+
+    /// Joins tables that have no name in common.
+    pub(super) fn union(tables: impl IntoIterator<Item = Self>) -> Self {
+        Self(tables.into_iter().flat_map(|table| table.0).collect())
     }
 
     pub(super) fn get(&self, server_name: &str) -> Option<&FilterChain> {

@@ -8,6 +8,9 @@
 //!
 //! Peers choose the names in the last row, so those are added last and displace no others. Any
 //! other connection is closed, which keeps services that are not exported out of reach.
+//!
+//! With tunnels, two kinds of names leave the ordinary listeners. An outbound-only gateway serves
+//! its exports only in tunnels, and a hub forwards a site's names only on a separate listener.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +24,7 @@ use model::{
     error_phrase::NO_LISTENER_PERMISSION,
     mesh::discovery_chain::{Chain, Overrides, ServiceId},
     mesh::traffic::FlowEnd,
-    peering::PeerRoute,
+    peering::{PeerRoute, is_outbound_only},
     tenancy::DEFAULT,
 };
 use state::{exports::MeshExport, query::PeeringList};
@@ -33,19 +36,36 @@ use super::{
     gateway::{self, NamedChains},
     names, peer_limits,
     proxy_ref::LocalProxy,
+    tunnels,
 };
 use crate::plan::{
     ClientCertHeader, Cluster, Direction, Discovery, Endpoint, Endpoints, EndpointsQuery,
-    FilterChain, Forwarding, Health, Identity, Protocol, local_end,
+    FilterChain, Forwarding, Health, Identity, Protocol, Transport, Tunnels, local_end,
 };
 
 /// A destination to which TLS passes through, under a cluster that is named after its server name.
 struct Passthrough {
     server_name: Str,
     cluster: Str,
+    is_tunnelled: bool,
 }
 
-pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service, .. }: &LocalProxy) {
+impl Passthrough {
+    fn add_to(
+        &self,
+        builder: &mut Builder<'_>,
+        chains: &mut NamedChains,
+        prefix: &str,
+        name: &str,
+    ) {
+        let forwarding = Forwarding::Tcp { cluster: self.cluster.clone(), idle_timeout: None };
+        let chain = FilterChain::plaintext(names::stat_prefix(prefix, name), forwarding);
+        chains.add(builder, &self.server_name, chain);
+    }
+}
+
+pub(super) fn plan(builder: &mut Builder<'_>, proxy: &LocalProxy) {
+    let service = &proxy.service;
     if !allows(builder, Resource::Mesh, Read) {
         // Without a listener, the gateway's check fails and peers avoid it.
         return builder.warn(format!(
@@ -54,35 +74,55 @@ pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service, .. }: &Local
         ));
     }
 
+    let binds = gateway::binds(builder, service);
+    if let Some(reason) = tunnels::closed_reason(builder, service) {
+        let closed = FilterChain::plaintext("mesh_gateway".into(), Forwarding::Closed { reason });
+        for bind in binds {
+            let chains = vec![closed.clone()];
+            gateway::add_listener(builder, service, bind, Direction::Unspecified, chains);
+        }
+        return;
+    }
+
     // Add the clusters once. The listeners of all bind addresses share them.
-    let mut exports = NamedChains::default();
+    let mut exports = BTreeMap::new();
     for export in builder.reader.exports(&builder.plan.tenancy.partition.clone()).in_mesh() {
         add_export(builder, &export, &mut exports);
     }
-    let imports = imports(builder, service);
+    let may_sign = allows(builder, Resource::Mesh, Write);
+    let tunnel_bind = tunnels::add(builder, proxy, &binds, &mut exports, may_sign);
+    let (tunnelled, imports): (Vec<_>, Vec<_>) =
+        imports(builder, service).into_iter().partition(|to| to.is_tunnelled);
     let (servers, peer_servers) = control_plane(builder, service);
-    let binds = gateway::binds(builder, service);
+    let exports = if is_outbound_only(service) {
+        NamedChains::default()
+    } else {
+        NamedChains::union(exports.into_values())
+    };
     let has_lan = binds.iter().any(|bind| &*bind.name == "lan");
     for bind in binds {
         let mut chains = exports.clone();
-        let mut pass = |builder: &mut Builder<'_>, to: &Passthrough, prefix, name: &str| {
-            let forwarding = Forwarding::Tcp { cluster: to.cluster.clone(), idle_timeout: None };
-            let chain = FilterChain::plaintext(names::stat_prefix(prefix, name), forwarding);
-            chains.add(builder, &to.server_name, chain);
-        };
         if let Some(servers) = &servers {
             let name = format!("{}.{}", bind.name, builder.plan.datacenter);
-            pass(builder, servers, "mesh_gateway_local_peering_server.", &name);
+            servers.add_to(builder, &mut chains, "mesh_gateway_local_peering_server.", &name);
         }
         // Only local proxies and servers call peers through the gateway, and they dial its LAN
         // address. A separate WAN listener therefore does not forward to peers.
         if !(has_lan && &*bind.name == "wan") {
             for to in &peer_servers {
-                pass(builder, to, "mesh_gateway_remote_peering_servers.", &to.server_name);
+                let prefix = "mesh_gateway_remote_peering_servers.";
+                to.add_to(builder, &mut chains, prefix, &to.server_name);
             }
             for to in &imports {
-                pass(builder, to, "mesh_gateway_local.", &bind.name);
+                to.add_to(builder, &mut chains, "mesh_gateway_local.", &bind.name);
             }
+        }
+        gateway::add_listener(builder, service, bind, Direction::Unspecified, chains.into_vec());
+    }
+    if let Some(bind) = tunnel_bind {
+        let mut chains = NamedChains::default();
+        for to in &tunnelled {
+            to.add_to(builder, &mut chains, "mesh_gateway_local.", &bind.name);
         }
         gateway::add_listener(builder, service, bind, Direction::Unspecified, chains.into_vec());
     }
@@ -94,7 +134,11 @@ fn allows(builder: &Builder<'_>, resource: Resource, access: Access) -> bool {
 }
 
 /// Adds a filter chain for each peer of an export that has sent its CA roots.
-fn add_export(builder: &mut Builder<'_>, export: &MeshExport, chains: &mut NamedChains) {
+fn add_export(
+    builder: &mut Builder<'_>,
+    export: &MeshExport,
+    by_peer: &mut BTreeMap<PeerName, NamedChains>,
+) {
     let partition = builder.plan.tenancy.partition.clone();
     let mut peers = export.peers.clone();
     peers.retain(|peer| builder.peer_bundle(&partition, peer).is_ok());
@@ -119,6 +163,7 @@ fn add_export(builder: &mut Builder<'_>, export: &MeshExport, chains: &mut Named
     let prefix = gateway::stat_prefix(builder, "mesh_gateway_local_peered.", &id.tenancy, &id.name);
     builder.count_calls(|it| &mut it.chains, &prefix, local_end(&id.tenancy, &id.name));
     for peer in peers {
+        let chains = by_peer.entry(peer.clone()).or_default();
         let domain = &builder.plan.trust.local.trust_domain;
         let server_name = peered_sni(&id.name, &id.tenancy, &peer, domain);
         let mut chain = FilterChain::plaintext(prefix.clone(), forwarding.clone());
@@ -199,6 +244,9 @@ fn imports(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Passthrough>
         let peer = &row.peering.name;
         let suffix = format!(".external.{}", bundle.trust_domain).to_ascii_lowercase();
         let scope = Scope::peer(&partition, peer);
+        let has_site = |it: &Tunnels| it.sites.iter().any(|site| site.name == *peer);
+        let accepts_tunnel =
+            row.is_tunnelled() && builder.plan.tunnels.as_ref().is_some_and(has_site);
 
         // Accept only server names in the peer's trust domain, so that the peer cannot attract the
         // traffic of another cluster.
@@ -238,11 +286,20 @@ fn imports(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Passthrough>
             }
             let description = format!("{name} at peer {peer}");
             let imported = FlowEnd::new(peer, &partition, &namespace, &name);
-            let scope = scope.clone();
-            let filter = Str::default();
-            let query =
-                EndpointsQuery::Connect { scope, namespace, name, filter, only_passing: false };
-            let cluster = gateway::cluster(service, &description, Discovery::Query(query));
+            let (discovery, transport) = if accepts_tunnel {
+                (Discovery::Static(Endpoints::default()), Transport::Tunnel(row.peering.id.clone()))
+            } else if row.is_tunnelled() {
+                // The site still owns the name, so that no other peer can open a way to it.
+                continue;
+            } else {
+                let scope = scope.clone();
+                let filter = Str::default();
+                let query =
+                    EndpointsQuery::Connect { scope, namespace, name, filter, only_passing: false };
+                (Discovery::Query(query), transport_to_peers(service))
+            };
+            let cluster =
+                Cluster { transport, ..gateway::cluster(service, &description, discovery) };
             let passthrough = add_passthrough(builder, &sni, cluster);
             builder.count_calls(|it| &mut it.clusters, &passthrough.cluster, imported);
             imports.push(passthrough);
@@ -264,7 +321,7 @@ fn control_plane(
     let name = format!("server.{datacenter}.peering.{domain}").to_ascii_lowercase();
     let discovery = Discovery::Query(EndpointsQuery::Servers);
     let servers = gateway::cluster(service, "the local servers", discovery);
-    let servers = Some(add_passthrough(builder, &name, servers));
+    let servers = (!is_outbound_only(service)).then(|| add_passthrough(builder, &name, servers));
     if !allows(builder, Resource::Peering, Read) {
         builder.warn(
             "the servers cannot dial peers through this gateway: its token needs peering:read"
@@ -279,6 +336,7 @@ fn control_plane(
         if !endpoints.is_empty() {
             let endpoints = Endpoints::new(endpoints.into_iter().collect(), None);
             let cluster = gateway::cluster(service, &server_name, Discovery::Static(endpoints));
+            let cluster = Cluster { transport: transport_to_peers(service), ..cluster };
             peer_servers.push(add_passthrough(builder, &server_name, cluster));
         }
     }
@@ -289,20 +347,18 @@ fn add_passthrough(builder: &mut Builder<'_>, server_name: &str, cluster: Cluste
     let cluster = Cluster { limits: gateway::limits(builder), ..cluster };
     Passthrough {
         server_name: server_name.into(),
+        is_tunnelled: matches!(cluster.transport, Transport::Tunnel(_)),
         cluster: builder.add_cluster(server_name, cluster),
     }
 }
 
-/// Parses `HOST:PORT`, where an IPv6 address may lack its brackets.
+/// Returns the transport of the clusters that lead to a peer's own addresses.
+fn transport_to_peers(service: &NodeService) -> Transport {
+    if is_outbound_only(service) { Transport::ForwardProxy } else { Transport::Direct }
+}
+
 fn endpoint(address: &str) -> Option<Endpoint> {
-    let (host, port) = address.rsplit_once(':')?;
-    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    let port = port.parse().ok().filter(|port| *port != 0 && !host.is_empty())?;
-    Some(Endpoint {
-        address: host.into(),
-        port,
-        weight: 1,
-        health: Health::Healthy,
-        locality: None,
-    })
+    let to = gateway::parse_address(address)?;
+    let health = Health::Healthy;
+    Some(Endpoint { address: to.address, port: to.port, weight: 1, health, locality: None })
 }
