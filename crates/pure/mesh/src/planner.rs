@@ -35,6 +35,7 @@ mod gateway;
 mod ingress_gateway;
 mod mesh_gateway;
 mod terminating_gateway;
+mod tunnels;
 
 mod extensions;
 mod ipv6;
@@ -163,7 +164,7 @@ impl Query for PlanQuery {
     }
 
     fn row_count(output: &Self::Output) -> usize {
-        output.as_ref().map_or(1, |plan| plan.listeners.len() + plan.clusters.len())
+        output.as_ref().map_or(1, |plan| plan.all_listeners().count() + plan.clusters.len())
     }
 }
 

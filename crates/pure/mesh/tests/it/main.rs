@@ -25,5 +25,6 @@ mod sidecar;
 mod stalls;
 mod traffic;
 mod transparent;
+mod tunnels;
 mod upstreams;
 mod warnings;
