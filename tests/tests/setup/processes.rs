@@ -159,5 +159,7 @@ fn gateway_unit_gets_the_saved_proxy_until_it_is_removed() {
         );
         assert_contains(&host.ok(&format!("HTTPS_PROXY= {init}")), &["without a proxy"]);
         host.eventually(environment, "NO_PROXY= ");
+        host.ok(&init.replace("outbound", "none"));
+        host.fails("test -e /opt/consul/gateway/https-proxy");
     });
 }

@@ -135,6 +135,26 @@ fn wait_for_finding(site: &Host, code: &str) {
 
 #[test]
 #[ignore = "release: repetitions"]
+fn establish_with_a_wrong_password_leads_to_the_cause_and_keeps_the_token() {
+    hosts::test(|network| {
+        let outbound = Outbound::new(network, &[]);
+        let [hub, plant] = ["hub-1", "plant-1"].map(|name| outbound.host(name));
+        hub.init(&format!("-datacenter hub -gateway {HUB_ADDRESS}"));
+        let variable = outbound.proxy_variable("wrong");
+        plant.start(&format!("{variable} consul cluster init -gateway outbound")).wait_ready();
+        let token = hub.ok("consul peering generate-token -name plant");
+        let establish = format!("consul peering establish -name hub -peering-token {token}");
+        let error = plant.fails(&establish);
+        assert!(error.contains("gateway.log"), "{error}");
+        let log = plant.ok("cat .local/state/consul/gateway.log");
+        assert!(log.contains("407") && !log.contains("user:wrong"), "{log}");
+        outbound.proxy.set_password("wrong");
+        plant.ok(&establish);
+    });
+}
+
+#[test]
+#[ignore = "release: repetitions"]
 fn each_fault_of_the_proxy_is_diagnosed_and_ends_by_itself() {
     hosts::test(|network| {
         let outbound = peered(network, &[]);

@@ -4,6 +4,7 @@ use connector::forward::ProxySettings;
 
 use super::directory::Directory;
 use super::layout::Host;
+use super::systemd::{GATEWAY_UNIT, Unit};
 use crate::environment::Environment;
 use crate::outcome::Outcome;
 use crate::report::Failure;
@@ -12,7 +13,7 @@ use crate::report::Failure;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GatewayProxy {
     pub(crate) settings: ProxySettings,
-    /// `true` if a gateway that already runs has other settings.
+    /// `true` if a gateway that already runs in the foreground has other settings.
     pub(crate) is_changed: bool,
 }
 
@@ -29,7 +30,7 @@ impl GatewayProxy {
 
     /// Saves the `given` settings, or else reads the saved ones. `sudo` removes the variable by
     /// default, so its absence must not remove the proxy.
-    pub(crate) fn save_or_load(
+    pub(crate) async fn save_or_load(
         host: &Host,
         given: Option<ProxySettings>,
         outcome: &mut Outcome,
@@ -45,11 +46,21 @@ impl GatewayProxy {
                 .to_owned(),
         };
         if outcome.step(is_changed, summary) {
+            // Stop the gateway first, or an interruption would leave it with the earlier settings.
+            if host.uses_systemd() {
+                Unit::new(GATEWAY_UNIT).stop().await?;
+            }
             for (name, value) in settings.expose_variables() {
                 files.replace(&file_name(name), value)?;
             }
         }
         Ok(Self { settings, is_changed })
+    }
+
+    /// Deletes the saved settings, with their password.
+    pub(crate) fn delete(host: &Host) -> Result<(), Failure> {
+        let files = host.data.subdirectory("gateway");
+        ["HTTPS_PROXY", "NO_PROXY"].iter().try_for_each(|name| files.remove(&file_name(name)))
     }
 }
 

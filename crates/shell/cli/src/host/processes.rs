@@ -14,12 +14,11 @@ use tokio::time::timeout;
 use super::child::Child;
 use super::gateway_proxy::GatewayProxy;
 use super::layout::Host;
-use super::systemd::Unit;
+use super::systemd::{GATEWAY_UNIT, Unit};
 use crate::report::{Console, Failure, Report, ResultExt};
 use crate::system::interrupt::Interrupt;
 
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
-const GATEWAY_UNIT: &str = "consul-gateway.service";
 
 enum Process {
     /// Not started, or run by another command.
@@ -111,9 +110,6 @@ impl Processes {
         proxy: &GatewayProxy,
     ) -> Result<(), Failure> {
         let Some(logs) = &self.host.logs else {
-            if proxy.is_changed {
-                Unit::new(GATEWAY_UNIT).stop().await?;
-            }
             self.gateway = Process::start_unit(GATEWAY_UNIT).await?;
             return Ok(());
         };

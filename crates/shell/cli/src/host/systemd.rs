@@ -8,6 +8,8 @@ use tokio::process::Command;
 
 use crate::report::{Failure, ResultExt};
 
+pub(super) const GATEWAY_UNIT: &str = "consul-gateway.service";
+
 const UNIT_DIRECTORIES: [&str; 4] = [
     "/etc/systemd/system",
     "/usr/local/lib/systemd/system",

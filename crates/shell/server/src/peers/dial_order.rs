@@ -1,5 +1,5 @@
 //! The order in which a dialer tries addresses: the local mesh gateways if the servers peer through
-//! them, then the peer's own addresses.
+//! them, then the peer's own addresses, unless the cluster is outbound-only.
 
 use model::{Str, peering::StoredPeering};
 use state::Store;
@@ -21,6 +21,7 @@ pub(super) struct DialAddress {
 /// to the peer.
 pub(super) fn dial_order(store: &Store, is_routable: bool, direct: &[Str]) -> Vec<DialAddress> {
     let gateways = if is_routable { gateways::local_addresses(store) } else { Vec::new() };
+    let direct = if !gateways.is_empty() && gateways::are_only_route(store) { &[] } else { direct };
     let gateways = gateways.into_iter().map(|address| (address, true));
     let all = gateways.chain(direct.iter().map(|address| (address.clone(), false)));
     all.map(|(address, is_local_gateway)| DialAddress { address, is_local_gateway }).collect()

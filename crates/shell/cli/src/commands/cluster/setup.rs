@@ -368,7 +368,8 @@ impl Setup {
         };
         if self.record.gateway == HostGateway::OUTBOUND {
             let given = self.proxy.take();
-            gateway.proxy = GatewayProxy::save_or_load(&self.host, given, &mut self.outcome)?;
+            let proxy = GatewayProxy::save_or_load(&self.host, given, &mut self.outcome);
+            gateway.proxy = Box::pin(proxy).await?;
         }
         let started = if self.outcome.is_dry_run() {
             HostGateway::plan(&self.host)?
@@ -391,6 +392,9 @@ impl Setup {
             Ok(()) => {
                 self.record.is_complete = true;
                 self.save()?;
+                if self.record.gateway != HostGateway::OUTBOUND && !self.outcome.is_dry_run() {
+                    GatewayProxy::delete(&self.host)?;
+                }
             }
             // If the agent has joined before, report the failure as a finding and keep the agent
             // running, because the other servers may need it to elect a leader.

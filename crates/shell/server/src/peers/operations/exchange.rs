@@ -13,6 +13,7 @@ use crate::{
         PeeringManager,
         addresses::is_local_address,
         channel::{self, ConnectError, DialTarget, TIMEOUT_MESSAGE},
+        gateways::are_only_route,
     },
 };
 
@@ -23,6 +24,8 @@ const TOTAL_TIMEOUT: Duration = Duration::from_secs(3);
 const GATEWAY_TIMEOUT: Duration = Duration::from_secs(6);
 /// Hint appended to a failure at a local mesh gateway.
 const GATEWAY_HINT: &str = "; this is a local mesh gateway: check that it is running and can reach the addresses in the token";
+/// Hint appended if the outbound-only gateways failed.
+const OUTBOUND_HINT: &str = "This cluster reaches peers only through its outbound-only mesh gateways. Their logs have the cause, such as a proxy that is missing or rejects the password: run `sudo journalctl -u consul-gateway`, or read gateway.log.\n";
 /// Maximum number of characters of an address quoted in an error.
 const MAX_ADDRESS_CHARS: usize = 255;
 /// Timeout for the peer's response once connected.
@@ -88,14 +91,16 @@ type Failures<'a> = Vec<(&'a str, bool, ExchangeError)>;
 
 /// Exchanges the token's establishment secret for a stream secret at the first address that
 /// responds. As in Consul, the token's addresses are dialed directly if the local mesh `gateways`
-/// fail.
+/// fail, unless the cluster is outbound-only.
 pub(super) async fn exchange_secret(
     peerings: &PeeringManager,
     token: &PeeringToken,
     gateways: &[Str],
 ) -> Result<Secret<String>, RpcError> {
     let gateways: Vec<&str> = gateways.iter().map(|address| &**address).collect();
-    let direct: Vec<&str> = token.dial_addresses().iter().map(String::as_str).collect();
+    let is_outbound = !gateways.is_empty() && are_only_route(&peerings.replica.store());
+    let direct = token.dial_addresses().iter().filter(|_| !is_outbound);
+    let direct: Vec<&str> = direct.map(String::as_str).collect();
     let mut failures = Failures::new();
     for (addresses, is_gateway) in [(gateways, true), (direct, false)] {
         if let Some(secret) =
@@ -104,7 +109,8 @@ pub(super) async fn exchange_secret(
             return Ok(secret);
         }
     }
-    Err(RpcError::PeerUnreachable(format_failures(&failures)))
+    let hint = if is_outbound { OUTBOUND_HINT } else { "" };
+    Err(RpcError::PeerUnreachable(format_failures(&failures) + hint))
 }
 
 /// Tries `addresses` in turn until one responds or the time is up.
