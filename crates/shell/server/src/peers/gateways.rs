@@ -70,6 +70,12 @@ pub(super) fn local_addresses(store: &Store) -> Vec<Str> {
     gateways.iter().filter_map(lan_address).map(Str::from).collect()
 }
 
+/// Returns `true` if the servers must not fall back to a peer's own addresses. An outbound-only
+/// cluster's firewall and forward proxy are set up for its gateways alone.
+pub(super) fn are_only_route(store: &Store) -> bool {
+    state::exports::is_outbound_only(&Reader::new(store), DEFAULT)
+}
+
 /// Attributes a transport failure at a local gateway's address to that gateway, since the peer's
 /// servers are not at that address. Findings about the peer's certificate or response are kept.
 pub(super) fn through_gateway(finding: Finding, reason: &str) -> Finding {
