@@ -71,6 +71,7 @@ pub mod server_login;
 pub mod service_export;
 pub mod session;
 pub mod standby;
+pub mod tunnel;
 pub mod txn;
 
 pub use autopilot::AutopilotConfig;

@@ -1,59 +1,31 @@
 //! Reads the tunnels through which a hub calls its sites.
-//!
-//! While a site has no tunnel, its instances are read with a critical check. The check is never
-//! stored, because the stored rows must match the digests of the site's exports.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use model::{
-    CheckServiceNode, CheckStatus, HealthCheck, Node, Scope, Str, Tenancy,
+    CheckServiceNode, CheckStatus, Scope, Str, Tenancy,
     peering::{
-        GatewayTunnels, StoredPeering, TUNNEL_CHECK_ID, TunnelProblem, TunnelRole, TunnelSummary,
-        is_outbound_only,
+        GatewayTunnels, StoredPeering, TunnelProblem, TunnelRole, TunnelSummary, is_outbound_only,
     },
     tenancy::DEFAULT,
 };
 
-use crate::{GatewayId, Key, Reader, Store, keys::scope_prefix, query::LeaderView};
+use crate::{
+    GatewayId, Key, Reader, Store, keys::scope_prefix, query::LeaderView,
+    tunnel_check::missing_since,
+};
 
-impl Reader<'_> {
-    /// Returns `true` if a local gateway is healthy and holds a tunnel of the peering. A blocking
-    /// query wakes only for the tunnels of that peering.
-    pub fn holds_tunnel(&self, gateway: &CheckServiceNode, peering_id: &str) -> bool {
-        let peering = self.get(&self.store.peerings_by_id, &Key::of(&[peering_id]));
-        let holders = peering.and_then(|key| self.get(&self.store.peer_tunnels, key));
-        holders.zip(gateway_key(gateway)).is_some_and(|(holders, key)| holders.contains(&key))
-    }
+/// Returns `true` if a local gateway is healthy and holds a tunnel of the peering. A blocking query
+/// wakes only for the tunnels of that peering.
+pub fn holds_tunnel(reader: &Reader<'_>, gateway: &CheckServiceNode, peering_id: &str) -> bool {
+    let peering = reader.get(&reader.store.peerings_by_id, &Key::of(&[peering_id]));
+    let holders = peering.and_then(|key| reader.get(&reader.store.peer_tunnels, key));
+    holders.zip(gateway_key(gateway)).is_some_and(|(holders, key)| holders.contains(&key))
+}
 
-    /// Returns `true` if `scope` is imported from a site that cannot be called.
-    pub fn lacks_tunnel(&self, scope: &Scope) -> bool {
-        !scope.is_local() && self.missing_since(&scope_prefix(scope)).is_some()
-    }
-
-    /// Returns the check that reads add to the node with this key, if it is a node of a site that
-    /// cannot be called.
-    pub(crate) fn tunnel_check(&self, key: &Key, node: &Node) -> Option<Arc<HealthCheck>> {
-        if key.has_empty_second_part() {
-            return None;
-        }
-        let index = self.missing_since(&key.head(2)?)?;
-        Some(Arc::new(HealthCheck {
-            name: "Peer Tunnel".into(),
-            output: TunnelProblem::NoTunnel.to_string().into(),
-            peer_name: node.peer_name.clone(),
-            partition: node.partition.clone(),
-            create_index: index,
-            modify_index: index,
-            ..HealthCheck::new(node.node.clone(), TUNNEL_CHECK_ID.into())
-        }))
-    }
-
-    /// Returns the Raft index since which the site with this key has had no tunnel.
-    fn missing_since(&self, peer: &Key) -> Option<u64> {
-        let table = &self.store.peer_tunnels;
-        self.get(table, peer).filter(|holders| holders.is_empty())?;
-        table.rows.get(peer).map(|row| row.index)
-    }
+/// Returns `true` if `scope` is imported from a site that cannot be called.
+pub fn lacks_tunnel(reader: &Reader<'_>, scope: &Scope) -> bool {
+    missing_since(reader, &scope_prefix(scope)).is_some()
 }
 
 fn gateway_key(CheckServiceNode { node, service, .. }: &CheckServiceNode) -> Option<Key> {
@@ -108,7 +80,7 @@ pub fn summary(
         let position = tunnels.binary_search_by(|status| status.peering_id.cmp(id));
         let status = position.ok().and_then(|position| tunnels.get(position)).cloned();
         let is_used = if role == TunnelRole::Hub {
-            reader.holds_tunnel(gateway, id)
+            holds_tunnel(reader, gateway, id)
         } else {
             gateway.status() < CheckStatus::Critical
                 && status.as_ref().is_some_and(|status| status.tunnels > 0)

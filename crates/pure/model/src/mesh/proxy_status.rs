@@ -4,8 +4,7 @@ use std::{fmt, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use super::tunnel::TunnelStatus;
-use crate::Timestamp;
+use crate::{Timestamp, tunnel::TunnelStatus};
 
 /// The state of a proxy's configuration stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

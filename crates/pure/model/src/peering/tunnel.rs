@@ -7,7 +7,7 @@ use std::{fmt, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{NodeName, Str, mesh::tunnel::TunnelStatus};
+use crate::{NodeName, Str, tunnel::TunnelStatus};
 
 /// The address of an exported instance that must not be dialed. The name never resolves (RFC 6761).
 pub const UNREACHABLE_HOST: &str = "unreachable.invalid";

@@ -18,10 +18,10 @@ use crate::{
     command::GatewayId, keys::kind_prefix,
 };
 
-pub(super) fn put_gateway(
+pub(super) fn put(
     tx: &mut Transaction<'_>,
     gateway: &GatewayId,
-    peerings: Option<&BTreeSet<Str>>,
+    peerings: &Option<BTreeSet<Str>>,
 ) -> Reply {
     let key = gateway.key();
     if tx.store.services_by_kind.get(&key).is_none() {

@@ -7,6 +7,7 @@ use crate::{
     feed_history::GroupBy,
     keys::{kind_prefix, name_prefix, service_key_from_kind_index, service_key_from_name_index},
     table::Table,
+    tunnel_check::checked_instance,
 };
 
 /// The instances that share a name, a mesh destination or a kind. An instance is identified by its
@@ -59,7 +60,7 @@ impl InstanceGroup {
     /// Returns one instance as it is stored, or `None` if it is not in the group.
     pub fn instance(&self, store: &Store, key: &Key) -> Option<CheckServiceNode> {
         self.table(store).get(key).filter(|_| key.starts_with(&self.prefix))?;
-        Reader::index_only(store).stored_instance(&self.service_key(key)?)
+        Reader::index_only(store).instance(&self.service_key(key)?)
     }
 
     /// Returns all instances, and records one dependency on the group instead of one for each row.
@@ -83,12 +84,14 @@ impl InstanceGroup {
         reader: &Reader<'s>,
     ) -> impl Iterator<Item = (&'s Key, CheckServiceNode)> {
         let keys = reader.range(self.table(reader.store), &self.prefix).into_iter();
-        keys.filter_map(move |(key, _)| Some((key, reader.instance(&self.service_key(key)?)?)))
+        keys.filter_map(move |(key, _)| {
+            Some((key, checked_instance(reader, &self.service_key(key)?)?))
+        })
     }
 
     pub(super) fn read_one(&self, reader: &Reader<'_>, key: &Key) -> Option<CheckServiceNode> {
         reader.get(self.table(reader.store), key)?;
-        reader.instance(&self.service_key(key)?)
+        checked_instance(reader, &self.service_key(key)?)
     }
 
     /// Returns the minimum index of a read of this group: the highest floor of the tables that it

@@ -168,7 +168,7 @@ impl StoreQuery for InstanceList {
     const CACHEABLE: bool = true;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.all_instances(&self.scope, &self.namespace)
+        read::all_instances(reader, &self.scope, &self.namespace)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -224,7 +224,7 @@ impl StoreQuery for InstancesOfKind {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.instances_of_kind(&self.scope, &self.kind)
+        crate::feed::InstanceGroup::of_kind(&self.scope, &self.kind).read(reader)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -364,7 +364,7 @@ impl AclFilter<'_> {
             names.retain(|name, _| self.authorizer.can_read_service(scope, namespace, name));
         } else {
             names.clear();
-            for row in self.retain_visible(self.reader.all_instances(scope, namespace)) {
+            for row in self.retain_visible(read::all_instances(self.reader, scope, namespace)) {
                 let tags = names.entry(row.service.service.clone()).or_default();
                 tags.extend(row.service.tags.iter().cloned());
             }

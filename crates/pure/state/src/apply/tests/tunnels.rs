@@ -7,7 +7,11 @@ use model::{
 };
 
 use super::*;
-use crate::{APPLY_VERSION, GatewayId, Reader, feed::InstanceGroup, tunnels::reporting_gateways};
+use crate::{
+    APPLY_VERSION, GatewayId, Reader,
+    feed::InstanceGroup,
+    tunnels::{holds_tunnel, reporting_gateways},
+};
 
 fn gateway(node: &str, status: &str, is_outbound_only: bool) -> Command {
     let mut command = register(node, "edge", "edge", status);
@@ -106,7 +110,8 @@ fn check_for_a_missing_tunnel_is_read_but_not_stored() {
         let ServiceQuery { scope, namespace, .. } = web(peer);
         let group = InstanceGroup::named(&scope, &namespace, "web");
         assert!(!has_check(&group.instance(&store, &group.keys(&store)[0]).unwrap().checks));
-        let all = Reader::new(&store).all_instances(&scope, &namespace);
+        let all = store
+            .query(&query::InstanceList { scope: scope.clone(), namespace: namespace.clone() });
         assert_eq!(has_check(&all[0].checks), expected);
         let of_node = query::NodeChecks {
             scope: scope.clone(),
@@ -126,7 +131,7 @@ fn deleted_peering_leaves_no_tunnel() {
     let holds = |store: &Store| {
         let reader = Reader::new(store);
         let gateways = reader.mesh_gateways("default");
-        gateways.iter().map(|gateway| reader.holds_tunnel(gateway, "east")).collect::<Vec<_>>()
+        gateways.iter().map(|gateway| holds_tunnel(&reader, gateway, "east")).collect::<Vec<_>>()
     };
     assert_eq!(holds(&store), [true, false]);
     apply(&mut store, Command::PeeringDelete { partition: "default".into(), name: "east".into() });

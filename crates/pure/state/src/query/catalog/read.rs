@@ -9,8 +9,7 @@ use std::{
 };
 
 use model::{
-    CheckServiceNode, CheckStatus, HealthCheck, Node, NodeService, Scope, ServiceKind, ServiceName,
-    Str,
+    CheckServiceNode, CheckStatus, HealthCheck, Node, NodeService, Scope, ServiceName, Str,
     tenancy::{DEFAULT, namespace_matches},
 };
 
@@ -24,6 +23,7 @@ use crate::{
     },
     query::filter::AclFilter,
     service_query::ServiceQuery,
+    tunnel_check::{self, checked_instance},
 };
 
 /// Minimum length of a node ID prefix in a lookup, in characters.
@@ -44,37 +44,6 @@ impl Reader<'_> {
         Some((self.get(&self.store.nodes, &node_key(scope, node))?.clone(), service))
     }
 
-    /// Returns all instances of a scope, ordered by node name, namespace and service ID. Records
-    /// dependencies on whole key ranges rather than on individual rows.
-    pub(crate) fn all_instances(&self, scope: &Scope, namespace: &str) -> Vec<CheckServiceNode> {
-        let prefix = scope_prefix(scope);
-        let nodes = self.range(&self.store.nodes, &prefix);
-        // All three tables are sorted by node, so one merge pass joins them.
-        let mut services = self.range(&self.store.services, &prefix).into_iter().peekable();
-        let mut checks = self.range(&self.store.checks, &prefix).into_iter().peekable();
-        let mut instances = Vec::with_capacity(services.len());
-        for (key, node) in nodes {
-            let checks_by_instance = NodeCheckIndex::new(rows_under(&mut checks, key));
-            let tunnel_check = self.tunnel_check(key, node);
-            let node_checks: Vec<&Arc<HealthCheck>> =
-                checks_by_instance.for_instance(DEFAULT, "").chain(&tunnel_check).collect();
-            for service in rows_under(&mut services, key) {
-                if !namespace_matches(namespace, &service.namespace) {
-                    continue;
-                }
-                let all = node_checks
-                    .iter()
-                    .copied()
-                    .chain(checks_by_instance.for_instance(&service.namespace, &service.id));
-                let checks = sort_checks(all.cloned().collect());
-                let node = node.clone();
-                let service = service.clone();
-                instances.push(CheckServiceNode { node, service, checks });
-            }
-        }
-        instances
-    }
-
     /// Returns the matching instances, ordered by node name and service ID.
     pub(crate) fn service_instances(&self, query: &ServiceQuery) -> Vec<CheckServiceNode> {
         let mut instances = query.group().read(self);
@@ -82,18 +51,8 @@ impl Reader<'_> {
         instances
     }
 
-    /// Returns the instance with this key in `services`.
+    /// Returns the instance with this key in `services`, as it is stored.
     pub(crate) fn instance(&self, key: &Key) -> Option<CheckServiceNode> {
-        let mut instance = self.stored_instance(key)?;
-        if let Some(check) = self.tunnel_check(key, &instance.node) {
-            instance.checks.push(check);
-            instance.checks = sort_checks(instance.checks);
-        }
-        Some(instance)
-    }
-
-    /// Like [`Self::instance`], without the check for a missing tunnel.
-    pub(crate) fn stored_instance(&self, key: &Key) -> Option<CheckServiceNode> {
         let service = self.get(&self.store.services, key)?.clone();
         let node_key = node_key_from_instance(key)?;
         let node = self.get(&self.store.nodes, &node_key)?.clone();
@@ -130,16 +89,41 @@ impl Reader<'_> {
             None => rows,
         }
     }
+}
 
-    /// Returns the instances of a kind such as `mesh-gateway`, ordered by namespace, service name,
-    /// node name and service ID.
-    pub(crate) fn instances_of_kind(
-        &self,
-        scope: &Scope,
-        kind: &ServiceKind,
-    ) -> Vec<CheckServiceNode> {
-        InstanceGroup::of_kind(scope, kind).read(self)
+/// Returns all instances of a scope, ordered by node name, namespace and service ID. Records
+/// dependencies on whole key ranges rather than on individual rows.
+pub(super) fn all_instances(
+    reader: &Reader<'_>,
+    scope: &Scope,
+    namespace: &str,
+) -> Vec<CheckServiceNode> {
+    let prefix = scope_prefix(scope);
+    let nodes = reader.range(&reader.store.nodes, &prefix);
+    // All three tables are sorted by node, so one merge pass joins them.
+    let mut services = reader.range(&reader.store.services, &prefix).into_iter().peekable();
+    let mut checks = reader.range(&reader.store.checks, &prefix).into_iter().peekable();
+    let mut instances = Vec::with_capacity(services.len());
+    for (key, node) in nodes {
+        let checks_by_instance = NodeCheckIndex::new(rows_under(&mut checks, key));
+        let tunnel_check = tunnel_check::of_node(reader, key, node);
+        let node_checks: Vec<&Arc<HealthCheck>> =
+            checks_by_instance.for_instance(DEFAULT, "").chain(&tunnel_check).collect();
+        for service in rows_under(&mut services, key) {
+            if !namespace_matches(namespace, &service.namespace) {
+                continue;
+            }
+            let all = node_checks
+                .iter()
+                .copied()
+                .chain(checks_by_instance.for_instance(&service.namespace, &service.id));
+            let checks = sort_checks(all.cloned().collect());
+            let node = node.clone();
+            let service = service.clone();
+            instances.push(CheckServiceNode { node, service, checks });
+        }
     }
+    instances
 }
 
 pub(super) fn nodes(reader: &Reader<'_>, scope: &Scope) -> Vec<Arc<Node>> {
@@ -206,7 +190,7 @@ pub(super) fn checks_of_node(
     let key = node_key(scope, node);
     let rows = reader.range(&reader.store.checks, &key).into_iter().map(|(_, row)| row);
     let stored = rows.filter(|check| is_in_namespace(check, namespace)).cloned();
-    stored.chain(tunnel_checks(reader, scope, &key)).collect()
+    stored.chain(tunnel_checks(reader, &key)).collect()
 }
 
 pub(super) fn checks_of_service(
@@ -251,18 +235,18 @@ pub(super) fn checks_in_state(
     let mut checks: Vec<Arc<HealthCheck>> =
         checks.into_iter().filter(|check| is_in_namespace(check, namespace)).cloned().collect();
     if ["any", CheckStatus::Critical.as_str()].contains(&state) {
-        checks.extend(tunnel_checks(reader, scope, &scope_prefix(scope)));
+        checks.extend(tunnel_checks(reader, &scope_prefix(scope)));
     }
     checks
 }
 
 /// Returns the checks for a missing tunnel of the nodes whose keys begin with `prefix`.
-fn tunnel_checks(reader: &Reader<'_>, scope: &Scope, prefix: &Key) -> Vec<Arc<HealthCheck>> {
-    if !reader.lacks_tunnel(scope) {
+fn tunnel_checks(reader: &Reader<'_>, prefix: &Key) -> Vec<Arc<HealthCheck>> {
+    if tunnel_check::missing_since(reader, prefix).is_none() {
         return Vec::new();
     }
     let nodes = reader.range(&reader.store.nodes, prefix).into_iter();
-    nodes.filter_map(|(key, node)| reader.tunnel_check(key, node)).collect()
+    nodes.filter_map(|(key, node)| tunnel_check::of_node(reader, key, node)).collect()
 }
 
 pub(super) fn imported_instances(
@@ -277,7 +261,8 @@ pub(super) fn imported_instances(
     let dependency = Dependency { table: TableId::NamedGroups, key: prefix.clone(), exact: false };
     Some(reader.with_dependency(dependency, |reader| {
         let keys = reader.range(&reader.store.services_by_name, &prefix).into_iter();
-        keys.filter_map(|(key, _)| reader.instance(&service_key_from_name_index(key)?)).collect()
+        keys.filter_map(|(key, _)| checked_instance(reader, &service_key_from_name_index(key)?))
+            .collect()
     }))
 }
 
