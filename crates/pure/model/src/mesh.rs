@@ -8,4 +8,5 @@ pub mod gateway_service;
 pub mod history;
 pub mod proxy_status;
 pub mod traffic;
-pub mod tunnel;
+
+pub use crate::tunnel;

@@ -111,7 +111,10 @@ impl Store {
         let before = (cfg!(debug_assertions) || !validates_before_writing).then(|| self.clone());
         let mut transaction = Transaction { wall_clock, ..Transaction::new(self) };
         let result = migration::check_writable(transaction.store, &envelope.command)
-            .and_then(|()| dispatch(&mut transaction, &envelope.command));
+            .and_then(|()| dispatch(&mut transaction, &envelope.command))
+            .inspect(|_| {
+                gateway_verification::verify_registered(&mut transaction, &envelope.command)
+            });
         let mut touched = transaction.touched;
         let applied = match result {
             Ok(reply) => {
@@ -167,13 +170,10 @@ impl Command {
 
 fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyError> {
     match command {
-        Command::Register(registration) => catalog::register(tx, registration.clone())
-            .inspect(|_| gateway_verification::verify_registered(tx, command)),
+        Command::Register(registration) => catalog::register(tx, registration.clone()),
         Command::GatewayRegister(write) => gateway_verification::register(tx, write),
         Command::GatewayVerify(gateway) => Ok(gateway_verification::verify(tx, gateway)),
-        Command::GatewayTunnelsPut { gateway, peerings } => {
-            Ok(tunnels::put_gateway(tx, gateway, peerings.as_ref()))
-        }
+        Command::GatewayTunnelsPut { gateway, peerings } => Ok(tunnels::put(tx, gateway, peerings)),
         Command::PeeringTunnel { id, is_site } => Ok(tunnels::put_dialer(tx, id, *is_site)),
         Command::Deregister(deregistration) => catalog::deregister(tx, deregistration),
         Command::KvPut { entry, cas } => kv::put(tx, entry, *cas),
@@ -188,8 +188,7 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         Command::PreparedQueryPut { query, create } => prepared_query::put(tx, query, *create),
         Command::PreparedQueryDelete { partition, id } => prepared_query::delete(tx, partition, id),
         Command::CoordinatesPut(rows) => Ok(coordinates::put(tx, rows)),
-        Command::Txn(operations) => txn::apply(tx, operations)
-            .inspect(|_| gateway_verification::verify_registered(tx, command)),
+        Command::Txn(operations) => txn::apply(tx, operations),
         Command::RouteVerdictPut { tenancy, kind, name, cas, verdict } => {
             Ok(route_status::put_verdict(tx, tenancy, kind, name, *cas, verdict))
         }

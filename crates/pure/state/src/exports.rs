@@ -35,6 +35,7 @@ use self::{
 };
 use crate::{
     Reader, Store,
+    feed::InstanceGroup,
     keys::{name_prefix, namespace_prefix, scope_prefix},
     service_query::ServiceQuery,
 };
@@ -130,7 +131,7 @@ impl Reader<'_> {
     /// them by position (peering/T-27 in `tests/inventory/peering.md`).
     pub fn mesh_gateways(&self, partition: &str) -> Vec<CheckServiceNode> {
         let mut gateways =
-            self.instances_of_kind(&Scope::local(partition), &ServiceKind::MeshGateway);
+            InstanceGroup::of_kind(&Scope::local(partition), &ServiceKind::MeshGateway).read(self);
         retain_verified_gateways(self, &mut gateways);
         gateways
     }

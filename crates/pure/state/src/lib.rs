@@ -42,6 +42,7 @@ mod table;
 mod tables;
 mod tracker;
 pub mod tree;
+mod tunnel_check;
 
 mod apply_version;
 mod command;

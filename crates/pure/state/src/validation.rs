@@ -7,8 +7,10 @@
 //! version. They must accept everything that agents of the previous release send. Rules that
 //! [`crate::Store::apply`] enforces are part of the log's meaning, and stay there.
 
+use std::collections::BTreeSet;
+
 use model::{
-    ConfigEntry, KvEntry, Scope, TxnOperation,
+    ConfigEntry, KvEntry, Scope, Str, TxnOperation,
     agent::{validate_instance, validate_instance_meta},
     envoy_extension::validate_arguments,
     txn::{CatalogVerb, KvVerb, MAX_OPERATIONS},
@@ -80,15 +82,8 @@ impl Command {
             }
             Self::ImportQuotaPut { config, .. } => config.validate().map_err(invalid),
             Self::PeeringTermsPut { terms, .. } => terms.validate().map_err(invalid),
-            Self::GatewayTunnelsPut { peerings, .. } => {
-                let ids = || peerings.iter().flatten();
-                if ids().count() > MAX_SITES || ids().any(|id| id.len() > MAX_PEERING_ID_BYTES) {
-                    return Err(invalid(format_args!(
-                        "a mesh gateway can hold the tunnels of at most {MAX_SITES} peerings, \
-                         which are named by their IDs"
-                    )));
-                }
-                Ok(())
+            Self::GatewayTunnelsPut { peerings: ids, .. } => {
+                ids.iter().try_for_each(validate_sites)
             }
             // Every value of the autopilot settings is allowed.
             Self::AutopilotPut { .. } => Ok(()),
@@ -166,6 +161,13 @@ impl Command {
             ) => Ok(()),
         }
     }
+}
+
+fn validate_sites(ids: &BTreeSet<Str>) -> Result<(), ValidationError> {
+    if ids.len() <= MAX_SITES && ids.iter().all(|id| id.len() <= MAX_PEERING_ID_BYTES) {
+        return Ok(());
+    }
+    Err(invalid(format_args!("a mesh gateway can report at most {MAX_SITES} IDs of peerings")))
 }
 
 /// Validates a transaction. See [`Command::validate`] for `max_value_size`.

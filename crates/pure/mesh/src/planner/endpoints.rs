@@ -232,7 +232,8 @@ fn local_gateways(
                 ..all.endpoint(gateway)?
             })
         };
-        let holders = instances.iter().filter(|it| reader.holds_tunnel(it, &row.peering.id));
+        let holders =
+            instances.iter().filter(|it| state::tunnels::holds_tunnel(reader, it, &row.peering.id));
         gateways.endpoints =
             UniqueEndpoints::new(holders.filter_map(tunnel_listener).collect()).list;
         if gateways.endpoints.healthy_count() == 0 {

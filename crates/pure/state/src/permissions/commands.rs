@@ -52,10 +52,7 @@ impl Command {
                 Required::All(rows.iter().map(row_permission).collect())
             }
             Self::Txn(operations) => Required::All(
-                operations
-                    .iter()
-                    .map(|operation| operation_permissions(operation, store))
-                    .collect(),
+                operations.iter().map(|it| operation_permissions(it, store)).collect(),
             ),
             Self::GatewayVerify(gateway) => gateway_permissions(gateway, Read),
             Self::GatewayTunnelsPut { gateway, .. } => gateway_permissions(gateway, Write),
