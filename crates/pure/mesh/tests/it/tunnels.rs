@@ -141,7 +141,6 @@ fn hub_forwards_to_a_site_only_on_its_separate_listener() {
         spiffe_id: "spiffe://plant.consul/gateway/mesh/dc/dc2".into(),
     };
     assert_eq!((&tunnels.sites[..], tunnels.hubs.len()), (&[plant][..], 0));
-    assert_eq!((&*tunnels.gateway, tunnels.gateway_count), ("node-1/gw", 1));
     assert_eq!(tunnels.listener.as_ref(), Some(&found.listeners[1].name));
     assert_eq!(found.trust.upstream_bundle("plant").unwrap().root_pems, ["plant"]);
     assert!(found.identities().contains(&Identity::MeshGateway { partition: "default".into() }));
@@ -151,6 +150,19 @@ fn hub_forwards_to_a_site_only_on_its_separate_listener() {
     let found = built_in(&cluster);
     assert!(found.listeners.len() == 1 && found.identities().is_empty());
     assert!(found.tunnels.is_some_and(|it| it.sites.is_empty() && it.listener.is_none()));
+}
+
+#[test]
+fn gateways_of_a_hub_have_distinct_ids_that_name_no_node() {
+    let mut cluster = hub();
+    let second = json!({"ID": "gw-2", "Service": "gw", "Kind": KIND, "Port": 9443});
+    cluster.register("node-1", &second, "passing");
+    let [first, second] = ["gw", "gw-2"].map(|id| {
+        let query = PlanQuery { implementation: Implementation::BuiltIn, ..plan_query(id) };
+        planner::plan(&cluster.reader(), &query).unwrap().tunnels.unwrap()
+    });
+    assert!(first.gateway != second.gateway && !first.gateway.contains("node"));
+    assert_eq!(first.gateway_count, 2);
 }
 
 /// The other peer could give the separate listener as its address, and so open it to the public.
