@@ -181,6 +181,45 @@ fn peer_that_copies_a_root_takes_over_no_server_name() {
     assert!(warns(&found, "peer copy") && warns(&found, "peer east"), "{:?}", found.warnings);
 }
 
+/// The sidecar believes the URI that the gateway forwards, and would take it for one of `east`.
+#[test]
+fn peer_that_copies_a_root_cannot_sign_the_other_peers_http_callers() {
+    let mut cluster = cluster_with(KIND);
+    cluster.add_peer("east", "east.consul");
+    cluster.add_peer("west", "west.consul");
+    let epoch = cluster.add_peer("copy", "copy.consul");
+    cluster.apply(&json!({"TrustBundlePut": {"id": "copy", "epoch": epoch, "bundle": {
+        "TrustDomain": "east.consul", "PeerName": "copy", "RootPEMs": ["east root", "copy root"],
+    }}}));
+    cluster.register("node-2", &sidecar("api"), "passing");
+    let defaults =
+        json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}});
+    cluster.write_config_entry(&defaults);
+    let roots = |cluster: &Cluster, service: &str| -> Vec<String> {
+        let found = plan(cluster);
+        let tls = &chain(&found, &exported(service, "copy")).tls;
+        let Some(DownstreamTls::Mutual { peers, .. }) = tls else { panic!("{tls:?}") };
+        let bundles = found.trust_for(peers).inbound_bundles();
+        bundles.into_iter().flat_map(|bundle| bundle.root_pems).collect()
+    };
+    export(&mut cluster, &["api"], &["copy", "west"]);
+    assert_eq!(roots(&cluster, "api"), ["home root", "east root", "copy root"]);
+    export(&mut cluster, &["api"], &["copy", "east", "west"]);
+    assert_eq!(roots(&cluster, "api"), ["home root", "east root"]);
+
+    // The two peers may also reach the same sidecar under different names.
+    cluster.write_config_entry(&json!({
+        "Kind": "service-resolver", "Name": "alias", "Redirect": {"Service": "api"},
+    }));
+    cluster.write_config_entry(
+        &json!({"Kind": "exported-services", "Name": "default", "Services": [
+            {"Name": "api", "Consumers": [{"Peer": "east"}]},
+            {"Name": "alias", "Consumers": [{"Peer": "copy"}]},
+        ]}),
+    );
+    assert_eq!(roots(&cluster, "alias"), ["home root", "east root"]);
+}
+
 #[test]
 fn forwards_peering_traffic_if_configured_and_outbound_only_from_the_lan() {
     let mut cluster = cluster_with(KIND);
