@@ -27,7 +27,10 @@ use model::{
     peering::{PeerRoute, is_outbound_only},
     tenancy::DEFAULT,
 };
-use state::{exports::MeshExport, query::PeeringList};
+use state::{
+    exports::MeshExport,
+    query::{PeeringList, shared_ca::SharedCa},
+};
 
 use super::{
     builder::Builder,
@@ -86,8 +89,11 @@ pub(super) fn plan(builder: &mut Builder<'_>, proxy: &LocalProxy) {
 
     // Add the clusters once. The listeners of all bind addresses share them.
     let mut exports = BTreeMap::new();
+    let mut shared = SharedCa::read_all(builder.reader);
+    // Only the local roots verify the local trust domain.
+    shared.retain(|ca| !ca.is_local);
     for export in builder.reader.exports(&builder.plan.tenancy.partition.clone()).in_mesh() {
-        add_export(builder, &export, &mut exports);
+        add_export(builder, &export, &shared, &mut exports);
     }
     let may_sign = allows(builder, Resource::Mesh, Write);
     let tunnel_bind = tunnels::add(builder, proxy, &binds, &mut exports, may_sign);
@@ -137,6 +143,7 @@ fn allows(builder: &Builder<'_>, resource: Resource, access: Access) -> bool {
 fn add_export(
     builder: &mut Builder<'_>,
     export: &MeshExport,
+    shared: &[SharedCa],
     by_peer: &mut BTreeMap<PeerName, NamedChains>,
 ) {
     let partition = builder.plan.tenancy.partition.clone();
@@ -147,12 +154,12 @@ fn add_export(
     }
     let tenancy = Tenancy { partition, namespace: export.service.namespace.clone() };
     let id = ServiceId { tenancy, name: export.service.name.clone() };
-    let chain = match builder.compile(&id, Overrides::default()) {
+    let compiled = match builder.compile(&id, Overrides::default()) {
         Ok(chain) => chain,
         Err(error) => return builder.warn(format!("export {id} is not forwarded: {error}")),
     };
-    let (identity, forwarding) = match check_permissions(builder, &id, &chain) {
-        Ok(identity) => (identity.clone(), add_forwarding(builder, &id, &chain, identity)),
+    let (identity, forwarding) = match check_permissions(builder, &id, &compiled) {
+        Ok(identity) => (identity.clone(), add_forwarding(builder, &id, &compiled, identity)),
         // A closed chain shows in the gateway's health, and so in the health that peers import.
         Err(needed) => {
             let reason =
@@ -168,9 +175,35 @@ fn add_export(
         let server_name = peered_sni(&id.name, &id.tenancy, &peer, domain);
         let mut chain = FilterChain::plaintext(prefix.clone(), forwarding.clone());
         peer_limits::limit(builder, &peer, &mut chain);
-        chain.tls = identity.clone().map(|identity| builder.mutual_tls(identity, [peer]));
+        if let Some(identity) = identity.clone() {
+            let mut callers = rivals(builder, &compiled, &peer, shared);
+            callers.insert(peer);
+            chain.tls = Some(builder.mutual_tls(identity, callers));
+        }
         chains.add(builder, &server_name, chain);
     }
+}
+
+/// Returns the peers in the trust domain of `peer` that the sidecars behind `chain` accept.
+///
+/// Those sidecars believe the URI that the gateway forwards. It must therefore trust only the roots
+/// that these peers have in common, as a sidecar does, or one could sign the other's identities.
+fn rivals(
+    builder: &Builder<'_>,
+    chain: &Chain,
+    peer: &PeerName,
+    shared: &[SharedCa],
+) -> BTreeSet<PeerName> {
+    let partition = &builder.plan.tenancy.partition;
+    let has = |ca: &SharedCa, peer: &PeerName| {
+        ca.peers.iter().any(|(it, _)| it.partition == *partition && it.peer_name == *peer)
+    };
+    let Some(ca) = shared.iter().find(|ca| has(ca, peer)) else { return BTreeSet::new() };
+    let consumers = chain.targets.values().filter(|it| it.peer.is_local()).flat_map(|target| {
+        let tenancy = Tenancy { partition: partition.clone(), namespace: target.namespace.clone() };
+        builder.reader.consumer_peers(&ServiceId { tenancy, name: target.service.clone() })
+    });
+    consumers.filter(|consumer| has(ca, consumer)).collect()
 }
 
 /// Returns the identity with which the gateway terminates an export's TLS, if it does. The error is
