@@ -22,5 +22,7 @@ pub mod proxies;
 pub mod quota;
 pub mod removal;
 pub mod report;
+pub mod terms;
 pub mod topology;
 pub mod traffic;
+pub mod tunnels;

@@ -11,13 +11,14 @@ mod calls;
 mod exports;
 mod imports;
 mod instances;
+mod partner;
 mod report;
 mod shared_credentials;
 mod status;
 
 use model::{
-    PeeringState, Str, Timestamp,
-    peering::{Diagnosis, Finding, Freshness, ServiceHealth, StoredPeering, Verdict},
+    PeeringState, Scope, Str, Timestamp,
+    peering::{Diagnosis, Finding, Freshness, ServiceHealth, StoredPeering, TunnelRole, Verdict},
 };
 use state::{Reader, Store, query::LeaderView};
 use syntax::spelling::closest;
@@ -30,7 +31,7 @@ pub use status::{code, effect_on_calls, finding, label, status};
 
 use crate::{
     commands::{DNS_TOKEN_FLAGS, agent_token_command},
-    quota,
+    quota, tunnels,
 };
 use report::{Report, join_names, render_connection, render_quota, with_export_steps};
 use status::is_informational;
@@ -83,6 +84,8 @@ pub struct Observations {
     pub dials: Vec<(ImportedEndpoint, DialOutcome)>,
     /// A failure of the connections from the mesh gateways to the exports.
     pub unreachable_exports: Option<Finding>,
+    /// The names of the client agents that run Consul.
+    pub consul_agents: Vec<String>,
 }
 
 /// The findings about one peering, each with its text.
@@ -136,7 +139,11 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     let peering = &input.row.peering;
     let reader = Reader::new(input.store);
     let imports = imports::read(&reader, peering);
-    let exports = exports::read(&reader, peering);
+    let mut exports = exports::read(&reader, peering);
+    if input.row.tunnel == Some(TunnelRole::OneWay) {
+        exports.clear();
+    }
+    let tunnel = state::tunnels::summary(&reader, input.leader, input.row);
     let imported = imports::list(&imports, &peering.name, input.domain);
     let exported = exports.iter().map(|(name, all)| instances::health(name, all, Str::default()));
     let exported: Vec<_> = exported.collect();
@@ -164,7 +171,12 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     };
     let mut found =
         Findings { context: &context, conclusive: Vec::new(), inconclusive: Vec::new() };
-    found.add_connection(connection);
+    let is_open = if outage.is_some() {
+        partner::add_outage(input, tunnel.as_ref(), connection, &mut found);
+        false
+    } else {
+        partner::add_findings(input, tunnel.as_ref(), &exports, &mut found)
+    };
     if let Some(reason) = input.observed.write_failure.clone() {
         let report = Report::new("this cluster's leader cannot write".into())
             .with_detail(format!("Error: {reason}."))
@@ -177,10 +189,16 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     let mut calls = calls::Activity::default();
     let verdict = outage.unwrap_or_else(|| {
         add_stream_findings(input, &mut found);
+        if !is_open {
+            return Verdict::Impaired;
+        }
         let upstreams = imports::upstreams(&reader, peering, &input.local_name.into());
         // The calls come first, because their findings have the cause from the peer.
         calls = calls::add_findings(input, &exports, &upstreams, &mut found);
-        imports::add_findings(input, &imports, &mut found);
+        // Without a tunnel, every import from a site is critical.
+        if !reader.lacks_tunnel(&Scope::peer(&peering.partition, &peering.name)) {
+            imports::add_findings(input, &imports, &mut found);
+        }
         imports::add_upstreams(input, &upstreams, &mut found);
         exports::add_findings(input, &exports, &calls.working, &mut found);
         shared_credentials::add_findings(&reader, input, &mut found);
@@ -194,6 +212,8 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     let (Report { mut summary, mut details, steps }, findings) = report::render(verdict, found);
     summary.extend(caveat.map(|it| format!(", {it}")));
     details.extend(calls.line);
+    let gateways = tunnel.iter().flat_map(tunnels::describe);
+    details.extend(gateways.filter(|line| !details.contains(line)).collect::<Vec<_>>());
     Diagnosis {
         name: peering.name.clone().into(),
         partition: peering.partition.clone(),

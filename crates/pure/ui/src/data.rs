@@ -194,7 +194,7 @@ impl Page {
         let partition = self.location.tenancy.partition.clone();
         let stored = reader.query(&query::PeeringList { partition });
         let peers: Vec<PeerRow> =
-            stored.iter().map(|row| PeerRow::new(&live.overlay(row))).collect();
+            stored.iter().map(|row| PeerRow::new(&live.overlay(row), now)).collect();
         let not_found =
             |kind: &str, name: &Str| Body::NotFound { kind: kind.into(), name: name.clone() };
         let tenancies = Tenancies::read(reader, &self.location.tenancy);

@@ -82,6 +82,7 @@ pub enum Tab {
     Imported,
     Exported,
     Addresses,
+    Terms,
 }
 
 /// Initial values of the intention form.
@@ -166,7 +167,7 @@ fn parse_kv_path(parts: &[&str]) -> PageKind {
 impl Tab {
     fn from_segment(part: Option<&str>) -> Self {
         let matches_segment = |tab: &Self| part == Some(tab.path());
-        [Self::Imported, Self::Exported, Self::Addresses]
+        [Self::Imported, Self::Exported, Self::Addresses, Self::Terms]
             .into_iter()
             .find(matches_segment)
             .unwrap_or(Self::Overview)
@@ -179,6 +180,7 @@ impl Tab {
             Self::Imported => "imported-services",
             Self::Exported => "exported-services",
             Self::Addresses => "addresses",
+            Self::Terms => "terms",
         }
     }
 }

@@ -35,6 +35,7 @@ mod overview;
 mod panel;
 mod peer;
 mod peer_dialogs;
+mod peer_terms;
 mod peers;
 mod retry;
 mod rule;

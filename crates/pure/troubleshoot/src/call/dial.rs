@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use mesh::HostPort;
+use model::peering::TunnelSummary;
 
 use super::{target::Target, trail::Verdict, vantage::Vantage};
 use crate::{
     address::{is_link_local, is_loopback},
     clock::{self, DateError},
     report::{Code, Finding, Status},
+    tunnels,
 };
 
 /// Maximum number of one cluster's endpoints that are dialed, all at once.
@@ -327,6 +329,16 @@ impl Dials<'_> {
             self.target.to_string()
         }
     }
+}
+
+/// Reports a handshake that stalls behind the local gateway, in a peering with a site.
+pub fn stalled_between_gateways(target: &Target, summary: &TunnelSummary) -> Verdict {
+    let gateways = tunnels::describe(summary);
+    if let Some(cause) = tunnels::cause(&target.peer, summary) {
+        return Verdict::Final(cause.details(gateways));
+    }
+    let text = format!("no handshake with {target} completes behind the local mesh gateway");
+    Verdict::symptom(Finding::new(Code::ReachNoHandshake, text).with_remedy().details(gateways))
 }
 
 pub fn frozen_gateway(address: &HostPort) -> Verdict {

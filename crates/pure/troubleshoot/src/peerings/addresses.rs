@@ -10,7 +10,7 @@ use model::{
     CheckServiceNode, Scope, ServiceKind, ServiceName, Str,
     peering::{Finding, StoredPeering},
 };
-use state::{Reader, Store, query};
+use state::{Reader, Store, exports::is_outbound_only, query};
 use syntax::shell::quoted;
 
 use super::{
@@ -72,6 +72,10 @@ pub fn imported_endpoints(
 ) -> Vec<ImportedEndpoint> {
     let reader = Reader::new(store);
     let peering = &row.peering;
+    // A site has no address, and only its gateways may connect to other clusters.
+    if row.tunnel.is_some() || is_outbound_only(&reader, &peering.partition) {
+        return Vec::new();
+    }
     let scope = Scope::local(&peering.partition);
     let sidecars = store.query(&query::InstancesOfKind { scope, kind: ServiceKind::ConnectProxy });
     let gateways = reader.mesh_gateways(&peering.partition);

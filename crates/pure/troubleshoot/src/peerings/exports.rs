@@ -31,7 +31,7 @@ use crate::{
     authorization::admits_peer,
     destination::{delivery_findings, service_in},
     proxies::{ALIAS_CHECK, ProxyReport, ProxyStatusQuery},
-    report::{Code, Finding as Hop, Status},
+    report::{Code, Finding as Hop, Group, Status},
 };
 
 /// Maximum number of causes that one finding lists.
@@ -100,6 +100,8 @@ pub(super) fn add_findings(
         if is_in_mesh && !dialed.is_empty() && !targets.is_empty() && !targets.iter().any(is_open) {
             survey.denied.push(shown(service));
         }
+        // A site's peer never dials its gateways.
+        let dialed = if is_in_mesh && input.row.dials_tunnel() { Vec::new() } else { dialed };
         let is_misdirected = dialed.iter().any(|it| machines.is_misdirected(it, input.row));
         let is_suspect = |it: &CheckServiceNode| has_loopback(it) && !is_loopback(&it.node.address);
         if is_misdirected || dialed.iter().any(is_suspect) {
@@ -165,6 +167,8 @@ impl Survey {
         let mut hops =
             delivery_findings(&reader, input.leader, peer, service, &input.local_name.into());
         hops.retain(|hop| !works || hop.status != Status::Unknown);
+        // The tunnel has a finding of its own.
+        hops.retain(|hop| hop.code.group() != Group::Tunnel);
         let worst = Status::of(&hops);
         let is_conclusive = worst == Status::Broken || (is_cut_off && worst == Status::Unknown);
         let hops = hops.into_iter().filter(|hop| hop.status == worst);

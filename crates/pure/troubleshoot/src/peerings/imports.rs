@@ -21,6 +21,7 @@ use crate::{
     health::{availability, gets_calls},
     quota,
     report::Status,
+    terms,
     topology::{Link, Links, Origin},
 };
 
@@ -160,6 +161,10 @@ pub(super) fn add_upstreams(input: &DiagnosisInput<'_>, links: &[Link], found: &
     for (namespace, name) in names.collect::<BTreeSet<_>>() {
         let name = QualifiedName { namespace: namespace.clone(), name: name.clone() };
         let service = service_in(partition, &name);
+        if let Some(hop) = terms::not_allowed(input.row, &name) {
+            found.add_coded(&hop.with_status(Status::Warning), false);
+            continue;
+        }
         // The advice to export the service would be wrong if the import quota may reject it.
         let hop =
             input.row.live.as_ref().and_then(|it| quota::import_hop(it, peer, &service, false));

@@ -12,6 +12,7 @@ use super::*;
 
 mod calls;
 mod gateways;
+mod partners;
 
 /// The current time in these tests, 2026-12-18T15:58:00Z, in Unix milliseconds.
 const NOW_MS: u64 = 1_797_609_480_000;
@@ -113,6 +114,8 @@ impl Fixture {
             outage_started_at: (probe != ConnectionProbe::Responsive).then(|| ago(151)),
             last_verified_request: (!self.leader.is_peer_consul).then_some(1),
             trouble: trouble.map(str::to_owned),
+            terms: self.store.peering_terms("default", peer).cloned(),
+            peer_period: self.leader.peer_period,
             ..LiveStatus::default()
         });
         diagnose(&DiagnosisInput {

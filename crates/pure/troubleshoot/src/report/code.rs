@@ -95,6 +95,7 @@ pub enum Group {
     Sidecar,
     Source,
     Traffic,
+    Tunnel,
     Upstream,
     Other,
 }

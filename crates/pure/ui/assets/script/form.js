@@ -29,6 +29,8 @@ export function body(form) {
     } else if (kind === "each") {
       for (const word of words(field)) (json[field.name] ??= []).push(JSON.parse((field.dataset.each ?? "").replace('"$"', JSON.stringify(word))));
     } else if (kind === "flag") json[field.name] = !isUnchecked;
+    else if (kind === "empty-list") json[field.name] ??= isUnchecked ? null : [];
+    else if (kind === "number") json[field.name] = field.value ? Number(field.value) : null;
     else if (kind === "text") json[field.name] = field.value;
     else if (!isUnchecked && field.value.trim()) json[field.name] = field.value.trim();
   }

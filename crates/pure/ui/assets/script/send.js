@@ -167,7 +167,7 @@ async function handleSuccess(form, response, warning) {
   const result = /** @type {HTMLTemplateElement | null} */ (dialog && find("template[data-result]", dialog));
   if (then === "result" && dialog && result) {
     const part = document.importNode(result.content, true);
-    for (const element of all("[data-value]", part)) element.textContent = response[element.dataset.value ?? ""];
+    for (const element of all("[data-value]", part)) element.textContent = response[element.dataset.value ?? ""] ?? element.textContent;
     for (const element of all("[data-length]", part)) {
       element.textContent = response[element.dataset.length ?? ""].length.toLocaleString();
     }

@@ -85,6 +85,13 @@ impl Badge {
 
     /// Returns the badge for a peering's state.
     pub(crate) fn peer(peer: &PeerRow) -> Self {
+        match peer.blocker().map(|finding| finding.code.group()) {
+            Some(troubleshoot::report::Group::Tunnel) => {
+                return Self::wide(Tone::Bad, "link-failing", "No tunnel");
+            }
+            Some(_) => return Self::wide(Tone::Warn, "link-ended", "Suspended"),
+            None => {}
+        }
         match peer.state {
             PeeringState::Active if peer.is_degraded() => {
                 Self::wide(Tone::Warn, "link-degraded", "Degraded")

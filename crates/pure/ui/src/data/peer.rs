@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use model::{
-    PeerName, Scope, ServiceName, Str, Timestamp, import_quota::QuotaStatus, intention::Service,
+    PeerName, Scope, ServiceName, Str, Timestamp,
+    import_quota::QuotaStatus,
+    intention::Service,
+    peering::{PeeringTerms, TunnelSummary},
     tenancy::ALL_NAMESPACES,
 };
 use serde::{Deserialize, Serialize};
@@ -35,6 +38,17 @@ pub struct Peer {
     /// The peer's quota for this cluster's exports, if the peer reports it.
     #[serde(default)]
     pub export_quota: Option<Box<QuotaStatus>>,
+    /// `None` if the data comes from a server that knows no terms.
+    #[serde(default)]
+    pub terms: Option<PeeringTerms>,
+    /// The end date that the peer has announced.
+    #[serde(default)]
+    pub peer_ends_at: Option<Timestamp>,
+    /// Services that the peer exports, but that the terms exclude.
+    #[serde(default)]
+    pub offered: Vec<Str>,
+    #[serde(default)]
+    pub tunnel: Option<Box<TunnelSummary>>,
 }
 
 /// A service exported to the peer.
@@ -69,6 +83,7 @@ impl Peer {
         let stored = reader.query(&query)?;
         let row = live.overlay(&stored);
         let name = row.peering.name.clone();
+        let terms = reader.peering_terms(&partition, &name);
         let namespace: Str = ALL_NAMESPACES.into();
         let query = query::ImportedInstances { partition, namespace, peer: name.clone() };
         let imported = match reader.query(&query) {
@@ -84,6 +99,10 @@ impl Peer {
             exported: read_export_rows(reader, location, &name),
             import_quota: row.live.as_ref().and_then(|live| live.import_quota.clone()),
             export_quota: row.live.as_ref().and_then(|live| live.export_quota.clone()),
+            terms: Some(terms.as_deref().cloned().unwrap_or_default()),
+            peer_ends_at: row.live.as_ref().and_then(|live| live.peer_period.ends_at),
+            offered: row.peering.stream_status.offered_services.clone(),
+            tunnel: row.live.as_ref().and_then(|live| live.tunnel.clone()),
             name,
         })
     }

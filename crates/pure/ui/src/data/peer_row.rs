@@ -5,6 +5,7 @@ use model::{
     peering::{Freshness, StoredPeering},
 };
 use serde::{Deserialize, Serialize};
+use troubleshoot::{report::Finding, terms, tunnels};
 
 /// A peer's state and the age of its imported data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,10 +34,13 @@ pub struct PeerRow {
     pub imported: Option<usize>,
     /// Number of exported services, or `None` until the peering stream has reported the count.
     pub exported: Option<usize>,
+    /// The worst finding about the peering's terms and tunnels, without its details.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<Box<Finding>>,
 }
 
 impl PeerRow {
-    pub(super) fn new(row: &StoredPeering) -> Self {
+    pub(super) fn new(row: &StoredPeering, now: Timestamp) -> Self {
         let (peering, live) = (&row.peering, row.live.as_ref());
         let status = &peering.stream_status;
         let freshness = live.and_then(|live| live.freshness);
@@ -44,6 +48,10 @@ impl PeerRow {
             Freshness::Unverified { at } | Freshness::Verified { at, .. } => at,
         });
         let count = |names: &Vec<Str>| live.is_some().then_some(names.len());
+        let summary = live.and_then(|live| live.tunnel.as_ref());
+        let tunnel = summary.and_then(|it| tunnels::finding(&peering.name, it, now));
+        let conditions = terms::periods(row, now).into_iter().chain(tunnel);
+        let condition = conditions.min_by_key(|finding| !finding.is_broken());
         Self {
             name: peering.name.clone(),
             id: peering.id.clone(),
@@ -60,12 +68,18 @@ impl PeerRow {
             trouble: live.and_then(|live| live.trouble.clone()),
             imported: count(&status.imported_services),
             exported: count(&status.exported_services),
+            condition: condition.map(|it| Box::new(Finding { details: Vec::new(), ..it })),
         }
     }
 
     /// Returns `true` if the peering is active but does not deliver every update.
     pub fn is_degraded(&self) -> bool {
         self.state == PeeringState::Active && self.trouble.is_some()
+    }
+
+    /// Returns the reason why calls fail although the stream is up.
+    pub(crate) fn blocker(&self) -> Option<&Finding> {
+        self.condition.as_deref().filter(|it| it.is_broken() && self.state == PeeringState::Active)
     }
 
     /// Returns `true` if imported data may be out of date.

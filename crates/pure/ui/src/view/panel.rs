@@ -97,7 +97,7 @@ fn peerings_digest(context: &RenderContext<'_>) -> String {
         };
         if is_shown {
             let facts = (&peer.id, peer.state, peer.is_degraded(), peer.imported, peer.exported);
-            hash.update(format!("{facts:?}"));
+            hash.update(format!("{facts:?}{:?}", peer.condition.as_ref().map(|it| &it.code)));
         }
     }
     hex::encode(&hash.finalize()[..6])

@@ -3,8 +3,13 @@
 use std::collections::BTreeSet;
 
 use askama::{Template, filters::Safe};
-use model::{PeeringState, Str, import_quota::QuotaStatus};
+use model::{
+    PeeringState, Str,
+    import_quota::QuotaStatus,
+    peering::{PeeringTerms, TunnelRole},
+};
 use syntax::shell::quoted;
+use troubleshoot::{report::Group, tunnels};
 
 use super::{
     ICONS,
@@ -17,10 +22,11 @@ use super::{
     menu::Menu,
     panel::ReportPanel,
     peer_dialogs::delete_dialog,
+    peer_terms::{self, TermsForm},
     peers::menu,
     retry::RetryButton,
     steps::{SetupStep, remaining_steps},
-    trouble::PeeringProblem,
+    trouble::{PeeringProblem, sentence},
 };
 use crate::{
     command::Commands,
@@ -55,6 +61,7 @@ pub(super) struct View<'a> {
     tabs: Vec<TabLink>,
     steps: Vec<(usize, SetupStep)>,
     export: Button,
+    terms_form: Option<TermsForm<'a>>,
     commands: Commands,
     dialog: String,
 }
@@ -83,6 +90,7 @@ impl<'a> View<'a> {
             link(Tab::Imported, "Imported services", Some(peer.imported.len())),
             link(Tab::Exported, "Exported services", Some(peer.exported.len())),
         ];
+        tabs.extend(peer.terms.is_some().then(|| link(Tab::Terms, "Terms", None)));
         if row.is_dialer {
             tabs.push(link(Tab::Addresses, "Server addresses", Some(peer.addresses.len())));
         }
@@ -99,7 +107,7 @@ impl<'a> View<'a> {
         let footer = match tab {
             Tab::Imported => ListFooter::paginate(context, &mut imported),
             Tab::Exported => ListFooter::paginate(context, &mut exported),
-            Tab::Overview | Tab::Addresses => {
+            Tab::Overview | Tab::Addresses | Tab::Terms => {
                 imported.truncate(MAX_PREVIEW_ROWS);
                 exported.truncate(MAX_PREVIEW_ROWS);
                 ListFooter::default()
@@ -129,6 +137,8 @@ impl<'a> View<'a> {
                 context.missing_permission(UiAction::ExportServices),
             )
             .main(peer.exported.is_empty()),
+            terms_form: TermsForm::new(context, peer, tab != Tab::Terms)
+                .filter(|_| row.state.is_live()),
             commands: commands(context, &peer.name, tab),
             dialog,
         }
@@ -146,8 +156,57 @@ impl<'a> View<'a> {
             .collect()
     }
 
-    const fn tone_attribute(&self) -> Safe<&'static str> {
+    /// Returns the tone, headline and advice of the finding about the terms or tunnels.
+    fn condition(&self) -> Option<(&'static str, String, String)> {
+        let finding = self.row.condition.as_deref()?;
+        let is_bad = finding.is_broken() && finding.code.group() == Group::Tunnel;
+        let advice = finding.code.advice().replace('`', "");
+        Some((
+            if is_bad { "bad" } else { "warn" },
+            sentence(&finding.summary, &self.row.name),
+            advice,
+        ))
+    }
+
+    /// Returns the label and the value of each term that is set, on either side.
+    fn terms(&self) -> Vec<(&'static str, String)> {
+        let Peer { terms, peer_ends_at, offered, .. } = self.peer;
+        let mut rows = terms.as_ref().map(PeeringTerms::describe).unwrap_or_default();
+        rows.extend(peer_ends_at.map(|at| ("Ends at the peer", at.to_string())));
+        rows.extend((!offered.is_empty()).then(|| ("Offered, not imported", offered.join(", "))));
+        rows
+    }
+
+    fn tunnel_role(&self) -> Option<&'static str> {
+        Some(match self.peer.tunnel.as_ref()?.role {
+            TunnelRole::Hub => {
+                "The peer is outbound-only, and is called through tunnels that it opens."
+            }
+            TunnelRole::Site => {
+                "This cluster is outbound-only, and is called through tunnels that it opens."
+            }
+            TunnelRole::OneWay => {
+                "This cluster is outbound-only and opens no tunnel, so it exports nothing to this peer."
+            }
+        })
+    }
+
+    /// Returns each gateway's name, tunnels and last error.
+    fn gateways(&self) -> Vec<(String, String, String)> {
+        let gateways = self.peer.tunnel.iter().flat_map(|summary| &summary.gateways);
+        let rows = gateways.map(|gateway| {
+            let error = tunnels::last_error(gateway).map(|error| {
+                format!("{}{}", if error.is_resolved { "Resolved: " } else { "" }, error.detail)
+            });
+            let name = format!("{} on {}", gateway.id, gateway.node);
+            (name, tunnels::state(gateway), error.unwrap_or_default())
+        });
+        rows.collect()
+    }
+
+    fn tone_attribute(&self) -> Safe<&'static str> {
         Safe(match self.row.state {
+            PeeringState::Active if self.row.blocker().is_some() => r#" data-tone="none""#,
             PeeringState::Active => "",
             PeeringState::Failing => r#" data-tone="bad""#,
             _ => r#" data-tone="none""#,
@@ -222,6 +281,7 @@ fn commands(context: &RenderContext<'_>, name: &str, tab: Tab) -> Commands {
             context,
             &context.api_path(&format!("/v1/health/service/?peer={escaped}")),
         ),
+        Tab::Terms => peer_terms::commands(context, name),
         Tab::Exported => {
             Commands::new(format!("consul peering exported-services -name {quoted_name}{flags}"))
                 .add_curl_get(context, &context.api_path("/v1/exported-services"))

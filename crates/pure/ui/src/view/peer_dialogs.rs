@@ -16,6 +16,9 @@ use crate::{
 /// The HTML `pattern` equivalent of [`model::peering::validate_name`].
 const NAME_PATTERN: &str = r"[a-z0-9]([a-z0-9\-]*[a-z0-9])?";
 
+/// The lifetime that the form proposes for a token: seven days.
+const PROPOSED_EXPIRY: &str = "168h";
+
 /// The "Add peer connection" dialog, with tabs for the acceptor and the dialer.
 #[derive(Clone, Debug, Template)]
 #[template(path = "dialog_add.html")]
@@ -66,11 +69,11 @@ impl<'a> AddPeerDialog<'a> {
 }
 
 fn generate_token_commands(context: &RenderContext<'_>, name: &str) -> Commands {
-    let body = serde_json::json!({ "PeerName": name }).to_string();
+    let body = serde_json::json!({ "PeerName": name, "ExpiresIn": PROPOSED_EXPIRY }).to_string();
     Commands::new("consul peering generate-token -name ")
         .append_bound("PeerName", quoted(name))
         .append(context.flags())
-        .append_bound("flags", "")
+        .append_bound("flags", format!(" -expires-in {PROPOSED_EXPIRY}"))
         .add_command(context.curl_prefix("--request POST --data "))
         .append_bound("body", quoted(&body))
         .append(format!(" {}", quoted(&context.url(&context.api_path("/v1/peering/token")))))

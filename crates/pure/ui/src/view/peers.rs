@@ -94,7 +94,7 @@ impl<'a> View<'a> {
 fn sort_key(peer: &PeerRow) -> u8 {
     match peer.state {
         PeeringState::Failing => 0,
-        PeeringState::Active if peer.is_degraded() => 1,
+        PeeringState::Active if peer.is_degraded() || peer.condition.is_some() => 1,
         PeeringState::Terminated => 2,
         PeeringState::Pending | PeeringState::Establishing => 3,
         PeeringState::Deleting => 4,
@@ -140,6 +140,10 @@ fn note(context: &RenderContext<'_>, peer: &PeerRow) -> Note {
     let trouble = || peer.trouble.clone().unwrap_or_default();
     let page = || context.peer_url(&peer.name, Tab::Overview);
     let dialog_url = |dialog: Dialog| context.href("peers") + &dialog.query();
+    if let Some(finding) = peer.condition.as_ref().filter(|_| !peer.is_stale()) {
+        return Note::new(super::trouble::sentence(&finding.summary, &peer.name))
+            .with_link(page(), "Details");
+    }
     match peer.state {
         PeeringState::Failing if peer.trouble.is_some() => {
             Note::new(trouble()).with_link(page(), "Troubleshoot")

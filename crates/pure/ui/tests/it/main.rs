@@ -10,6 +10,7 @@ mod health;
 mod lists;
 mod mesh_pages;
 mod navigation;
+mod partners;
 mod rendered;
 mod reports;
 mod sample;

@@ -27,6 +27,7 @@ pub(crate) const PAGES: &[&str] = &[
     "fra1/peers/warehouse-leipzig",
     "fra1/peers/warehouse-leipzig/imported-services",
     "fra1/peers/warehouse-leipzig/exported-services",
+    "fra1/peers/warehouse-leipzig/terms",
     "fra1/peers/warehouse-gdansk",
     "fra1/peers/warehouse-gdansk/addresses",
     "fra1/services",

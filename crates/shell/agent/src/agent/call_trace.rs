@@ -125,7 +125,7 @@ async fn follow_path(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
         if matches!(peering.code, Code::PeeringMissing | Code::PeeringEnded) {
             tracer.trail.push(peering)?;
         }
-        tracer.check_quota_at_source().await?;
+        tracer.check_source_peering().await?;
         return tracer.check_destination(&request.destination).await;
     }
     if request.destination.peer.matches(tracer.agent.startup_config().node.datacenter.as_str())

@@ -16,7 +16,8 @@ use crate::report::{Code, Status};
 #[derive(Default)]
 pub(super) struct Leader {
     pub(super) is_peer_consul: bool,
-    status: Option<ProxyStatus>,
+    pub(super) peer_period: model::peering::Period,
+    pub(super) status: Option<ProxyStatus>,
     flows: Vec<Flow>,
 }
 

@@ -234,8 +234,8 @@ macro_rules! table {
             InboundReset "inbound.reset" Broken | Warning | Unknown, "The next hop resets the calls (`reset`).", "See the application's log: it may crash, truncate its response, expect TLS or speak another protocol. Check that no other program has its port.";
             InboundTls "inbound.tls" Broken | Warning | Unknown, "The handshake with the next hop fails (`tls`).", "In the terminating-gateway entry, check that the service's certificate has the name in `SNI`, that `CAFile` has its CA, and `CertFile`. If the service speaks plaintext, remove CAFile.";
             InboundCallerTls "inbound.caller-tls" Broken | Warning | Unknown, "Callers fail their handshake (`caller-tls`).", "Check the `mesh` entry's TLS settings, clocks and CA roots.";
-            InboundLimit "inbound.limit" Broken | Warning | Unknown, "The proxy is at a limit (`connection-limit`, `upstream-limit`).", "Raise or remove the limit, add instances, or close the callers' idle connections.";
-            InboundRateLimit "inbound.rate-limit" Broken | Warning | Unknown, "Requests exceed a rate limit (`rate-limited`).", "Raise the limit of the Envoy extension or custom listener, add instances, or call less often.";
+            InboundLimit "inbound.limit" Broken | Warning | Unknown, "The proxy is at a limit (`connection-limit`, `upstream-limit`).", "Raise or remove the limit, add instances, or close the callers' idle connections. At a mesh gateway it may be the peer's limit, which `consul peering terms set -max-connections` changes.";
+            InboundRateLimit "inbound.rate-limit" Broken | Warning | Unknown, "Requests exceed a rate limit (`rate-limited`).", "Raise the limit of the Envoy extension or custom listener, add instances, or call less often. At a mesh gateway it may be the peer's limit, which `consul peering terms set -max-rate` changes.";
             InboundDenied "inbound.denied" Broken | Warning | Unknown, "The proxy denies the calls (`denied`).", "Allow the calls in the service-intentions entry. `consul intention explain` tests one request.";
             InboundJwt "inbound.jwt" Broken | Warning | Unknown, "The proxy rejects the JWT (`jwt-rejected`).", "Send a current JWT with the jwt-provider's issuer and audience. If it is valid, compare it with the claims and permissions of the service-intentions entry.";
             InboundExtension "inbound.extension" Broken | Warning | Unknown, "An Envoy extension rejects the calls (`extension`).", "Check why the extension's server, script or module rejects the calls, or remove it from `EnvoyExtensions`.";
@@ -407,6 +407,28 @@ macro_rules! table {
             ExportChainBypassed "export.chain-bypassed" Ok, "The peer's calls bypass a router, splitter or redirect, because there is no mesh gateway.";
             EndpointsDegraded "endpoints.degraded" Warning, "Calls work, but some endpoints receive none.", remedies::FIX_CAUSE;
             IntentionRestricted "intention.restricted" Warning, "No intention of the peer allows the calls of an upstream that is idle.", "Allow the calls in the peer, or remove the upstream.";
+        }
+        "Terms and tunnels" {
+            PeeringTokenExpired "peering.token-expired" Warning, "The peering token expired before it was used.", "Generate a new token.";
+            TermsSuspended "terms.suspended" Broken | Warning, "One of the clusters has suspended the peering, so nothing is exported or imported.", "In the cluster that suspended it, run `consul peering resume`.";
+            TermsEnded "terms.ended" Broken, "The peering has passed the end date in one cluster's terms, and is suspended.", "Delete the peering. To continue it instead, the cluster that set the date runs `consul peering terms set -ends` with a later one, and `consul peering resume`.";
+            TermsEnding "terms.ending" Warning, "The peering ends within 14 days.", "Calls stop then. To continue, the cluster that set the date changes it with `consul peering terms set -ends`.";
+            TermsOverdue "terms.overdue" Warning, "The end date has passed, but the peering is not suspended yet, so calls still pass.", "The leader of the cluster that set the date suspends it. Run `consul doctor` there, and compare the clocks.";
+            TermsNotAllowed "terms.not-allowed" Broken | Warning, "The service is not on the importer's allow-list.", "Run `consul peering terms set` with `-import` for it, and for each service that is already on the list.";
+            TermsNoGateway "terms.no-gateway" Broken, "Nothing is exported, because hidden instances and limits need a mesh gateway.", "Run a mesh gateway, or remove those terms.";
+            TermsHidden "terms.hidden-instances" Broken | Warning, "The exporter hides the service's instances, so DNS has no address for it.", "Call it through the mesh, with a sidecar at both ends, or have the exporter stop hiding instances.";
+            TunnelProxyUnreachable "tunnel.proxy-unreachable" Broken, "An outbound-only gateway gets no response from its HTTP proxy.", "Check that the proxy runs, and `HTTPS_PROXY` in the gateway's environment.";
+            TunnelProxyUnauthorized "tunnel.proxy-unauthorized" Broken, "The HTTP proxy responds with status 407.", "Put the user and password in the gateway's `HTTPS_PROXY`, and restart it. Only Basic authentication is supported.";
+            TunnelProxyRefused "tunnel.proxy-refused" Broken, "The HTTP proxy refuses `CONNECT`.", "Have the proxy permit `CONNECT` to the host and port of the peer's gateway.";
+            TunnelHubUnreachable "tunnel.hub-unreachable" Broken, "An outbound-only gateway, or its HTTP proxy, cannot connect to the peer's gateway.", "Run `consul doctor` in the peer, and check the firewalls on the way.";
+            TunnelNotAccepted "tunnel.not-accepted" Broken, "The tunnel's connection is closed during the TLS handshake.", "The peer needs a built-in mesh gateway at that address, and filters must permit TLS server names that end in `.consul`.";
+            TunnelTlsIntercepted "tunnel.tls-intercepted" Broken, "Something other than a mesh gateway answers the tunnel's TLS handshake.", "Exempt the peer's address from TLS inspection. Load balancers must pass TCP through.";
+            TunnelIdentityRejected "tunnel.identity-rejected" Broken, "One gateway rejects the other's certificate.", "Check the clocks, and that the peering's stream is up, because it delivers new CA roots. If a cluster was rebuilt, peer again with a new token.";
+            TunnelMissing "tunnel.missing" Broken, "No healthy mesh gateway holds a tunnel, so the outbound-only cluster cannot be called.", "Run `consul troubleshoot proxies`, and see the log of the outbound-only cluster's gateway.";
+            TunnelUnsupported "tunnel.unsupported" Broken, "The peer's servers, or this cluster's mesh gateways, do not support tunnels.", remedies::FOLLOW_DETAILS;
+            TunnelDegraded "tunnel.degraded" Warning, "Some gateways have no tunnel, or tunnels keep failing.", "See each gateway's last error. Proxies and load balancers must keep idle connections for more than 10 s.";
+            TunnelOneWay "tunnel.one-way" Warning, "Services are exported to a peer that was established with `-one-way`.", "Remove the exports, or establish the peering again without `-one-way`.";
+            TunnelConsulAgent "tunnel.consul-agent" Broken, "A sidecar on one of Consul's client agents has an upstream in an outbound-only cluster.", "Replace those agents with Proconsul.";
         }
         "Granting access" {
             PeeringOwnName "peering.own-name" Warning, "The name that was given to the peer is also this cluster's.", "If this was the wrong host, delete the peering. `-name` names the other cluster.";

@@ -225,6 +225,10 @@ async fn locate_stall(
     if liveness(Some(gateway.clone()), true).await == Liveness::Silent {
         return Ok(frozen_gateway(gateway));
     }
+    // A site has no address, and only its gateways may connect to the hub.
+    if let Some(summary) = tracer.tunnels(target.scope()).await {
+        return Ok(troubleshoot::call::dial::stalled_between_gateways(target, &summary));
+    }
     let remote = tracer.read(&target.endpoints_query()).await?;
     let beyond = tracer.dial(target, addresses(&remote), tls).await;
     let stalled = beyond.outcomes.iter().find(|(_, outcome)| *outcome == Outcome::NoHandshake);

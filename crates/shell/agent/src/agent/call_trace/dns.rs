@@ -32,6 +32,7 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     let target = &request.destination;
     tracer.check_peering(target).await?;
     let instances = tracer.instances(target, false).await?;
+    tracer.trail.extend(troubleshoot::terms::hidden(&instances).filter(|_| !target.is_local()))?;
     let mut nearby = tracer.nearby(target).await?;
     nearby.is_complete = tracer.may_read(target) && tracer.may_read_nodes(target);
     match dns::instances(target, &instances, &nearby) {

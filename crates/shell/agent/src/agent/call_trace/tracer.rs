@@ -7,9 +7,10 @@ use std::{
 
 use mesh::HostPort;
 use model::{
-    Caller, CheckServiceNode, NodeName, PeeringState, Scope, Tenancy,
+    Caller, CheckServiceNode, NodeName, PeeringState, QualifiedName, Scope, Tenancy,
     acl::{Access, Names, Permission, Resource},
     intention,
+    peering::{StoredPeering, TunnelRole, TunnelSummary},
 };
 use server::{AnyQuery, AnyResult, Identity, ReadOptions, RpcError, RpcQuery};
 use state::{ServiceQuery, query};
@@ -24,6 +25,7 @@ use troubleshoot::{
     cluster::sync::stale_health,
     quota,
     report::{Code, Finding},
+    terms, tunnels,
 };
 
 use super::probe::{self, Handshake};
@@ -209,6 +211,19 @@ impl<'t> Tracer<'t> {
                 facts.names = peerings.iter().map(|row| row.peering.name.clone().into()).collect();
             }
         }
+        if let Some(stored) = &stored {
+            let service = &target.service;
+            let name = QualifiedName {
+                namespace: service.tenancy.namespace.clone(),
+                name: service.name.clone(),
+            };
+            let mut hops = self.restrictions(stored, TunnelRole::Hub).await;
+            hops.extend(terms::not_allowed(stored, &name));
+            if let Some(cause) = hops.iter().find(|hop| hop.is_broken()) {
+                return Ok(cause.clone());
+            }
+            self.trail.extend(hops)?;
+        }
         let finding = peering::check(target, &facts);
         if facts.state != Some(PeeringState::Active) {
             return Ok(finding);
@@ -221,11 +236,34 @@ impl<'t> Tracer<'t> {
         Ok(hop)
     }
 
-    /// Adds a hop if the import quota of the source's cluster affects the local destination.
-    pub(super) async fn check_quota_at_source(&mut self) -> Result<(), Stopped> {
+    /// Returns the hops of the peering's terms, and of its tunnels if this cluster has `role`.
+    async fn restrictions(&mut self, row: &StoredPeering, role: TunnelRole) -> Vec<Finding> {
+        let now = crate::system::wall_clock::now();
+        let mut hops = terms::periods(row, now);
+        if row.tunnel == Some(role) {
+            let scope = Scope::peer(&row.peering.partition, &row.peering.name);
+            let summary = self.tunnels(scope).await;
+            hops.extend(summary.and_then(|it| tunnels::finding(&row.peering.name, &it, now)));
+        }
+        hops
+    }
+
+    /// Returns the tunnels of a peering that has any, if the token has `peering:read`.
+    pub(super) async fn tunnels(&mut self, scope: Scope) -> Option<Box<TunnelSummary>> {
+        let query = query::PeeringGet { partition: scope.partition, name: scope.peer };
+        let row = self.try_read(&query).await.ok()??;
+        row.live.as_ref()?.tunnel.clone()
+    }
+
+    /// Adds the terms, tunnels and quota that affect a peer's calls to the local destination.
+    pub(super) async fn check_source_peering(&mut self) -> Result<(), Stopped> {
         let CallRequest { source_peer, destination, .. } = self.request;
         let scope = Scope::peer(&destination.service.tenancy.partition, source_peer);
         let stored = self.read(&query::PeerState { scope }).await?;
+        if let Some(stored) = &stored {
+            let hops = self.restrictions(stored, TunnelRole::Site).await;
+            self.trail.extend(hops)?;
+        }
         let live = stored.as_ref().and_then(|stored| stored.live.as_ref());
         self.trail
             .extend(live.and_then(|it| quota::export_hop(it, source_peer, &destination.service)))

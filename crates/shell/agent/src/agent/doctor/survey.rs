@@ -278,7 +278,13 @@ impl Survey<'_> {
                 }
             };
             rows.retain(|row| row.peering.state != PeeringState::Deleting);
-            rows.sort_by_key(|row| row.peering.state == PeeringState::Active);
+            // Only some are tested, so start with those that are known to need attention.
+            let now = crate::system::wall_clock::now();
+            rows.sort_by_cached_key(|row| {
+                let tunnel = row.live.as_ref().and_then(|live| live.tunnel.as_ref()?.problem);
+                let is_open = troubleshoot::terms::periods(row, now).is_empty();
+                (row.peering.state == PeeringState::Active, tunnel.is_none(), is_open)
+            });
             let mut tests = Vec::new();
             for row in rows.iter().take(MAX_TESTED_PEERINGS) {
                 tests.push(self.test_peering(row));

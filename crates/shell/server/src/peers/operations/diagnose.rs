@@ -7,6 +7,7 @@ use futures_util::future::{join_all, join3};
 use model::{
     PeerName, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
+    member::MemberStatus,
     peering::{Diagnosis, Finding, StoredPeering},
 };
 use serde::{Deserialize, Serialize};
@@ -139,6 +140,9 @@ async fn diagnose_peering(
     let link = peerings.streams.record(&row.peering.id).and_then(|record| record.link);
     let takeovers = peerings.streams.takeovers(&row.peering.id);
     let competing_dialers = takeovers.lock().await.finding(peerings.replica.clock().millis());
+    let members = peerings.replica.options().links.gossip.members().borrow().clone();
+    let on_consul =
+        members.values().filter(|it| it.status == MemberStatus::Alive && !it.is_proconsul());
     let observed = Observations {
         competing_dialers,
         write_failure: peerings.replica.write_failure(),
@@ -147,6 +151,7 @@ async fn diagnose_peering(
         is_dns_required: params.is_dns_required,
         dials,
         unreachable_exports,
+        consul_agents: on_consul.map(|member| member.name.to_string()).collect(),
     };
     let store = peerings.replica.store();
     // Reload the row: the probe may have revealed that the peer terminated the peering.

@@ -1,0 +1,222 @@
+//! Tests that terms and tunnels are named before the faults that they cause.
+
+use std::net::Ipv4Addr;
+
+use model::{
+    mesh::{
+        proxy_status::ProxyStatus,
+        tunnel::{TunnelError, TunnelFailure, TunnelStatus},
+    },
+    peering::Period,
+};
+
+use super::*;
+use crate::report::Status;
+
+const DAY_MS: u64 = 86_400_000;
+
+impl Fixture {
+    fn upgraded() -> Self {
+        let mut fixture = Self::new();
+        let command = Command::RaiseApplyVersion { version: state::TUNNELS_VERSION };
+        fixture.apply(&json!(command));
+        fixture
+    }
+
+    fn set_terms(&mut self, peer: &str, mut terms: Value) {
+        terms["Partition"] = "default".into();
+        terms["Name"] = peer.into();
+        self.apply(&json!({"PeeringTermsPut": {"terms": terms}}));
+    }
+
+    fn add_service(&mut self, service: &Value) {
+        let scope = json!({"partition": "default", "peer": ""});
+        let row = json!({"scope": scope, "node": node(), "service": service, "checks": []});
+        self.apply(&json!({"Register": row}));
+    }
+
+    fn add_gateway(&mut self, is_outbound_only: bool) {
+        self.add_service(&json!({
+            "Kind": "mesh-gateway", "ID": "edge", "Service": "edge", "Port": 8443,
+            "Proxy": {"Config": {"outbound_only": is_outbound_only}},
+        }));
+    }
+
+    fn add_caller_of(&mut self, peer: &str) {
+        let upstream =
+            json!({"DestinationName": "api", "DestinationPeer": peer, "LocalBindPort": 1});
+        self.add_service(&json!({
+            "Kind": "connect-proxy", "ID": "envoy", "Service": "envoy", "Port": 21000,
+            "Proxy": {"DestinationServiceName": "shop", "Upstreams": [upstream]},
+        }));
+    }
+
+    /// Returns a site whose gateway has this many tunnels to `cluster-a`.
+    fn site(tunnels: u32, last_error: Option<TunnelError>) -> Self {
+        let mut fixture = Self::upgraded();
+        fixture.add_gateway(true);
+        let status = TunnelStatus {
+            peering_id: "a".into(),
+            tunnels,
+            round_trip_micros: (tunnels > 0).then_some(1_500),
+            last_error,
+            ..TunnelStatus::default()
+        };
+        fixture.leader.status = Some(ProxyStatus { tunnels: vec![status], ..Default::default() });
+        fixture
+    }
+
+    fn connected(&self, peer: &str) -> Diagnosis {
+        self.diagnose(peer, PeeringState::Active, ConnectionProbe::Responsive)
+    }
+}
+
+fn codes(diagnosis: &Diagnosis) -> Vec<String> {
+    diagnosis.findings.iter().map(|it| code(it).to_string()).collect()
+}
+
+#[test]
+fn site_names_the_cause_of_a_missing_tunnel_with_and_without_a_stream() {
+    for (cause, expected) in [
+        (TunnelFailure::ProxyUnreachable, "tunnel.proxy-unreachable"),
+        (TunnelFailure::ProxyUnauthorized, "tunnel.proxy-unauthorized"),
+        (TunnelFailure::ProxyRefused, "tunnel.proxy-refused"),
+        (TunnelFailure::HubUnreachable, "tunnel.hub-unreachable"),
+        (TunnelFailure::NotAccepted, "tunnel.not-accepted"),
+        (TunnelFailure::TlsIntercepted, "tunnel.tls-intercepted"),
+        (TunnelFailure::IdentityRejected, "tunnel.identity-rejected"),
+        (TunnelFailure::RejectedByPeer, "tunnel.identity-rejected"),
+    ] {
+        let error = TunnelError { cause, detail: "evidence".into(), ..TunnelError::default() };
+        let site = Fixture::site(0, Some(error));
+        let symptom = Finding::LocalGatewayFailed { address: ADDRESS.into(), reason: "eof".into() };
+        for diagnosis in [site.connected("cluster-a"), site.diagnose_dial_failure(symptom)] {
+            assert_eq!(codes(&diagnosis)[0], expected);
+            assert!(diagnosis.summary.starts_with("no tunnel with cluster-a"), "{diagnosis:?}");
+            assert_eq!(diagnosis.details.concat().matches("Last error: evidence").count(), 1);
+            let finding = finding(&diagnosis).unwrap();
+            assert_eq!((finding.code.as_str(), finding.status), (expected, Status::Broken));
+        }
+        let answer = site.diagnose_dial_failure(Finding::Superseded { address: ADDRESS.into() });
+        assert_eq!(codes(&answer), ["peering.rejected"]);
+    }
+    assert_eq!(codes(&Fixture::site(0, None).connected("cluster-a")), ["tunnel.missing"]);
+}
+
+#[test]
+fn site_with_a_tunnel_is_healthy_unless_that_keeps_failing() {
+    for (repeats, age, expected) in
+        [(1, 0, Status::Ok), (5, 0, Status::Warning), (5, 61, Status::Ok)]
+    {
+        let at = NOW_MS / 1_000 - age;
+        let error = TunnelError { at, repeats, is_resolved: true, ..TunnelError::default() };
+        let diagnosis = Fixture::site(2, Some(error)).connected("cluster-a");
+        assert_eq!((diagnosis.verdict, status(&diagnosis)), (Verdict::Ok, expected));
+        assert!(diagnosis.details.concat().contains("edge on vm: 2 tunnels, round trip 1.5 ms"));
+    }
+}
+
+#[test]
+fn site_dials_no_import() {
+    let mut fixture = Fixture::upgraded();
+    let Reply::Index(epoch) = fixture.apply(&json!({"ImportBegin": {"id": "a"}})) else { panic!() };
+    let name = "api-sidecar-proxy";
+    let proxy = json!({
+        "Kind": "connect-proxy", "ID": name, "Service": name, "Port": 443,
+        "Proxy": {"DestinationServiceName": "api"},
+    });
+    let instance = json!({"Node": node(), "Service": proxy, "Checks": []});
+    let service = json!({"namespace": "default", "name": name, "instances": [instance]});
+    fixture.apply(&json!({"ReplaceImported": {"id": "a", "epoch": epoch, "services": [service]}}));
+    for (is_outbound_only, expected) in [(false, 1), (true, 0)] {
+        fixture.add_gateway(is_outbound_only);
+        let row = fixture.store.peering_by_id("a").unwrap();
+        let endpoints = imported_endpoints(&fixture.store, &row, Ipv4Addr::LOCALHOST.into());
+        assert_eq!(endpoints.len(), expected);
+    }
+}
+
+#[test]
+fn hub_names_an_incapable_gateway_and_the_callers_on_consul() {
+    let mut hub = Fixture::upgraded();
+    hub.add_gateway(false);
+    hub.add_caller_of("cluster-b");
+    hub.observed.consul_agents = vec!["VM".to_owned()];
+    assert!(!codes(&hub.connected("cluster-b")).concat().contains("tunnel."));
+    hub.apply(&json!({"PeeringTunnel": {"id": "b", "is_site": true}}));
+    let diagnosis = hub.connected("cluster-b");
+    assert_eq!(codes(&diagnosis)[..2], ["tunnel.unsupported", "tunnel.consul-agent"]);
+    assert!(diagnosis.details.concat().contains("envoy on vm"), "{diagnosis:?}");
+}
+
+#[test]
+fn suspension_replaces_the_findings_that_it_causes() {
+    let mut fixture = Fixture::upgraded();
+    fixture.add_caller_of("cluster-a");
+    fixture.set_terms("cluster-a", json!({"Suspended": true}));
+    let diagnosis = fixture.connected("cluster-a");
+    assert_eq!(codes(&diagnosis), ["terms.suspended"]);
+    assert_eq!((diagnosis.verdict, status(&diagnosis)), (Verdict::Impaired, Status::Warning));
+    assert_eq!(suggested_commands(&diagnosis), ["consul peering resume -name cluster-a"]);
+}
+
+#[test]
+fn end_dates_of_both_sides_are_reported() {
+    let mut fixture = Fixture::upgraded();
+    for (suspended, end, expected, verdict) in [
+        (false, NOW_MS + 15 * DAY_MS, "", Verdict::Ok),
+        (false, NOW_MS + DAY_MS, "terms.ending", Verdict::Ok),
+        (false, NOW_MS, "terms.overdue", Verdict::Ok),
+        (true, NOW_MS, "terms.ended", Verdict::Impaired),
+        (true, NOW_MS + DAY_MS, "terms.suspended", Verdict::Impaired),
+    ] {
+        let ends_at = Some(Timestamp::from_millis(end));
+        fixture.leader.peer_period = Period { suspended, ends_at };
+        let diagnosis = fixture.connected("cluster-a");
+        assert_eq!((codes(&diagnosis).concat().as_str(), diagnosis.verdict), (expected, verdict));
+        assert_eq!(finding(&diagnosis).is_some(), !expected.is_empty());
+    }
+    fixture.leader.peer_period = Period::default();
+    fixture.set_terms("cluster-a", json!({"EndsAt": Timestamp::from_millis(NOW_MS + DAY_MS)}));
+    let summary = fixture.connected("cluster-a").summary;
+    assert!(summary.contains("the peering with cluster-a ends at 2026-12-19"), "{summary}");
+}
+
+#[test]
+fn upstream_outside_the_allow_list_is_not_blamed_on_the_exporter() {
+    let mut fixture = Fixture::upgraded();
+    fixture.add_caller_of("cluster-a");
+    for (allowed, expected, other) in
+        [("db", "terms.not-allowed", "import.missing"), ("API", "import.missing", "terms.")]
+    {
+        fixture.set_terms("cluster-a", json!({"Imports": [allowed]}));
+        let codes = codes(&fixture.connected("cluster-a")).concat();
+        assert!(codes.contains(expected) && !codes.contains(other), "{codes}");
+    }
+}
+
+#[test]
+fn hidden_instances_need_a_gateway_and_sidecars() {
+    let mut fixture = Fixture::upgraded();
+    fixture.register("web", "passing", "");
+    fixture.export(&["web"]);
+    fixture.set_terms("cluster-b", json!({"HideInstances": true}));
+    assert_eq!(codes(&fixture.connected("cluster-b")), ["terms.no-gateway"]);
+    fixture.add_gateway(false);
+    assert_eq!(codes(&fixture.connected("cluster-b")), ["terms.hidden-instances"]);
+}
+
+#[test]
+fn expired_token_is_not_awaited() {
+    for (end, expected) in [(NOW_MS + 1, "peering.token-unused"), (NOW_MS, "peering.token-expired")]
+    {
+        let mut fixture = Fixture::upgraded();
+        let peering = json!({"peering": {"ID": "b", "Name": "cluster-b", "State": "PENDING"}});
+        let expires_at = Timestamp::from_millis(end);
+        let token = json!({"peering": peering, "establishment": "u", "expires_at": expires_at});
+        fixture.apply(&json!({"PeeringGenerate": token}));
+        let diagnosis =
+            fixture.diagnose("cluster-b", PeeringState::Pending, ConnectionProbe::AwaitingDialer);
+        assert_eq!(codes(&diagnosis)[0], expected);
+    }
+}
