@@ -95,6 +95,9 @@ fn a_suspension_survives_a_restore_and_a_new_peering() {
         for cluster in [&east, &west] {
             cluster.assert_synced();
             cluster.wait_for_removed("web");
+            let path = format!("/v1/health/service/?peer={}", cluster.peer);
+            let status = || cluster.agent.request("GET", &path, "").unwrap().status;
+            poll::until(WAIT_TIMEOUT, || (status() == 503).then_some(()).ok_or("healthy")).unwrap();
         }
     };
     run(&east.agent, "snapshot save before.snap").unwrap();

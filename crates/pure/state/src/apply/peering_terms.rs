@@ -39,7 +39,7 @@ pub(super) fn put(
 }
 
 /// Carries the terms of `running` over to a restored store, so that an older snapshot does not
-/// lift a suspension or bring back an end date that has since been changed.
+/// lift a suspension. A name without running terms gets those of the snapshot.
 pub(super) fn keep(tx: &mut Transaction<'_>, running: &Store) {
     for (key, row) in running.peering_terms.rows.iter() {
         if tx.store.has_partition(&row.value.partition) {

@@ -127,6 +127,14 @@ pub(super) fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result
     Ok(())
 }
 
+/// Returns `true` if the peerings of a store have restrictions or roles that a server before
+/// [`crate::TERMS_VERSION`] would drop.
+pub fn has_partner_settings(store: &Store) -> bool {
+    !store.peering_terms.rows.is_empty()
+        || store.secrets.rows.values().any(|row| row.value.expires_at.is_some())
+        || store.peerings.rows.values().any(|row| row.value.tunnel.is_some())
+}
+
 /// Returns `true` if archive parts are staged. The restore may have been abandoned.
 pub fn has_staged_restore(store: &Store) -> bool {
     !store.restores.rows.is_empty()

@@ -11,7 +11,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 
 use super::{Filter, KeyListPolicy, StoreQuery};
-use crate::{Key, Reader, Store, keys::peering_key};
+use crate::{Key, Reader, keys::peering_key};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PeeringTermsGet {
@@ -86,22 +86,5 @@ impl Reader<'_> {
 
     pub fn is_suspended(&self, partition: &str, name: &str) -> bool {
         self.peering_terms(partition, name).is_some_and(|terms| terms.suspended)
-    }
-}
-
-impl Store {
-    pub fn peering_terms(&self, partition: &str, name: &str) -> Option<&Arc<PeeringTerms>> {
-        self.peering_terms.get(&peering_key(partition, name))
-    }
-
-    /// Returns `true` if the store has restrictions that a server before [`crate::TERMS_VERSION`]
-    /// would drop.
-    pub fn needs_terms_version(&self) -> bool {
-        !self.peering_terms.rows.is_empty()
-            || self.secrets.rows.values().any(|row| row.value.expires_at.is_some())
-    }
-
-    pub fn all_peering_terms(&self) -> Vec<Arc<PeeringTerms>> {
-        self.peering_terms.rows.values().map(|row| row.value.clone()).collect()
     }
 }

@@ -4,7 +4,7 @@
 use model::{
     Caller, PeeringState, Timestamp,
     import_quota::{LimitUsage, QuotaOverview},
-    peering::{Freshness, Period, StoredPeering},
+    peering::{Freshness, Period, StoredPeering, TunnelRole},
     tenancy::{ALL_PARTITIONS, DEFAULT},
 };
 use server::ClusterClient;
@@ -69,6 +69,8 @@ fn peering_gauges(row: &StoredPeering, now: Timestamp) -> Vec<Gauge> {
     let end = periods.filter_map(|period| period.ends_at).min();
     let seconds_until_end =
         end.map(|at| at.0.saturating_sub(now.0).max(0).cast_unsigned() / 1_000_000_000);
+    let tunnel = live.and_then(|live| live.tunnel.as_deref());
+    let tunnel = tunnel.filter(|tunnel| tunnel.role != TunnelRole::OneWay);
     let values = [
         ("healthy", Some(u64::from(peering.state == PeeringState::Active))),
         ("exported_services", Some(count(status.exported_services.len()))),
@@ -76,6 +78,7 @@ fn peering_gauges(row: &StoredPeering, now: Timestamp) -> Vec<Gauge> {
         ("reconnects", live.map(|live| live.reconnects)),
         ("seconds_since_proof", seconds_since_proof),
         ("suspended", suspended),
+        ("tunnel_up", tunnel.map(|tunnel| u64::from(tunnel.problem.is_none()))),
         ("seconds_until_end", seconds_until_end),
         ("imported_instances", quota.map(|quota| quota.usage.instances)),
         ("imported_bytes", quota.map(|quota| quota.usage.bytes)),
@@ -133,16 +136,18 @@ mod tests {
     }
 
     #[test]
-    fn reports_the_earlier_end_and_a_suspension_by_either_side() {
+    fn reports_the_earlier_end_a_suspension_and_a_missing_tunnel() {
         let live = json!({
             "terms": {"EndsAt": "1970-01-01T00:01:00Z"},
             "peer_period": {"Suspended": true, "EndsAt": "1970-01-01T00:02:00Z"},
             "synced": true,
+            "tunnel": {"Role": "hub", "Problem": "no-tunnel", "Gateways": []},
         });
         let row = json!({"peering": {"ID": "1", "Name": "east"}, "live": live});
         let values = gauge_values(&serde_json::from_value(row).unwrap());
         assert!(values.contains(&("seconds_until_end".to_owned(), 50)), "{values:?}");
         assert!(values.contains(&("suspended".to_owned(), 1)), "{values:?}");
+        assert!(values.contains(&("tunnel_up".to_owned(), 0)), "{values:?}");
     }
 
     #[test]

@@ -70,3 +70,22 @@ fn an_old_agent_is_named_and_its_token_is_not_printed() {
         assert_eq!((outcome.exit, &*outcome.stdout), (1, ""), "{command}");
     }
 }
+
+#[test]
+fn list_explains_an_active_peering_that_carries_no_calls() {
+    let rows = json!([
+        {"ID": "1", "Name": "east", "State": "ACTIVE", "Terms": {"Suspended": true, "MaxRate": 1}},
+        {"ID": "2", "Name": "west", "State": "ACTIVE", "PeerTerms": {"Suspended": true}},
+        {"ID": "3", "Name": "site", "State": "ACTIVE",
+         "Tunnel": {"Role": "hub", "Problem": "no-tunnel", "Gateways": []}},
+    ]);
+    let server = MockServer::start(vec![MockResponse::get("/v1/peerings", rows)]);
+    let stderr = run(&server, "peering list").stderr;
+    for notice in [
+        "the peering with east is suspended",
+        "west reports that the peering is suspended",
+        "site is ACTIVE: no healthy mesh gateway holds a tunnel",
+    ] {
+        assert!(stderr.contains(notice), "{stderr}");
+    }
+}

@@ -6,7 +6,7 @@ use model::{PeeringState, peering::StoredPeering};
 use crate::{call::peer_meta::PeeringLookup, error::HttpError};
 
 impl PeeringLookup<'_> {
-    /// Rejects the request unless the peering is active.
+    /// Rejects the request unless the peering is active and not suspended.
     ///
     /// # Errors
     /// 404 if the peering does not exist or is hidden from the caller; otherwise 503 with its state
@@ -17,12 +17,22 @@ impl PeeringLookup<'_> {
             None => {
                 Err(HttpError::not_found(format!("Peering not found for {:?}", self.call.peer())))
             }
-            Some((stored, _)) if stored.peering.state == PeeringState::Active => Ok(()),
+            Some((stored, _))
+                if stored.peering.state == PeeringState::Active && !is_suspended(&stored) =>
+            {
+                Ok(())
+            }
             Some((stored, _)) => {
                 Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, status_line(&stored)))
             }
         }
     }
+}
+
+fn is_suspended(stored: &StoredPeering) -> bool {
+    stored.live.as_ref().is_some_and(|live| {
+        live.peer_period.suspended || live.terms.as_ref().is_some_and(|terms| terms.suspended)
+    })
 }
 
 /// Formats the peering's state, and the reason for that state, as one line.
@@ -36,6 +46,7 @@ fn status_line(stored: &StoredPeering) -> String {
         PeeringState::Establishing => "the first stream is being opened",
         PeeringState::Deleting => "it was deleted in this cluster",
         PeeringState::Terminated => "the other cluster has deleted it",
+        PeeringState::Active if is_suspended(stored) => "one of the two clusters has suspended it",
         PeeringState::Active | PeeringState::Failing => "the peer is not responding",
     });
     let reason = reason.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -38,6 +38,7 @@ const NOT_EXERCISED: &[&str] = &[
     "leader.reapTombstones",
     "peering.deltas_received",
     "peering.repairs",
+    "peering.tunnel_up",
     "peering.usage.calls",
     "peering.usage.received_bytes",
     "peering.usage.sent_bytes",

@@ -219,7 +219,7 @@ impl SnapshotRestorer {
             let absent_agents = agents.iter().filter(is_absent).count();
             warnings.extend(absent_agents_warning(absent_agents, node_grace, until));
             let uses_vault = store.ca_state().is_some_and(|ca| ca.vault.is_some());
-            let has_terms = store.needs_terms_version();
+            let has_terms = state::restore::has_partner_settings(&store);
             Ok::<_, ArchiveError>((pack_for_log(&store), warnings, uses_vault, has_terms))
         });
         let prepared = prepared.await.map_err(|error| RpcError::internal(&error))?;
@@ -389,8 +389,8 @@ async fn require_terms_support(replica: &Replica) -> Result<(), RpcError> {
         return Ok(());
     }
     Err(RpcError::InvalidRequest(
-        "nothing was restored: the snapshot has peering terms or a peering token that expires; \
-         upgrade all servers to Proconsul 0.5.0 or later"
+        "nothing was restored: the snapshot has peering terms, a tunnel or a peering token that \
+         expires; upgrade all servers to Proconsul 0.5.0 or later"
             .into(),
     ))
 }

@@ -5,9 +5,10 @@ use std::{collections::BTreeSet, time::Duration};
 use model::{
     Str,
     peering::{PeeringTerms, PeriodStatus},
+    tenancy::ALL_PARTITIONS,
 };
 use raft::rt;
-use state::{Command, TableId};
+use state::{Command, Reader, TableId, query::PeeringTermsList};
 
 use super::PeeringManager;
 use crate::{replica::Replica, tasks::Term};
@@ -40,7 +41,7 @@ pub(super) async fn enforce(peerings: &PeeringManager, term: &Term) {
 /// Returns the time until the next check.
 async fn suspend_overdue(replica: &Replica) -> Duration {
     let mut delay = CHECK_INTERVAL;
-    let all = replica.store().all_peering_terms();
+    let all = replica.store().query(&PeeringTermsList { partition: ALL_PARTITIONS.into() });
     for terms in all {
         let Some(end) = terms.ends_at.filter(|_| !terms.suspended) else { continue };
         if let Ok(left @ 1..) = u64::try_from(end.0.saturating_sub(replica.now().0)) {
@@ -72,9 +73,10 @@ async fn suspend_overdue(replica: &Replica) -> Duration {
 fn warn(peerings: &PeeringManager, warned: &mut BTreeSet<(Str, &'static str)>) {
     let store = peerings.replica.store();
     let now = peerings.replica.now();
+    let reader = Reader::new(&store);
     for row in store.all_peerings().iter().filter(|row| row.peering.state.is_live()) {
         let model::Peering { id, partition, name, .. } = &row.peering;
-        let own = store.peering_terms(partition, name).map(|terms| terms.period().status(now));
+        let own = reader.peering_terms(partition, name).map(|terms| terms.period().status(now));
         if let Some(PeriodStatus::EndsSoon(end)) = own
             && warned.insert((id.clone(), "own end"))
         {

@@ -9,7 +9,7 @@ use model::{
     peering::{Freshness, LiveStatus, Peering, StoredPeering, StreamStatus, TunnelRole},
 };
 use peering::{AllowList, LinkStatus, StreamRecord, VerifiedProof, WireName, reported_state};
-use state::query::LeaderView;
+use state::{Reader, query::LeaderView};
 
 use super::{
     StreamWatch,
@@ -75,7 +75,7 @@ impl StreamOverlay {
 
     fn with_terms(&self, mut row: StoredPeering) -> StoredPeering {
         let Peering { partition, name, state, .. } = &row.peering;
-        let terms = self.replica.store().peering_terms(partition, name).cloned();
+        let terms = Reader::new(&self.replica.store()).peering_terms(partition, name);
         if terms.is_some() && state.is_live() {
             row.live.get_or_insert_default().terms = terms;
         }

@@ -13,7 +13,7 @@ use raft::rt::{
     self, Instant,
     channel::mpsc::{self, error::TrySendError},
 };
-use state::{MAX_IMPORT_BYTES, REMOVALS_VERSION};
+use state::{MAX_IMPORT_BYTES, REMOVALS_VERSION, Reader};
 use tonic::{Code, Status};
 use wire::{Message, peerstream::ReplicationMessage};
 
@@ -401,7 +401,7 @@ impl Pump {
         // proof covers all commits that preceded its request.
         let (store, change) = self.changes.take();
         self.handle(Event::ExportsChanged(change));
-        let terms = store.peering_terms(&self.partition, &self.peer_name);
+        let terms = Reader::new(&store).peering_terms(&self.partition, &self.peer_name);
         let period = terms.map(|terms| terms.period()).unwrap_or_default();
         if period != self.link.status().period {
             self.handle(Event::PeriodChanged(period));

@@ -35,7 +35,7 @@ fn compares_and_sets_and_stores_no_empty_terms() {
     assert_eq!(write(suspended(), 0), Reply::Bool(true));
     assert_eq!(write(east(), 0), Reply::Bool(false));
     assert_eq!(write(east(), 2), Reply::Bool(true));
-    assert_eq!(store.all_peering_terms(), []);
+    assert!(store.peering_terms.rows.is_empty());
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn terms_are_deleted_with_their_partition() {
     assert_eq!(apply(&mut store, put(terms)).reply, Reply::Bool(true));
     apply(&mut store, Command::PartitionDelete { name: "team".into() });
     apply(&mut store, Command::TenancyCleanup { partition: "team".into(), namespace: None });
-    assert_eq!(store.all_peering_terms(), []);
+    assert!(store.peering_terms.rows.is_empty());
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use model::{
     Peering, PeeringState, Timestamp,
+    peering::TunnelSummary,
     tenancy::{ALL_PARTITIONS, DEFAULT},
 };
 use serde::Deserialize;
@@ -95,16 +96,20 @@ struct PeeringLastError {
     state: PeeringState,
     #[serde(default)]
     trouble: Option<String>,
+    #[serde(default)]
+    tunnel: Option<TunnelSummary>,
     #[serde(flatten)]
     terms: TermsDetails,
 }
 
 impl PeeringLastError {
-    /// Returns a notice about the peering's last error, if it has one. The error is not a table
+    /// Returns a notice about the peering's last error or its missing tunnel. That is not a table
     /// column, because the columns must match Consul's.
     fn to_notice(&self) -> Option<String> {
-        let Self { name, partition, state, trouble, .. } = self;
-        let trouble = trouble.as_ref()?.split_whitespace().collect::<Vec<_>>().join(" ");
+        let Self { name, partition, state, trouble, tunnel, .. } = self;
+        let no_tunnel = || Some(tunnel.as_ref()?.problem?.to_string());
+        let trouble = trouble.clone().or_else(no_tunnel)?;
+        let trouble = trouble.split_whitespace().collect::<Vec<_>>().join(" ");
         let partition_flag = match partition.as_str() {
             "" | DEFAULT => String::new(),
             partition => format!(" -partition {partition}"),

@@ -78,10 +78,15 @@ async fn grants(call: &Call, partition: &Str, peer: &PeerName) -> Option<String>
         .filter(|intention| intention.source.peer.matches(peer))
         .map(|intention| format!("{} => {}", intention.source.name, intention.entry.name));
     let query = query::PeeringTermsGet { partition: partition.clone(), name: peer.clone() };
-    let terms = read(call, &query).await.map(|terms| terms.describe()).unwrap_or_default();
+    let terms = read(call, &query).await;
+    let withheld = terms
+        .as_ref()
+        .filter(|terms| terms.suspended)
+        .map(|_| "on resume, also the exports in the exported-services entry".to_owned());
+    let terms = terms.map(|terms| terms.describe()).unwrap_or_default();
     let terms = terms.iter().map(|(label, value)| format!("({label}: {value})"));
     let lists = [list("exports", exports), list("intentions", intentions), list("terms", terms)];
-    lists.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"))
+    lists.into_iter().flatten().chain(withheld).reduce(|first, second| format!("{first}; {second}"))
 }
 
 fn list(kind: &str, names: impl Iterator<Item = String>) -> Option<String> {
