@@ -356,6 +356,11 @@ impl Workloads {
             if sidecar.proxy == Proxy::BuiltIn {
                 sidecar.process.kill().unwrap();
                 *sidecar = launcher.start_sidecar(east, name, sidecar.port, sidecar.token.take());
+                // Consul's proxy exits if it starts while the servers are being replaced.
+                mesh::wait(&format!("the sidecar of {name} listens"), || {
+                    std::net::TcpStream::connect(("127.0.0.1", sidecar.port))
+                        .map_err(|error| error.to_string())
+                });
             }
         }
     }
