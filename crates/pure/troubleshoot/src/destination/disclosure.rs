@@ -85,9 +85,6 @@ impl Inquiry {
         let destination = service_in(&partition, &self.destination);
         let query = DestinationQuery { source, destination, datacenter, default };
         let reader = Reader::new(store);
-        if peering::is_withheld(&reader, &partition, &query.source.peer) {
-            return (query.unexported(), GatewayDials::default());
-        }
         let (mut facts, dials) = query.read_without_export_hints(&reader, leader);
         facts.hides_instances = peering::hides_instances(&reader, &partition, &query.source.peer);
         (facts, dials)

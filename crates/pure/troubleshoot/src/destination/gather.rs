@@ -15,11 +15,11 @@ use model::{
     intention::{Caller, Service},
     mesh::discovery_chain::{Chain, ChainNode, ChainResolver, ChainTarget},
 };
-use peering::used_resolvers;
+use peering::{is_withheld, used_resolvers};
 use serde::{Deserialize, Serialize};
 use state::{
     Reader,
-    exports::{export_chain, is_mesh_service, terminating_gateways},
+    exports::{export_chain, is_mesh_service, is_outbound_only, terminating_gateways},
     query::{ConfigEntryList, ExportedServices, KeyListPolicy, LeaderView, Query, ServiceList},
 };
 use syntax::spelling::closest;
@@ -101,7 +101,8 @@ impl DestinationQuery {
         let peer = &self.source.peer;
         let candidates = BTreeSet::from([service_name(&self.destination).case_folded()]);
         if !peer.is_local()
-            && reader.exports(self.partition()).to_peer_among(peer, &candidates).is_empty()
+            && (is_withheld(reader, self.partition(), peer)
+                || reader.exports(self.partition()).to_peer_among(peer, &candidates).is_empty())
         {
             return (self.unexported(), GatewayDials::default());
         }
@@ -122,7 +123,7 @@ impl DestinationQuery {
         (facts, dials)
     }
 
-    pub(super) fn unexported(&self) -> Facts {
+    fn unexported(&self) -> Facts {
         let consumer = self.source.peer.clone();
         Facts { consumer, partition: self.partition().clone(), ..Facts::default() }
     }
@@ -151,6 +152,8 @@ impl DestinationQuery {
             (facts.targets, proxies.targets) = [target].into_iter().unzip();
             return (facts, proxies);
         }
+        // No peer dials the address of an outbound-only gateway, so it may be loopback.
+        let servers = servers.filter(|_| !is_outbound_only(reader, partition));
         let extensions = &Filters::default();
         let diagnose = |proxy| {
             diagnose(Rows {
@@ -367,6 +370,9 @@ impl DestinationQuery {
     fn export_hints(&self, reader: &Reader<'_>) -> Vec<String> {
         let name = service_name(&self.destination).case_folded();
         let peer = &self.source.peer;
+        if is_withheld(reader, self.partition(), peer) {
+            return vec![format!("Nothing is exported to {peer}: its terms need a mesh gateway.")];
+        }
         let mut hints = Vec::new();
         for export in reader.query(&ExportedServices { partition: self.partition().clone() }) {
             let exported = QualifiedName { namespace: export.namespace, name: export.service };
