@@ -114,7 +114,7 @@ impl Fixture {
             outage_started_at: (probe != ConnectionProbe::Responsive).then(|| ago(151)),
             last_verified_request: (!self.leader.is_peer_consul).then_some(1),
             trouble: trouble.map(str::to_owned),
-            terms: self.store.peering_terms("default", peer).cloned(),
+            terms: Reader::new(&self.store).peering_terms("default", peer),
             peer_period: self.leader.peer_period,
             ..LiveStatus::default()
         });

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::peering::{LiveStatus, PeeringState, StoredPeering};
 use serde_json::{Value, json};
-use state::{Command, query};
+use state::{Command, Reader, query};
 
 use super::{
     escaping::assert_every_string_is_escaped,
@@ -28,7 +28,7 @@ fn sample(is_suspended: bool, tunnel: Value) -> SampleCluster {
     row.peering.state = PeeringState::Active;
     row.peering.stream_status.offered_services = vec!["payroll".into()];
     row.live = Some(LiveStatus {
-        terms: sample.store.peering_terms("default", "ams1").cloned(),
+        terms: Reader::new(&sample.store).peering_terms("default", "ams1"),
         tunnel: serde_json::from_value(tunnel).unwrap(),
         ..LiveStatus::default()
     });
@@ -54,7 +54,7 @@ fn entry(html: &str) -> Value {
 fn forms_keep_the_other_terms_and_compare_their_index() {
     for is_suspended in [false, true] {
         let sample = sample(is_suspended, Value::Null);
-        let stored = sample.store.peering_terms("default", "ams1").unwrap();
+        let stored = Reader::new(&sample.store).peering_terms("default", "ams1").unwrap();
         let request = format!("PUT /v1/operator/peering-terms/ams1?cas={}", stored.modify_index);
         let [details, form] = [DETAILS, TERMS].map(|path| sample.html(path));
         assert!(details.contains(&request) && form.contains(&request), "{form}");
