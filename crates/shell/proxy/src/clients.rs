@@ -1,4 +1,4 @@
-//! Limits on pending handshakes and open connections, per client address and in total.
+//! Limits on pending handshakes and open connections, per client and in total.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -11,7 +11,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::limits::Limits;
 
-/// Connection accounting for all active client addresses.
+/// The key under which connections are counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Client {
+    Address(IpAddr),
+    /// The streams of a peering's tunnels. Several peerings may share a forward proxy's address.
+    Peering(u64),
+}
+
+/// Connection accounting for all active clients.
 #[derive(Debug)]
 pub(crate) struct ClientLimiter {
     max_handshakes: usize,
@@ -23,7 +31,7 @@ pub(crate) struct ClientLimiter {
 #[derive(Debug, Default)]
 struct ClientTable {
     next_id: u64,
-    clients: HashMap<IpAddr, ClientState>,
+    clients: HashMap<Client, ClientState>,
     /// The pending handshakes of all clients, oldest first.
     pending_handshakes: BTreeMap<u64, CancellationToken>,
 }
@@ -40,7 +48,7 @@ struct ClientState {
 #[derive(Debug)]
 pub(crate) struct HandshakePermit {
     clients: Arc<ClientLimiter>,
-    address: IpAddr,
+    key: Client,
     id: u64,
     /// Cancellation token that fires when this handshake is evicted by a newer one.
     pub(crate) evicted: CancellationToken,
@@ -50,7 +58,7 @@ pub(crate) struct HandshakePermit {
 #[derive(Debug)]
 pub(crate) struct ConnectionPermit {
     clients: Arc<ClientLimiter>,
-    address: IpAddr,
+    key: Client,
 }
 
 impl ClientLimiter {
@@ -66,13 +74,16 @@ impl ClientLimiter {
 
     /// Reserves a handshake slot, evicting the client's oldest handshake if necessary. Returns
     /// `None` if the client is at its connection limit.
-    pub(crate) fn begin_handshake(self: &Arc<Self>, address: IpAddr) -> Option<HandshakePermit> {
-        let address = client_key(address);
+    pub(crate) fn begin_handshake(
+        self: &Arc<Self>,
+        client: impl Into<Client>,
+    ) -> Option<HandshakePermit> {
+        let key = client.into();
         let evicted = CancellationToken::new();
         let mut table = self.lock();
         table.next_id += 1;
         let id = table.next_id;
-        let client = table.clients.entry(address).or_default();
+        let client = table.clients.entry(key).or_default();
         if client.open_connections >= self.max_connections {
             return None;
         }
@@ -89,19 +100,19 @@ impl ClientLimiter {
             oldest.cancel();
         }
         pending.insert(id, evicted.clone());
-        Some(HandshakePermit { clients: Arc::clone(self), address, id, evicted })
+        Some(HandshakePermit { clients: Arc::clone(self), key, id, evicted })
     }
 
     fn lock(&self) -> MutexGuard<'_, ClientTable> {
         self.table.lock()
     }
 
-    fn update(&self, address: IpAddr, change: impl FnOnce(&mut ClientState)) {
+    fn update(&self, key: Client, change: impl FnOnce(&mut ClientState)) {
         let mut table = self.lock();
-        let Some(client) = table.clients.get_mut(&address) else { return };
+        let Some(client) = table.clients.get_mut(&key) else { return };
         change(client);
         if client.open_connections == 0 && client.pending_handshakes.is_empty() {
-            table.clients.remove(&address);
+            table.clients.remove(&key);
         }
     }
 }
@@ -109,8 +120,8 @@ impl ClientLimiter {
 impl HandshakePermit {
     /// Converts the handshake slot into a connection slot.
     pub(crate) fn into_connection_permit(self) -> ConnectionPermit {
-        let permit = ConnectionPermit { clients: Arc::clone(&self.clients), address: self.address };
-        self.clients.update(self.address, |client| client.open_connections += 1);
+        let permit = ConnectionPermit { clients: Arc::clone(&self.clients), key: self.key };
+        self.clients.update(self.key, |client| client.open_connections += 1);
         permit
     }
 }
@@ -118,28 +129,28 @@ impl HandshakePermit {
 impl Drop for HandshakePermit {
     fn drop(&mut self) {
         self.clients.lock().pending_handshakes.remove(&self.id);
-        self.clients
-            .update(self.address, |client| drop(client.pending_handshakes.remove(&self.id)));
+        self.clients.update(self.key, |client| drop(client.pending_handshakes.remove(&self.id)));
     }
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.clients.update(self.address, |client| {
+        self.clients.update(self.key, |client| {
             client.open_connections = client.open_connections.saturating_sub(1)
         });
     }
 }
 
-/// Returns the key under which connections from `address` are counted. All IPv6 addresses in one
-/// /64 prefix count as a single client.
-fn client_key(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => {
-            let [a, b, c, d, ..] = address.segments();
-            Ipv6Addr::new(a, b, c, d, 0, 0, 0, 0).into()
-        }
-        address @ IpAddr::V4(_) => address,
+/// All IPv6 addresses in one /64 prefix count as a single client.
+impl From<IpAddr> for Client {
+    fn from(address: IpAddr) -> Self {
+        Self::Address(match address.to_canonical() {
+            IpAddr::V6(address) => {
+                let [a, b, c, d, ..] = address.segments();
+                Ipv6Addr::new(a, b, c, d, 0, 0, 0, 0).into()
+            }
+            address @ IpAddr::V4(_) => address,
+        })
     }
 }
 
@@ -154,10 +165,10 @@ mod tests {
     #[test]
     fn evicts_oldest_handshake() {
         let clients = clients();
-        let address = "10.0.0.1".parse().unwrap();
+        let address = IpAddr::from([10, 0, 0, 1]);
         let first = clients.begin_handshake(address).unwrap();
         let second = clients.begin_handshake(address).unwrap();
-        let other = clients.begin_handshake("10.0.0.2".parse().unwrap()).unwrap();
+        let other = clients.begin_handshake(IpAddr::from([10, 0, 0, 2])).unwrap();
         assert!(!first.evicted.is_cancelled());
         let third = clients.begin_handshake(address).unwrap();
         assert!(first.evicted.is_cancelled());
@@ -178,7 +189,8 @@ mod tests {
     #[test]
     fn rejects_connections_over_limit_until_one_closes() {
         let clients = clients();
-        let [address, neighbour] = ["2001:db8::1", "2001:db8::2"].map(|text| text.parse().unwrap());
+        let [address, neighbour] =
+            ["2001:db8::1", "2001:db8::2"].map(|text| text.parse::<IpAddr>().unwrap());
         let permit = clients.begin_handshake(address).unwrap().into_connection_permit();
         assert!(clients.begin_handshake(neighbour).is_none());
         drop(permit);

@@ -10,7 +10,7 @@ use std::{
 
 use mesh::{
     ApplicationAddress, HostPort, choose, choose_by_hash, choose_nearest,
-    plan::{self, Discovery, Endpoint, EndpointsQuery, Plan, UpstreamError},
+    plan::{self, Discovery, Endpoint, EndpointsQuery, Plan, Transport, UpstreamError},
 };
 use model::Str;
 use parking_lot::Mutex;
@@ -90,6 +90,11 @@ impl Cluster {
         }
         if let Discovery::Application(address) = &self.config.discovery {
             return Some(target(address.clone())).filter(|target| !tried.contains(target));
+        }
+        if let Transport::Tunnel(_) = self.config.transport {
+            // The address only names the next hop in messages.
+            let address = ApplicationAddress::Tcp(HostPort { address: "tunnel".into(), port: 0 });
+            return Some(target(address)).filter(|target| !tried.contains(target));
         }
         let endpoints = self.endpoints.as_ref()?.get();
         let ejected = self.ejected.lock();

@@ -24,6 +24,7 @@ use crate::{
     serve::{Incoming, Server},
     stats::{ListenerEntry, ListenerStats, Registry},
     tls::{Leaves, NO_LEAF, NOT_A_DNS_NAME, is_dns_name},
+    tunnel_plan::TunnelPlan,
 };
 
 #[derive(Debug)]
@@ -33,6 +34,7 @@ pub(crate) struct Configuration {
     slots: Slots,
     leaves: Leaves,
     listeners: BTreeMap<BindAddress, ListenerState>,
+    tunnels: TunnelPlan,
     is_accepting: bool,
 }
 
@@ -52,6 +54,7 @@ struct ListenerState {
 impl Configuration {
     pub(crate) fn new(server: Arc<Server>) -> Self {
         Self {
+            tunnels: TunnelPlan::new(&server),
             server,
             plan: None,
             slots: Slots::new(),
@@ -65,6 +68,7 @@ impl Configuration {
         let Update { plan, endpoints, leaves, removed_hosts } = update;
         if let Some(hosts) = removed_hosts {
             self.server.connections.removals.set(hosts);
+            self.tunnels.peerings().for_each(|peering| peering.review());
         }
         // The first update after a reconnection repeats the plan.
         let plan = plan.filter(|plan| self.plan.as_ref() != Some(plan));
@@ -95,9 +99,10 @@ impl Configuration {
         self.server.connections.counters.count_update();
     }
 
-    /// Opens or closes all ports. Established connections stay open.
+    /// Opens or closes all ports and tunnels. Established connections stay open.
     pub(crate) async fn set_accepting(&mut self, is_accepting: bool) {
         self.is_accepting = is_accepting;
+        self.tunnels.peerings().for_each(|peering| peering.set_accepting(is_accepting));
         for (address, state) in &mut self.listeners {
             if !(is_accepting && state.is_usable) {
                 state.close().await;
@@ -137,6 +142,10 @@ impl Configuration {
         warnings.extend(builtin::unsupported(plan).iter().map(ToString::to_string));
         warnings.extend(unreadable_server_names(plan));
         self.update_listeners(plan, &mut warnings).await;
+        let name = plan.tunnels.as_ref().and_then(|tunnels| tunnels.listener.as_ref());
+        let to_sites = self.listeners.values().find(|state| Some(&state.name) == name);
+        let to_sites = to_sites.map(|state| Arc::clone(&state.stats)).unwrap_or_default();
+        let exports = self.tunnels.apply(plan, &self.leaves, &to_sites);
         dialer.set_clusters(Arc::clone(&clusters));
 
         // Log only the warnings that the previous plan did not have.
@@ -157,7 +166,7 @@ impl Configuration {
         counters.replace(Registry {
             service: plan.service.clone(),
             reports_calls: plan.destinations.is_some(),
-            listeners: listeners.collect(),
+            listeners: listeners.chain(exports).collect(),
             clusters: clusters.collect(),
             warnings,
         });
@@ -260,13 +269,14 @@ impl ListenerState {
         if let Some(accept_loop) = self.accept_loop.take() {
             accept_loop.close().await;
             *self.stats.bind_error.lock() = None;
+            self.stats.is_listening.send_replace(false);
         }
     }
 }
 
 /// Returns a warning for each server name that no ClientHello can match.
 fn unreadable_server_names(plan: &Plan) -> BTreeSet<String> {
-    let chains = plan.listeners.iter().flat_map(|listener| &listener.filter_chains);
+    let chains = plan.all_listeners().flat_map(|listener| &listener.filter_chains);
     let chains = chains.filter(|chain| builtin::closed_reason(plan, chain).is_none());
     let names = chains.flat_map(|chain| match &chain.matching {
         ChainMatch::ServerNames(names) => &names[..],

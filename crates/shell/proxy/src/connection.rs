@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use connector::forward::ProxySettings;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use model::mesh::traffic::Reason;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -53,6 +54,8 @@ pub(crate) struct ConnectionContext {
     pub(crate) denials: Arc<ThrottledLog>,
     pub(crate) failures: Arc<ThrottledLog>,
     pub(crate) access_log: Arc<AccessLog>,
+    /// The proxy through which an outbound-only gateway reaches its peers.
+    pub(crate) forward_proxy: Arc<ProxySettings>,
 }
 
 /// Runs `future`, but polls it only when it was woken itself, and not for every wakeup of its task.

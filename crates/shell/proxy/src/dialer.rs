@@ -11,9 +11,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use connector::forward::ProxySettings;
 use mesh::{
     ApplicationAddress,
-    plan::{Discovery, HOST_WAS_REMOVED, UpstreamTls},
+    plan::{Discovery, HOST_WAS_REMOVED, Transport, UpstreamTls},
 };
 use model::{
     Str,
@@ -31,7 +32,8 @@ use crate::{
     log_throttle::ThrottledLog,
     read_ahead::ReadAhead,
     removals::Removals,
-    socket::Socket,
+    reverse::Sites,
+    socket::{Socket, configure_tcp},
     stats::GaugeGuard,
     stream::Stream,
     tls::NOT_A_DNS_NAME,
@@ -93,8 +95,40 @@ impl DialError {
 
 impl std::error::Error for DialError {}
 
+/// The ways to an endpoint other than a direct connection.
+#[derive(Debug)]
+pub(crate) struct Routes {
+    pub(crate) forward_proxy: ProxySettings,
+    pub(crate) sites: Sites,
+}
+
+impl Routes {
+    async fn connect(&self, target: &Target) -> io::Result<Socket> {
+        let limit = target.config().connect_timeout;
+        let proxy = match (&target.config().transport, &target.address) {
+            (Transport::Tunnel(peering_id), _) => {
+                let gone = || io::Error::other("the peering no longer has tunnels");
+                let site = self.sites.by_id(peering_id).ok_or_else(gone)?;
+                return site.open_stream().map(Socket::Tunnel);
+            }
+            (Transport::ForwardProxy, ApplicationAddress::Tcp(to)) => {
+                self.forward_proxy.select(&to.address, to.port)
+            }
+            _ => None,
+        };
+        let Some(proxy) = proxy else { return Socket::connect(&target.address, limit).await };
+        // Time out before the caller does, so that the error names the proxy.
+        let stream = proxy.connect(limit.mul_f64(0.9)).await.map_err(|error| {
+            io::Error::other(format!("proxy {}: {error}; {}", proxy.address(), error.remedy()))
+        })?;
+        configure_tcp(&stream);
+        Ok(Socket::Tcp(stream))
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Dialer {
+    pub(crate) routes: Arc<Routes>,
     connections: ConnectionContext,
     clusters: Arc<RwLock<Arc<Clusters>>>,
     /// The outages that flows report, by cluster and endpoint.
@@ -104,7 +138,9 @@ pub(crate) struct Dialer {
 
 impl Dialer {
     pub(crate) fn new(connections: ConnectionContext) -> Self {
+        let forward_proxy = ProxySettings::clone(&connections.forward_proxy);
         Self {
+            routes: Arc::new(Routes { forward_proxy, sites: Sites::default() }),
             connections,
             clusters: Arc::default(),
             outages: Mutex::default(),
@@ -162,8 +198,13 @@ impl Dialer {
             *known = Arc::downgrade(&outage);
             let ConnectionContext { tasks, draining, removals, .. } = &self.connections;
             let clusters = Arc::clone(&self.clusters);
-            let probing =
-                probe(Arc::downgrade(&outage), target.clone(), clusters, Arc::clone(removals));
+            let probing = probe(
+                Arc::downgrade(&outage),
+                target.clone(),
+                clusters,
+                Arc::clone(&self.routes),
+                Arc::clone(removals),
+            );
             tasks.spawn(draining.clone().run_until_cancelled_owned(Box::pin(probing)));
             outage
         });
@@ -228,9 +269,10 @@ impl Dialer {
             return Err(DialError::Overflow);
         };
         let limit = config.connect_timeout;
+        // The box keeps the handshake's state out of the task of an established connection.
+        let opening = Box::pin(open(target, &self.routes, &self.connections.removals));
         let (kind, reason) = tokio::select! {
-            // The box keeps the handshake's state out of the task of an established connection.
-            result = timeout(limit, Box::pin(open(target, &self.connections.removals))) => match result {
+            result = timeout(limit, opening) => match result {
                 Ok(Ok(stream)) => {
                     stats.connections.increment();
                     target.set_ejection(None);
@@ -265,13 +307,15 @@ async fn probe(
     outage: Weak<Outage>,
     target: Target,
     clusters: Arc<RwLock<Arc<Clusters>>>,
+    routes: Arc<Routes>,
     removals: Arc<Removals>,
 ) {
     while outage.strong_count() > 0 {
         sleep(PROBE_INTERVAL).await;
         let cluster = clusters.read().get(target.name()).cloned();
         let Some(current) = cluster.and_then(|cluster| cluster.find(&target)) else { break };
-        let result = timeout(current.config().connect_timeout, open(&current, &removals)).await;
+        let result =
+            timeout(current.config().connect_timeout, open(&current, &routes, &removals)).await;
         if matches!(result, Ok(Ok(_))) {
             break;
         }
@@ -295,8 +339,8 @@ fn unavailable_reason<'c>(
     reasons.collect::<Vec<_>>().join("; ")
 }
 
-async fn open(target: &Target, removals: &Arc<Removals>) -> io::Result<Stream> {
-    let socket = Socket::connect(&target.address, target.config().connect_timeout).await?;
+async fn open(target: &Target, routes: &Routes, removals: &Arc<Removals>) -> io::Result<Stream> {
+    let socket = routes.connect(target).await?;
     let traffic = &target.stats().traffic;
     let Some(tls) = &target.cluster.tls else {
         return Ok(Stream::plain(socket, Vec::new(), traffic));

@@ -9,7 +9,7 @@
 //!
 //! If one end of a relayed connection fails, the other end is reset, so that a truncated stream is
 //! never mistaken for a complete stream. [`mesh::builtin`] lists the parts of a plan that the proxy
-//! does not support.
+//! does not support. A mesh gateway may also hold tunnels, whose streams take the place of sockets.
 //!
 //! The crate neither calls the HTTP API nor issues certificates. The caller provides:
 //!
@@ -56,6 +56,7 @@ mod buffer;
 mod client_hello;
 mod records;
 mod socket;
+mod tunnel_stream;
 mod unix_listener;
 
 mod read_ahead;
@@ -77,6 +78,8 @@ mod clients;
 mod connection;
 mod listener;
 
+mod reverse;
+
 mod dialer;
 
 mod logged_connection;
@@ -86,6 +89,8 @@ mod http;
 mod serve;
 
 // Main loop.
+mod tunnel_plan;
+
 mod configuration;
 
 mod run;

@@ -28,6 +28,10 @@ pub struct Limits {
     pub linger_timeout: Duration,
     /// Interval at which the end that has closed its half of a connection is checked for failure.
     pub half_close_interval: Duration,
+    /// Interval at which a tunnel is pinged. It is closed after at most 2.5 intervals of silence.
+    pub ping_interval: Duration,
+    /// Maximum size of the data from all tunnels that waits for its readers, in bytes.
+    pub max_unread_bytes: usize,
 }
 
 impl Default for Limits {
@@ -42,6 +46,8 @@ impl Default for Limits {
             drain_timeout: Duration::from_secs(10),
             linger_timeout: Duration::from_secs(600),
             half_close_interval: Duration::from_secs(15),
+            ping_interval: Duration::from_secs(10),
+            max_unread_bytes: 256 << 20,
         }
     }
 }

@@ -118,6 +118,7 @@ impl Port {
             let text = match attempt().await {
                 Ok(listener) => {
                     *stats.bind_error.lock() = None;
+                    stats.is_listening.send_replace(true);
                     tracing::info!("listening for {description} on {address}");
                     return listener;
                 }

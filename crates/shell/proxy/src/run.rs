@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
+use connector::forward::ProxySettings;
 use futures_util::future::BoxFuture;
 use mesh::plan::Update;
 use tokio::{
@@ -24,6 +25,7 @@ pub struct Proxy {
     limits: Limits,
     counters: Arc<Counters>,
     suspension: Suspension,
+    forward_proxy: Arc<ProxySettings>,
 }
 
 impl Proxy {
@@ -32,13 +34,20 @@ impl Proxy {
         let authority = Box::new(authority);
         let limits = Limits::default();
         let suspension = Suspension::never();
-        Self { updates, authority, limits, counters: Arc::default(), suspension }
+        let forward_proxy = Arc::new(ProxySettings::from_env());
+        Self { updates, authority, limits, counters: Arc::default(), suspension, forward_proxy }
     }
 
     /// Overrides the default limits.
     #[must_use]
     pub fn with_limits(self, limits: Limits) -> Self {
         Self { limits, ..self }
+    }
+
+    /// Overrides `HTTPS_PROXY` and `NO_PROXY`, which only an outbound-only gateway uses.
+    #[must_use]
+    pub fn with_forward_proxy(self, settings: ProxySettings) -> Self {
+        Self { forward_proxy: Arc::new(settings), ..self }
     }
 
     /// Sets the flag that suspends the proxy.
@@ -69,7 +78,14 @@ impl Proxy {
     }
 
     async fn run_until(self, stop: CancellationToken, access_log: Arc<AccessLog>) {
-        let Self { mut updates, authority, limits, counters, suspension: mut requested } = self;
+        let Self {
+            mut updates,
+            authority,
+            limits,
+            counters,
+            suspension: mut requested,
+            forward_proxy,
+        } = self;
         let tasks = TaskTracker::new();
         let force_close = CancellationToken::new();
         // The guard terminates all connections if this future is dropped before it completes.
@@ -87,6 +103,7 @@ impl Proxy {
             denials: Arc::default(),
             failures: Arc::default(),
             access_log,
+            forward_proxy,
         };
         let mut configuration = Configuration::new(Server::new(authority, connections));
         loop {

@@ -1,4 +1,4 @@
-//! TCP and Unix sockets, and their options.
+//! TCP and Unix sockets and their options, and the streams of tunnels that stand in for them.
 
 use std::{
     io::{self, IoSlice},
@@ -16,6 +16,8 @@ use tokio::{
     net::{TcpStream, UnixStream, lookup_host},
     time::timeout,
 };
+
+use crate::tunnel_stream::TunnelStream;
 
 /// TCP keepalive settings, which detect a dead remote host on an idle connection after two minutes.
 ///
@@ -50,6 +52,7 @@ pub(crate) trait PollTransmitted {
 pub(crate) enum Socket {
     Tcp(TcpStream),
     Unix(UnixStream),
+    Tunnel(TunnelStream),
 }
 
 impl Socket {
@@ -68,7 +71,7 @@ impl Socket {
 
 /// Resolves a host name for each connection, so that a replaced load balancer is found at once, and
 /// tries its addresses in random order.
-async fn connect_tcp(address: &HostPort, limit: Duration) -> io::Result<TcpStream> {
+pub(crate) async fn connect_tcp(address: &HostPort, limit: Duration) -> io::Result<TcpStream> {
     if let Ok(ip) = address.address.parse::<IpAddr>() {
         return TcpStream::connect((ip, address.port)).await;
     }
@@ -137,6 +140,7 @@ impl PollTransmitted for Socket {
             // A write to a Unix socket puts the bytes directly into the receiver's queue, so no
             // data is ever unsent.
             Self::Unix(_) => Poll::Ready(()),
+            Self::Tunnel(stream) => stream.poll_transmitted(cx),
         }
     }
 }
@@ -153,14 +157,18 @@ impl ResetOnDrop for TcpStream {
 
 impl ResetOnDrop for Socket {
     fn enable_reset_on_drop(&self) {
-        if let Self::Tcp(stream) = self {
-            stream.enable_reset_on_drop();
+        match self {
+            Self::Tcp(stream) => stream.enable_reset_on_drop(),
+            Self::Unix(_) => {}
+            Self::Tunnel(stream) => stream.set_reset_on_drop(true),
         }
     }
 
     fn disable_reset_on_drop(&self) {
-        if let Self::Tcp(stream) = self {
-            stream.disable_reset_on_drop();
+        match self {
+            Self::Tcp(stream) => stream.disable_reset_on_drop(),
+            Self::Unix(_) => {}
+            Self::Tunnel(stream) => stream.set_reset_on_drop(false),
         }
     }
 }
@@ -169,6 +177,10 @@ macro_rules! either {
     ($self:ident, $stream:ident => $call:expr) => {
         match &mut *$self {
             Self::Tcp(stream) => {
+                let $stream = Pin::new(stream);
+                $call
+            }
+            Self::Tunnel(stream) => {
                 let $stream = Pin::new(stream);
                 $call
             }

@@ -1,6 +1,7 @@
 //! Statistics of listeners and clusters, and the proxy's status.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
@@ -9,7 +10,7 @@ use std::{
 };
 
 use mesh::{plan::Direction, traffic::Report};
-use model::{ServiceName, Str};
+use model::{ServiceName, Str, mesh::tunnel::TunnelStatus};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
 
@@ -110,6 +111,7 @@ pub(crate) struct ListenerStats {
     pub(crate) failed_connects: Counter,
     /// Set while the listener's address cannot be bound.
     pub(crate) bind_error: Mutex<Option<String>>,
+    pub(crate) is_listening: watch::Sender<bool>,
 }
 
 impl ListenerStats {
@@ -183,6 +185,9 @@ pub struct Counters {
     applied: watch::Sender<u64>,
     /// Warnings that do not come from the plan.
     warnings: Mutex<Vec<String>>,
+    /// By the local ID of the peering.
+    tunnels: Mutex<BTreeMap<Str, TunnelStatus>>,
+    connected_sites: watch::Sender<Option<BTreeSet<Str>>>,
 }
 
 /// Totals over all listeners and clusters. A gateway's listeners count as inbound.
@@ -230,7 +235,7 @@ pub struct Status {
     pub closed_listeners: Vec<Str>,
     /// Settings that have no effect, or that close a listener.
     pub warnings: Vec<String>,
-    /// Clusters that cannot be called, with the reason.
+    /// Clusters that cannot be called, and hubs that have no tunnel, with the reason.
     pub unavailable: Vec<String>,
 }
 
@@ -307,6 +312,40 @@ impl Counters {
         registry.listeners.iter().find_map(|listener| listener.stats.bind_error.lock().clone())
     }
 
+    /// Returns the status of each peering that should have tunnels, sorted by its ID.
+    pub fn tunnels(&self) -> Vec<TunnelStatus> {
+        self.tunnels.lock().values().cloned().collect()
+    }
+
+    /// Follows the IDs of the peerings that this gateway can call through a tunnel. The value is
+    /// `None` unless the plan supports tunnels.
+    pub fn connected_sites(&self) -> watch::Receiver<Option<BTreeSet<Str>>> {
+        self.connected_sites.subscribe()
+    }
+
+    pub(crate) fn set_supports_tunnels(&self, is_supported: bool) {
+        self.connected_sites.send_if_modified(|sites| {
+            let has_changed = sites.is_some() != is_supported;
+            if has_changed {
+                *sites = is_supported.then(BTreeSet::new);
+            }
+            has_changed
+        });
+    }
+
+    pub(crate) fn set_tunnels(&self, peering_id: &Str, status: Option<TunnelStatus>) {
+        let is_connected = status.as_ref().is_some_and(|it| !it.is_site && it.tunnels > 0);
+        match status {
+            Some(status) => self.tunnels.lock().insert(peering_id.clone(), status),
+            None => self.tunnels.lock().remove(peering_id),
+        };
+        self.connected_sites.send_if_modified(|sites| match sites {
+            Some(sites) if is_connected => sites.insert(peering_id.clone()),
+            Some(sites) => sites.remove(peering_id),
+            None => false,
+        });
+    }
+
     /// Logs a warning, and lists it in the status from now on.
     pub fn add_warning(&self, warning: String) {
         tracing::warn!("{warning}");
@@ -334,6 +373,10 @@ impl Counters {
                 status.closed_listeners.push(listener.name.clone());
             }
             status.warnings.extend(bind_error);
+        }
+        for hub in self.tunnels.lock().values().filter(|it| it.is_site && it.tunnels == 0) {
+            let reason = hub.last_error.as_ref().map_or("it is being opened", |it| &*it.detail);
+            status.unavailable.push(format!("no tunnel to peer {}: {reason}", hub.peer));
         }
         status
     }

@@ -88,19 +88,24 @@ impl Stream {
         let error = match self.socket() {
             Socket::Tcp(stream) => stream.take_error(),
             Socket::Unix(stream) => stream.take_error(),
+            Socket::Tunnel(stream) => return stream.is_reset(),
         };
         !matches!(error, Ok(None))
     }
 
     /// Like [`Self::has_failed`], but leaves the error for the next read or write.
     pub(crate) fn is_reset(&self) -> bool {
-        let Socket::Tcp(stream) = self.socket() else { return false };
+        let stream = match self.socket() {
+            Socket::Tcp(stream) => stream,
+            Socket::Unix(_) => return false,
+            Socket::Tunnel(stream) => return stream.is_reset(),
+        };
         let mut socket = [PollFd::new(stream.as_fd(), PollFlags::empty())];
         poll(&mut socket, PollTimeout::ZERO).is_ok()
             && socket[0].revents().is_some_and(|events| events.contains(PollFlags::POLLERR))
     }
 
-    /// Returns the remote and the local address, or `None` for a Unix socket.
+    /// Returns the remote and the local address, or `None` unless this is a TCP socket.
     pub(crate) fn addresses(&self) -> Option<(SocketAddr, SocketAddr)> {
         let Socket::Tcp(stream) = self.socket() else { return None };
         stream.peer_addr().ok().zip(stream.local_addr().ok())

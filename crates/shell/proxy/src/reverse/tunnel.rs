@@ -1,0 +1,281 @@
+//! The parts of a tunnel that both ends share: HTTP/2 settings, notices, pings and closing.
+
+use std::{
+    future::pending,
+    io,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use h2::{Ping, PingPong, SendStream};
+use http::{HeaderMap, Method, Request};
+use model::{Str, mesh::tunnel::TunnelFailure};
+use rustls::pki_types::UnixTime;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    time::{Instant, sleep},
+};
+use tokio_rustls::TlsStream;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    credentials::Credentials,
+    failure::Failure,
+    peering::{Entry, Peering, Phase, next_serial},
+};
+use crate::{
+    buffer::{BUFFER_SIZE, Buffer},
+    connection::poll_when_woken,
+    read_ahead::ReadAhead,
+    stats::{Gauge, GaugeGuard, Traffic},
+    stream::Stream,
+    tunnel_stream::{Chunk, Receiving, TunnelStream},
+};
+
+/// Maximum number of calls in one tunnel.
+pub(super) const MAX_STREAMS: u32 = 512;
+/// The limit that h2 enforces. The difference is for notices, and for resets on their way.
+pub(super) const MAX_H2_STREAMS: u32 = MAX_STREAMS + 16;
+/// Flow control window of a stream, in bytes. It permits 40 MB/s at a round trip of 50 ms.
+pub(super) const STREAM_WINDOW: u32 = 2 << 20;
+/// Timeout for each of the steps that open a tunnel.
+pub(super) const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+/// Number of bytes received in one interval from which a tunnel is not pinged.
+const BUSY_BYTES: u64 = 1 << 20;
+
+/// The bytes that a hub sends in place of HTTP/2's preface if it does not admit a verified site.
+pub(super) const FULL: &[u8] = b"F";
+pub(super) const NOT_READY: &[u8] = b"N";
+pub(super) const REJECTED: &[u8] = b"R";
+
+/// Applies the settings of both ends to one of h2's two builders.
+macro_rules! configure {
+    ($builder:expr) => {{
+        use $crate::reverse::tunnel::{MAX_H2_STREAMS, STREAM_WINDOW};
+        let mut builder = $builder;
+        builder
+            .max_concurrent_streams(MAX_H2_STREAMS)
+            .initial_window_size(STREAM_WINDOW)
+            // With the sum of all windows, streams that are not read block no others.
+            .initial_connection_window_size(MAX_H2_STREAMS * STREAM_WINDOW)
+            .max_frame_size($crate::buffer::BUFFER_SIZE as u32)
+            .max_header_list_size(4 << 10)
+            .data_frame_budget(64 << 20)
+            // h2 closes a connection after a few resets, but callers may reset at any rate.
+            .max_pending_accept_reset_streams(4 * MAX_H2_STREAMS as usize)
+            .max_concurrent_reset_streams(MAX_H2_STREAMS as usize)
+            .max_local_error_reset_streams(None);
+        builder
+    }};
+}
+pub(super) use configure;
+
+/// A request that tells the site about the hub. It is the first one, and is repeated on a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Notice {
+    pub(super) gateway: u64,
+    pub(super) gateway_count: u32,
+    /// `Open`, `Stale` or `Draining`.
+    pub(super) phase: Phase,
+}
+
+impl Notice {
+    pub(super) fn to_request(self) -> Option<Request<()>> {
+        let phase = match self.phase {
+            Phase::Starting | Phase::Open => "open",
+            Phase::Stale => "stale",
+            Phase::Draining | Phase::Revoked => "draining",
+        };
+        let request = Request::builder().method(Method::PUT).uri("https://tunnel/notice");
+        let request = request.header("gateway", self.gateway).header("phase", phase);
+        request.header("gateway-count", self.gateway_count).body(()).ok()
+    }
+
+    pub(super) fn parse(headers: &HeaderMap) -> Option<Self> {
+        let header = |name: &str| headers.get(name)?.to_str().ok();
+        let phase = match header("phase")? {
+            "open" => Phase::Open,
+            "stale" => Phase::Stale,
+            _ => Phase::Draining,
+        };
+        let gateway_count = header("gateway-count")?.parse().ok()?;
+        Some(Self { gateway: header("gateway")?.parse().ok()?, gateway_count, phase })
+    }
+}
+
+/// A tunnel's connection. After closing its half it waits for the other end to close, because a
+/// late frame would be answered with a TCP reset, which discards data that is on its way.
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) stream: Stream,
+    is_shut_down: bool,
+}
+
+impl AsyncRead for Connection {
+    connector::delegate_io!(stream: read);
+}
+
+impl AsyncWrite for Connection {
+    connector::delegate_io!(stream: write, write_vectored, flush);
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if !self.is_shut_down {
+            ready!(Pin::new(&mut self.stream).poll_shutdown(cx))?;
+            self.is_shut_down = true;
+        }
+        let mut bytes = Buffer::acquire();
+        loop {
+            let mut read = ReadBuf::new(&mut bytes);
+            let result = ready!(Pin::new(&mut self.stream).poll_read(cx, &mut read));
+            if result.is_err() || read.filled().is_empty() {
+                return Poll::Ready(Ok(()));
+            }
+        }
+    }
+}
+
+/// The handle of a tunnel's task. Dropping it removes the tunnel from its peering.
+#[derive(Debug)]
+pub(super) struct Tunnel {
+    pub(super) peering: Arc<Peering>,
+    pub(super) id: u64,
+    pub(super) address: Str,
+    pub(super) streams: Gauge,
+    traffic: Arc<Traffic>,
+    close: CancellationToken,
+}
+
+impl Tunnel {
+    /// Wraps a connection whose handshake used `credentials`. The entry is for [`Peering::admit`].
+    pub(super) fn new(
+        peering: &Arc<Peering>,
+        mut tls: TlsStream<ReadAhead>,
+        address: Str,
+        credentials: Arc<Credentials>,
+    ) -> (Self, Entry, Connection) {
+        // Let a frame of the maximum size pass in one system call.
+        let limit = Some(BUFFER_SIZE + 4096);
+        match &mut tls {
+            TlsStream::Client(tls) => tls.get_mut().1.set_buffer_limit(limit),
+            TlsStream::Server(tls) => tls.get_mut().1.set_buffer_limit(limit),
+        }
+        let certificates = tls.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+        let removals = &peering.connections.removals;
+        let registration = removals.register(&certificates, || credentials.issuers());
+        let traffic = Arc::default();
+        let stream = Stream::tls(tls, &traffic, registration);
+        let tunnel = Self {
+            peering: Arc::clone(peering),
+            id: next_serial(),
+            address,
+            streams: Gauge::default(),
+            traffic,
+            close: peering.connections.force_close.child_token(),
+        };
+        let entry = Entry {
+            phase: Phase::Starting,
+            address: tunnel.address.clone(),
+            gateway: None,
+            sender: None,
+            streams: tunnel.streams.clone(),
+            traffic: Arc::clone(&tunnel.traffic),
+            round_trip: Duration::ZERO,
+            waiting_since: None,
+            credentials,
+            expires_at: pki::leaf_expiry(&certificates).unwrap_or_default(),
+            certificates,
+            verified_at: UnixTime::now(),
+            remote: stream.remote().cloned(),
+            _close: tunnel.close.clone().drop_guard(),
+        };
+        (tunnel, entry, Connection { stream, is_shut_down: false })
+    }
+
+    pub(super) fn edit(&self, change: impl FnOnce(&mut Entry)) {
+        self.peering.update(|state| state.tunnels.get_mut(&self.id).map(change));
+    }
+
+    pub(super) fn advance(&self, phase: Phase) {
+        self.edit(|entry| entry.advance(phase));
+    }
+
+    pub(super) fn phase(&self) -> Phase {
+        self.peering.state.lock().tunnels.get(&self.id).map_or(Phase::Revoked, |it| it.phase)
+    }
+
+    /// Runs `serving` until it ends, the peering closes the tunnel, or the other end falls silent.
+    pub(super) async fn run(&self, serving: impl Future<Output = Result<(), h2::Error>>) {
+        let interval = self.peering.connections.limits.ping_interval;
+        let expire = async {
+            sleep(OPEN_TIMEOUT).await;
+            while self.phase() != Phase::Starting {
+                self.peering.review();
+                sleep(interval).await;
+            }
+        };
+        let interrupted = async {
+            tokio::select! {
+                () = self.close.cancelled() => return None,
+                () = self.traffic.received.wait_until_idle_for(2 * interval) => {}
+                () = expire => {}
+            }
+            let fix = "check the other gateway, and the network and proxies in between";
+            Some(Failure::new(TunnelFailure::TimedOut, "the other end does not respond", fix))
+        };
+        let failure = tokio::select! {
+            biased;
+            failure = poll_when_woken(interrupted) => failure,
+            // The text of an error may come from the other end.
+            result = serving => Some(match result.err().and_then(|error| error.reason()) {
+                Some(reason) => Failure::closed(reason),
+                None => Failure::closed("the connection ended"),
+            }),
+        };
+        self.peering.update(|state| {
+            let entry = state.tunnels.remove(&self.id).filter(|it| it.phase < Phase::Draining);
+            if let (Some(_), Some(failure)) = (entry, failure) {
+                state.record(&self.address, failure);
+            }
+        });
+    }
+
+    /// Measures the round-trip time, and keeps the connection from looking idle. Never returns.
+    pub(super) async fn ping(&self, pings: Option<PingPong>) {
+        let Some(mut pings) = pings else { return pending().await };
+        let mut before = self.traffic.received.get();
+        loop {
+            // h2 stops reading while a ping waits for buffer space. If both ends did that under
+            // load, neither would ever read again.
+            let received = self.traffic.received.get();
+            if received - std::mem::replace(&mut before, received) < BUSY_BYTES {
+                let sent_at = Instant::now();
+                if pings.ping(Ping::opaque()).await.is_err() {
+                    return pending().await;
+                }
+                self.edit(|entry| {
+                    entry.round_trip = Instant::now() - sent_at;
+                    entry.advance(Phase::Open);
+                });
+            }
+            sleep(self.peering.connections.limits.ping_interval).await;
+        }
+    }
+}
+
+impl Drop for Tunnel {
+    fn drop(&mut self) {
+        self.peering.update(|state| state.tunnels.remove(&self.id));
+    }
+}
+
+impl Peering {
+    pub(super) fn start_stream(
+        &self,
+        halves: (SendStream<Chunk>, Receiving),
+        slot: GaugeGuard,
+    ) -> TunnelStream {
+        TunnelStream::start(halves, slot, self.serial, &self.budget, &self.connections.tasks)
+    }
+}

@@ -1,0 +1,392 @@
+//! One connection inside a tunnel: an HTTP/2 stream that behaves like a TCP socket.
+//!
+//! `END_STREAM` is a half-close. Every other ending, also the loss of the tunnel, is a reset, which
+//! the reader sees after the data that arrived before it.
+//!
+//! A task for each stream copies received frames out of h2 at once. There, a small unread frame
+//! would keep a whole read buffer allocated, and the [`UnreadBudget`] could not count it.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    future::poll_fn,
+    io,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+    },
+    task::{Context, Poll, ready},
+};
+
+use bytes::{Buf, Bytes, BytesMut};
+use futures_util::{FutureExt, task::AtomicWaker};
+use h2::{Reason, RecvStream, SendStream, client::ResponseFuture};
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_util::task::TaskTracker;
+
+use crate::{buffer::BUFFER_SIZE, log_throttle::ThrottledLog, stats::GaugeGuard};
+
+/// Number of bytes in h2's queue from which a write waits.
+const MAX_UNSENT_BYTES: usize = 2 * BUFFER_SIZE;
+/// Approximate size of h2's record of a queued frame, in bytes.
+const FRAME_OVERHEAD: usize = 256;
+/// Size below which a block of unread data also takes the next frame, in bytes.
+const MIN_BLOCK_BYTES: usize = 4 << 10;
+
+/// The receiving half of a stream.
+#[derive(Debug)]
+pub(crate) enum Receiving {
+    /// The hub writes without waiting for the response.
+    Response(ResponseFuture),
+    Body(RecvStream),
+}
+
+#[derive(Debug)]
+pub(crate) struct TunnelStream {
+    shared: Arc<Shared>,
+    budget: Arc<UnreadBudget>,
+    resets_on_drop: AtomicBool,
+}
+
+#[derive(Debug)]
+struct Shared {
+    /// The serial number of the peering.
+    peering: u64,
+    state: Mutex<State>,
+    unsent: Arc<Unsent>,
+    reader: AtomicWaker,
+    task: AtomicWaker,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// `None` once the stream has been reset.
+    halves: Option<(SendStream<Chunk>, Receiving)>,
+    unread: VecDeque<BytesMut>,
+    unread_bytes: usize,
+    has_received_end: bool,
+    has_sent_end: bool,
+    is_dropped: bool,
+}
+
+/// The size of a stream's chunks in h2's queue, and the task that waits for it to fall.
+#[derive(Debug, Default)]
+struct Unsent {
+    bytes: AtomicUsize,
+    writer: AtomicWaker,
+}
+
+/// Data that counts as unsent until h2 drops it. A reset discards h2's queue, and h2 has no other
+/// way to tell that the queue is empty.
+#[derive(Debug)]
+pub(crate) struct Chunk {
+    bytes: Bytes,
+    cost: usize,
+    unsent: Arc<Unsent>,
+}
+
+impl Buf for Chunk {
+    fn remaining(&self) -> usize {
+        self.bytes.len()
+    }
+
+    fn chunk(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    fn advance(&mut self, count: usize) {
+        self.bytes.advance(count);
+    }
+}
+
+impl Drop for Chunk {
+    fn drop(&mut self) {
+        self.unsent.bytes.fetch_sub(self.cost, SeqCst);
+        self.unsent.writer.wake();
+    }
+}
+
+/// The limit on the received data that all streams of a proxy hold for their readers.
+#[derive(Debug)]
+pub(crate) struct UnreadBudget {
+    max: usize,
+    used: AtomicUsize,
+    /// The streams by their address in memory. Never locked while a stream's state is.
+    streams: Mutex<HashMap<usize, Arc<Shared>>>,
+    resets: ThrottledLog,
+}
+
+impl UnreadBudget {
+    pub(crate) fn new(max: usize) -> Arc<Self> {
+        let (used, streams, resets) = Default::default();
+        Arc::new(Self { max, used, streams, resets })
+    }
+
+    /// Resets the fullest stream of the fullest peering until the rest fits.
+    fn enforce(&self) {
+        while self.used.load(SeqCst) > self.max {
+            let streams = self.streams.lock();
+            let sizes: Vec<_> =
+                streams.values().map(|it| (it.state.lock().unread_bytes, it)).collect();
+            let mut totals = HashMap::<u64, usize>::new();
+            for (size, stream) in &sizes {
+                *totals.entry(stream.peering).or_default() += size;
+            }
+            // Readers, or another call of this method, may have freed enough in the meantime.
+            let is_over = totals.values().sum::<usize>() > self.max;
+            let fullest = sizes.iter().max_by_key(|(size, it)| (totals.get(&it.peering), *size));
+            let Some((size, stream)) = fullest.filter(|_| is_over) else { return };
+            let mut state = stream.state.lock();
+            state.discard_unread(self);
+            // Without the discarded data, an end that has arrived is no longer a clean one.
+            state.has_received_end = false;
+            stream.reset(&mut state);
+            self.resets.warn(format_args!(
+                "reset a tunnelled connection with {size} unread bytes, because all of them hold \
+                 more than {}: find the callers or services that have stopped reading",
+                self.max
+            ));
+        }
+    }
+}
+
+impl State {
+    fn discard_unread(&mut self, budget: &UnreadBudget) {
+        self.unread = VecDeque::new();
+        budget.used.fetch_sub(std::mem::take(&mut self.unread_bytes), SeqCst);
+    }
+
+    /// Takes over what h2 has received. Returns `Ready` once the stream has failed.
+    fn poll_receive(&mut self, cx: &mut Context<'_>, budget: &UnreadBudget) -> Poll<()> {
+        let Some((send, receiving)) = &mut self.halves else { return Poll::Ready(()) };
+        while !self.has_received_end {
+            match receiving {
+                Receiving::Response(response) => match ready!(response.poll_unpin(cx)) {
+                    Ok(response) if response.status().is_success() => {
+                        *receiving = Receiving::Body(response.into_body());
+                    }
+                    _ => return Poll::Ready(()),
+                },
+                Receiving::Body(body) => match ready!(body.poll_data(cx)) {
+                    Some(Ok(_)) if self.is_dropped => {}
+                    Some(Ok(data)) if data.is_empty() => {}
+                    Some(Ok(data)) => {
+                        self.unread_bytes += data.len();
+                        budget.used.fetch_add(data.len(), SeqCst);
+                        match self.unread.back_mut() {
+                            Some(last) if last.len() < MIN_BLOCK_BYTES => {
+                                last.extend_from_slice(&data)
+                            }
+                            _ => self.unread.push_back(BytesMut::from(&data[..])),
+                        }
+                    }
+                    Some(Err(_)) => return Poll::Ready(()),
+                    None => self.has_received_end = true,
+                },
+            }
+        }
+        send.poll_reset(cx).map(drop)
+    }
+}
+
+impl Shared {
+    fn reset(&self, state: &mut State) {
+        if let Some((send, _)) = &mut state.halves {
+            send.send_reset(Reason::CANCEL);
+        }
+        self.release(state);
+    }
+
+    /// Drops the halves, upon which h2 resets the stream unless both ends have closed it.
+    fn release(&self, state: &mut State) {
+        state.halves = None;
+        self.reader.wake();
+        self.unsent.writer.wake();
+        self.task.wake();
+    }
+
+    fn send(&self, state: &mut State, bytes: Bytes, is_end: bool) -> io::Result<()> {
+        let (send, _) = state.halves.as_mut().ok_or_else(reset_error)?;
+        let cost = bytes.len() + FRAME_OVERHEAD;
+        self.unsent.bytes.fetch_add(cost, SeqCst);
+        let chunk = Chunk { bytes, cost, unsent: Arc::clone(&self.unsent) };
+        send.send_data(chunk, is_end).map_err(|_| reset_error())
+    }
+
+    fn send_end(&self, state: &mut State) -> io::Result<()> {
+        if !state.has_sent_end {
+            self.send(state, Bytes::new(), true)?;
+            state.has_sent_end = true;
+        }
+        Ok(())
+    }
+
+    /// Waits until fewer than `limit` bytes are unsent, or the stream has been reset.
+    fn poll_unsent_below(&self, state: &State, cx: &Context<'_>, limit: usize) -> Poll<()> {
+        let is_ready = || state.halves.is_none() || self.unsent.bytes.load(SeqCst) < limit;
+        if !is_ready() {
+            self.unsent.writer.register(cx.waker());
+        }
+        if is_ready() { Poll::Ready(()) } else { Poll::Pending }
+    }
+
+    /// Runs until the stream is reset, or has been dropped and has sent everything.
+    fn poll_task(&self, cx: &mut Context<'_>, budget: &UnreadBudget) -> Poll<()> {
+        self.task.register(cx.waker());
+        let mut state = self.state.lock();
+        let has_ended = state.poll_receive(cx, budget).is_ready()
+            || (state.is_dropped && self.poll_unsent_below(&state, cx, 1).is_ready());
+        if has_ended {
+            self.release(&mut state);
+        }
+        let is_readable = state.unread_bytes > 0 || state.has_received_end;
+        drop(state);
+        if is_readable {
+            self.reader.wake();
+        }
+        budget.enforce();
+        if has_ended { Poll::Ready(()) } else { Poll::Pending }
+    }
+}
+
+/// Never has the kind `UnexpectedEof`, which the relay takes for a clean close.
+fn reset_error() -> io::Error {
+    io::Error::new(io::ErrorKind::ConnectionReset, "the connection was reset in its tunnel")
+}
+
+impl TunnelStream {
+    /// `slot` counts the stream among those of its tunnel, for as long as h2 does.
+    pub(crate) fn start(
+        halves: (SendStream<Chunk>, Receiving),
+        slot: GaugeGuard,
+        peering: u64,
+        budget: &Arc<UnreadBudget>,
+        tasks: &TaskTracker,
+    ) -> Self {
+        let shared = Arc::new(Shared {
+            peering,
+            state: Mutex::new(State { halves: Some(halves), ..State::default() }),
+            unsent: Arc::default(),
+            reader: AtomicWaker::new(),
+            task: AtomicWaker::new(),
+        });
+        budget.streams.lock().insert(Arc::as_ptr(&shared).addr(), Arc::clone(&shared));
+        let stream = Self {
+            shared: Arc::clone(&shared),
+            budget: Arc::clone(budget),
+            resets_on_drop: AtomicBool::new(false),
+        };
+        let budget = Arc::clone(budget);
+        tasks.spawn(async move {
+            poll_fn(|cx| shared.poll_task(cx, &budget)).await;
+            drop(slot);
+        });
+        stream
+    }
+
+    pub(crate) fn peering(&self) -> u64 {
+        self.shared.peering
+    }
+
+    pub(crate) fn is_reset(&self) -> bool {
+        self.shared.state.lock().halves.is_none()
+    }
+
+    pub(crate) fn set_reset_on_drop(&self, resets: bool) {
+        self.resets_on_drop.store(resets, SeqCst);
+    }
+
+    /// Waits until a reset would no longer overtake the data that was written.
+    pub(crate) fn poll_transmitted(&self, cx: &Context<'_>) -> Poll<()> {
+        self.shared.poll_unsent_below(&self.shared.state.lock(), cx, 1)
+    }
+}
+
+impl Drop for TunnelStream {
+    fn drop(&mut self) {
+        self.budget.streams.lock().remove(&Arc::as_ptr(&self.shared).addr());
+        let mut state = self.shared.state.lock();
+        state.is_dropped = true;
+        state.discard_unread(&self.budget);
+        if self.resets_on_drop.load(SeqCst) || self.shared.send_end(&mut state).is_err() {
+            self.shared.reset(&mut state);
+        }
+        self.shared.task.wake();
+    }
+}
+
+impl AsyncRead for TunnelStream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let mut state = self.shared.state.lock();
+        if state.unread_bytes == 0 && !state.has_received_end {
+            self.shared.reader.register(cx.waker());
+            return match state.halves {
+                Some(_) => Poll::Pending,
+                None => Poll::Ready(Err(reset_error())),
+            };
+        }
+        let mut total = 0;
+        while let Some(block) = state.unread.front_mut().filter(|_| buffer.remaining() > 0) {
+            let length = block.len().min(buffer.remaining());
+            buffer.put_slice(&block[..length]);
+            block.advance(length);
+            total += length;
+            if block.is_empty() {
+                state.unread.pop_front();
+            }
+        }
+        state.unread_bytes -= total;
+        self.budget.used.fetch_sub(total, SeqCst);
+        if let Some((_, Receiving::Body(body))) = &mut state.halves {
+            // This fails only for a stream that has ended, which the task reports.
+            let _ = body.flow_control().release_capacity(total);
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for TunnelStream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let mut state = self.shared.state.lock();
+        ready!(self.shared.poll_unsent_below(&state, cx, MAX_UNSENT_BYTES));
+        let length = slices.iter().map(|slice| slice.len()).sum::<usize>().min(BUFFER_SIZE);
+        let mut bytes = Vec::with_capacity(length);
+        for slice in slices {
+            bytes.extend_from_slice(&slice[..slice.len().min(length - bytes.len())]);
+        }
+        // h2 closes a connection on which it receives many empty frames.
+        if length > 0 {
+            self.shared.send(&mut state, bytes.into(), false)?;
+        }
+        Poll::Ready(Ok(length))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(self.shared.send_end(&mut self.shared.state.lock()))
+    }
+}
