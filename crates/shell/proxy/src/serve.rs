@@ -24,7 +24,7 @@ use crate::{
     authorizer::Authority,
     chain::{Chain, ChainHandle, ChainKey, ChainTable},
     client_hello::ClientHello,
-    clients::{ClientLimiter, HandshakePermit},
+    clients::{Client, ClientLimiter, HandshakePermit},
     connection::{CloseReason, ConnectionContext, poll_when_woken},
     dialer::{DialError, Dialer, Upstream},
     flows::{FlowSpec, failure},
@@ -86,6 +86,8 @@ enum SetupFailure {
     UnroutedPeering(String),
     /// The filter chain carries no traffic.
     Closed(String),
+    /// The connection is a site's tunnel, and no call.
+    Tunnel,
 }
 
 impl From<io::Error> for SetupFailure {
@@ -122,7 +124,11 @@ impl Server {
         let permit = match incoming.from.filter(|_| has_handshake) {
             None => None,
             Some(from) => {
-                let Some(permit) = self.clients.begin_handshake(from.ip()) else {
+                let client = match &incoming.socket {
+                    Socket::Tunnel(stream) => Client::Peering(stream.peering()),
+                    _ => from.ip().into(),
+                };
+                let Some(permit) = self.clients.begin_handshake(client) else {
                     incoming.stats.failed_handshakes.increment();
                     self.connections.failures.warn(format_args!("{from} has too many connections"));
                     let flow = incoming.table.borrow().unmatched_flow.clone();
@@ -244,13 +250,19 @@ impl Server {
         key: ChainKey,
         flow: &mut Option<FlowSpec>,
     ) -> Result<Downstream, SetupFailure> {
-        let Incoming { mut socket, table, stats, .. } = incoming;
+        let Incoming { mut socket, table, stats, from } = incoming;
         let needs_hello = table.borrow().needs_server_name();
         let hello = if needs_hello {
             ClientHello::read(&mut socket).await?
         } else {
             ClientHello::default()
         };
+        let sites = &self.dialer.routes.sites;
+        let site = hello.server_name.as_deref().and_then(|name| sites.by_server_name(name));
+        if let Some((site, from)) = site.zip(from) {
+            Box::pin(site.accept(socket, &hello.bytes, from)).await?;
+            return Err(SetupFailure::Tunnel);
+        }
         let key = ChainKey { server_name: hello.server_name, ..key };
         let found = table.borrow().find(&key).cloned();
         *flow = match &found {
@@ -303,6 +315,7 @@ impl Server {
         let from = from.map_or_else(|| "a local client".to_owned(), |from| from.to_string());
         let failures = &self.connections.failures;
         match &failure {
+            SetupFailure::Tunnel => {}
             SetupFailure::Disconnected => {
                 tracing::debug!("{from} disconnected before completing the TLS handshake");
             }
