@@ -16,6 +16,7 @@ export const PAGES = {
   "peer-imported": "peers/cluster-02/imported-services",
   "peer-exported": "peers/cluster-02/exported-services",
   "peer-addresses": "peers/cluster-02/addresses",
+  "peer-terms": "peers/cluster-02/terms",
   export: "peers/cluster-02/export",
   services: "services",
   "services-none": "services?filter=nothing-like-this",

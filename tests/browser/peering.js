@@ -77,6 +77,32 @@ test("the token dialog previews and adds exports and intentions, but overrides n
   assertNoPageErrors();
 });
 
+test("a peer's page changes its terms, overwrites no other change, and suspends and resumes", async () => {
+  const path = "/v1/operator/peering-terms/cluster-02";
+  const page = await open({ width: 360, height: 640 });
+  const press = (/** @type {string} */ name) => page.getByRole("button", { name }).click();
+  await page.goto(first.page("peers/cluster-02/terms"));
+  await page.getByLabel("End date").fill("2099-06-30");
+  await page.getByLabel("Import only these services").fill("api\nbilling");
+  await first.request("PUT", path, { HideInstances: true });
+  await press("Save terms");
+  await expect(page.getByText("This was modified after you opened it.")).isVisible();
+  await press("Save terms");
+  const saved = await first.waitFor(path, (terms) => terms.Imports);
+  assert.deepEqual([saved.EndsAt, saved.Imports, saved.HideInstances], ["2099-06-30T00:00:00Z", ["api", "billing"], true]);
+
+  await page.goto(first.page("peers/cluster-02"));
+  await page.getByText("Suspend", { exact: true }).click();
+  await press("Suspend peering");
+  await expect(page.locator("#condition").getByText("is suspended")).isVisible();
+  assert.deepEqual(await findViolations(page), []);
+  await press("Resume peering");
+  await expect(page.locator("#condition")).isHidden();
+  assert.deepEqual({ ...(await first.request("GET", path)), ModifyIndex: 0 }, { ...saved, ModifyIndex: 0 });
+  await first.request("DELETE", path);
+  assertNoPageErrors();
+});
+
 test("deleting a peering removes it locally and terminates it in the peer", async () => {
   const [firstPage, secondPage] = [await open(), await open()];
   await firstPage.goto(first.page("peers"));

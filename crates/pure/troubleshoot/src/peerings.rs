@@ -196,7 +196,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         // The calls come first, because their findings have the cause from the peer.
         calls = calls::add_findings(input, &exports, &upstreams, &mut found);
         // Without a tunnel, every import from a site is critical.
-        if !reader.lacks_tunnel(&Scope::peer(&peering.partition, &peering.name)) {
+        if !state::tunnels::lacks_tunnel(&reader, &Scope::peer(&peering.partition, &peering.name)) {
             imports::add_findings(input, &imports, &mut found);
         }
         imports::add_upstreams(input, &upstreams, &mut found);
