@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use connector::forward::ProxySettings;
 use mesh::{
     ApplicationAddress, BindAddress, DefaultPolicy, HostPort, Trust,
     plan::{
@@ -54,6 +55,16 @@ impl Sidecar {
         authority: impl Authority,
         limits: Limits,
     ) -> Self {
+        Self::start_behind(plan, leaf, authority, limits, ProxySettings::default())
+    }
+
+    pub(crate) fn start_behind(
+        plan: Plan,
+        leaf: Leaf,
+        authority: impl Authority,
+        limits: Limits,
+        forward_proxy: ProxySettings,
+    ) -> Self {
         let state = (plan, leaf.into_plan_leaf());
         let (updates, receiver) = mpsc::channel(1);
         updates.try_send(full_update(&state)).unwrap();
@@ -61,6 +72,7 @@ impl Sidecar {
         let suspended = watch::Sender::new(false);
         let proxy = Proxy::new(receiver, authority)
             .with_limits(limits)
+            .with_forward_proxy(forward_proxy)
             .with_suspension(suspended.subscribe());
         let counters = proxy.counters();
         let task = tokio::spawn(proxy.run(stop.clone()));
