@@ -20,6 +20,18 @@ fn wait_for_imports(cluster: &MeshCluster, expected: &[&str]) {
     });
 }
 
+/// Waits until `consul troubleshoot call` ends with a broken hop of this code.
+#[track_caller]
+fn wait_for_cause(cluster: &MeshCluster, arguments: &[&str], code: &str) {
+    mesh::wait_eq("the trace names the cause", json!([code, "broken"]), || {
+        let line = [&["troubleshoot", "call", "-format=json"], arguments].concat();
+        let output = cluster.agent().cli(&line)?;
+        let report: Value = serde_json::from_slice(&output.stdout).map_err(|e| e.to_string())?;
+        let last = report["Findings"].as_array().and_then(|all| all.last());
+        last.map(|it| json!([it["Code"], it["Status"]])).ok_or_else(|| report.to_string())
+    });
+}
+
 #[test]
 fn calls_reach_hidden_instances_of_allowed_services() {
     let scratch = Scratch::new("shared-data").unwrap();
@@ -59,12 +71,15 @@ fn calls_reach_hidden_instances_of_allowed_services() {
         assert!(!rows.contains(MARKER), "{rows}");
     }
     call::wait_for_tcp(web.upstream("api"), "api");
+    wait_for_cause(&west, &["-dns", "web", "peer:east/db"], "terms.hidden-instances");
 
     // The terms also apply while the peer is away.
     drop((proxies, east));
     west.wait_for("/v1/peering/east", |row| row["State"] == "FAILING");
     set_terms(&west, "east", &json!({"Imports": ["db"]}));
     wait_for_imports(&west, &["db"]);
+    wait_for_cause(&west, &["web", "peer:east/api"], "terms.not-allowed");
     set_terms(&west, "east", &json!({"Suspended": true}));
     wait_for_imports(&west, &[]);
+    wait_for_cause(&west, &["web", "peer:east/api"], "terms.suspended");
 }
