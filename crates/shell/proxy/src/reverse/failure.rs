@@ -73,6 +73,10 @@ impl Failure {
         )
     }
 
+    pub(super) const fn is_absent_gateway(&self) -> bool {
+        matches!(self.cause, TunnelFailure::HubUnreachable | TunnelFailure::NotAccepted)
+    }
+
     /// Classifies the failure of a site's TLS handshake.
     pub(super) fn of_handshake(error: &io::Error) -> Self {
         let problem = pki::describe_handshake_error(error);

@@ -90,8 +90,8 @@ impl SiteDialer {
             let demand = self.peering.wait_for(|state| state.demand(&address)).await;
             match self.open(&address).await {
                 Ok(true) => retries = 0,
-                // A spare dial may reach a gateway that is down, or cannot hold tunnels.
-                Err(failure) if demand.lacks_tunnels => {
+                // A spare dial may well reach a gateway that is down, or cannot hold tunnels.
+                Err(failure) if demand.lacks_tunnels || !failure.is_absent_gateway() => {
                     self.peering.update(|state| state.record(&address, failure));
                 }
                 Ok(false) | Err(_) => {}
