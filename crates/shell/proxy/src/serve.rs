@@ -410,7 +410,11 @@ impl Server {
         stats.forwarded.increment();
         let _open = stats.open.acquire(None);
         let handle = downstream.chain.clone();
-        let call = TcpCall::connected(flow, &target.address, started_at);
+        let mut call = TcpCall::connected(flow, &target.address, started_at);
+        let is_named = matches!(chain.config.matching, ChainMatch::ServerNames(_));
+        if is_named && chain.config.tls.is_none() {
+            call.pass_tls_through();
+        }
         let revoked = async {
             if chain.config.authorization.is_some() {
                 wait_for_revocation(uri, handle).await;

@@ -113,6 +113,7 @@ struct Call {
     responses: u8,
     sampled_at: Duration,
     is_stalled: bool,
+    passes_tls_through: bool,
     close_timer: Option<Pin<Box<Sleep>>>,
     stall_timer: Option<Pin<Box<Sleep>>>,
 }
@@ -242,6 +243,7 @@ impl TcpCall {
                 responses: 0,
                 sampled_at: now,
                 is_stalled: false,
+                passes_tls_through: false,
                 close_timer: None,
                 stall_timer: None,
                 flow,
@@ -253,6 +255,14 @@ impl TcpCall {
     /// Counts only the bytes of a connection whose request was the call.
     pub(crate) fn upgraded(usage: Option<Arc<Usage>>) -> Self {
         Self(None, Meter::of(usage))
+    }
+
+    /// Notes that the data is another proxy's TLS. Its closing alert cannot be told from a request,
+    /// so only that proxy reports whether its caller has given up on a response.
+    pub(crate) fn pass_tls_through(&mut self) {
+        if let Some(call) = &mut self.0 {
+            call.passes_tls_through = true;
+        }
     }
 
     /// `is_caller_gone` returns `true` if the caller has rejected the data that was sent to it.
@@ -323,7 +333,7 @@ impl TcpCall {
                 let [_, later] = call.flow.connection_baselines();
                 call.dialogue.is_abandoned(&later, call.now())
             };
-            if call.waiting_since().is_some() && is_abandoned() {
+            if !call.passes_tls_through && call.waiting_since().is_some() && is_abandoned() {
                 let detail = "the connection was closed after its data got no response";
                 call.count_failure(Reason::Unanswered, detail);
             }
