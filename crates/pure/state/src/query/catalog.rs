@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     AclFilter, AclVisible, Filter, KeyListPolicy, StoreQuery, gateway::instances_with_gateways,
 };
-use crate::{Reader, ServiceQuery};
+use crate::{Reader, ServiceQuery, feed::InstanceGroup};
 
 /// A node and its service instances.
 pub type NodeWithServices = (Arc<Node>, Vec<Arc<NodeService>>);
@@ -224,7 +224,7 @@ impl StoreQuery for InstancesOfKind {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        crate::feed::InstanceGroup::of_kind(&self.scope, &self.kind).read(reader)
+        InstanceGroup::of_kind(&self.scope, &self.kind).read(reader)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
