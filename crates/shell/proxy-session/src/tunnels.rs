@@ -131,7 +131,7 @@ mod tests {
             let report: TunnelReport =
                 serde_json::from_value(request.body.unwrap().clone()).unwrap();
             let mut received = self.0.borrow_mut();
-            received.push((self.1.elapsed().as_millis(), report.sites.len()));
+            received.push(((Instant::now() - self.1).as_millis(), report.sites.len()));
             Box::pin(ready(Ok((received.len() > 1).to_string().into())))
         }
 

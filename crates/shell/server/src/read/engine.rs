@@ -19,7 +19,7 @@ use model::{
         proxy_status::ReportedStatus,
         traffic::{FlowEnd, Traffic},
     },
-    peering::StoredPeering,
+    peering::{StoredPeering, TunnelSummary},
 };
 use raft::rt;
 use serde::{Deserialize, Serialize};
@@ -139,20 +139,30 @@ struct Overlay {
     denies_calls_by_default: bool,
 }
 
+impl Overlay {
+    fn tunnel_summary(&self, row: &StoredPeering) -> Option<TunnelSummary> {
+        row.tunnel.and_then(|_| tunnels::summary(&Reader::new(&self.replica.store()), self, row))
+    }
+}
+
 impl LeaderView for Overlay {
     fn now(&self) -> Timestamp {
         self.streams.now()
     }
 
     fn with_live_state(&self, row: &StoredPeering) -> StoredPeering {
-        self.streams.with_live_state(row)
+        let mut row = self.streams.with_live_state(row);
+        // Omit the gateways, because this result needs no `peering:read`.
+        if let Some(summary) = self.tunnel_summary(&row) {
+            let summary = TunnelSummary { gateways: Vec::new(), ..summary };
+            row.live.get_or_insert_default().tunnel = Some(Box::new(summary));
+        }
+        row
     }
 
     fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
         let mut row = self.streams.with_stream_status(row);
-        if row.tunnel.is_some()
-            && let Some(summary) = tunnels::summary(&Reader::new(&self.replica.store()), self, &row)
-        {
+        if let Some(summary) = self.tunnel_summary(&row) {
             Arc::make_mut(&mut row).live.get_or_insert_default().tunnel = Some(Box::new(summary));
         }
         row
