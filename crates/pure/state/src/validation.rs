@@ -82,9 +82,7 @@ impl Command {
             }
             Self::ImportQuotaPut { config, .. } => config.validate().map_err(invalid),
             Self::PeeringTermsPut { terms, .. } => terms.validate().map_err(invalid),
-            Self::GatewayTunnelsPut { peerings: ids, .. } => {
-                ids.iter().try_for_each(validate_sites)
-            }
+            Self::GatewayTunnelsPut { peerings, .. } => validate_sites(peerings.as_ref()),
             // Every value of the autopilot settings is allowed.
             Self::AutopilotPut { .. } => Ok(()),
             // The addresses are checked when the command is applied.
@@ -163,7 +161,8 @@ impl Command {
     }
 }
 
-fn validate_sites(ids: &BTreeSet<Str>) -> Result<(), ValidationError> {
+fn validate_sites(ids: Option<&BTreeSet<Str>>) -> Result<(), ValidationError> {
+    let Some(ids) = ids else { return Ok(()) };
     if ids.len() <= MAX_SITES && ids.iter().all(|id| id.len() <= MAX_PEERING_ID_BYTES) {
         return Ok(());
     }

@@ -6,12 +6,12 @@ use model::{
     Indexed, PeeringState, Secret, Str, Timestamp,
     connect::CaState,
     import_quota::ImportQuotaConfig,
-    peering::{PeeringSecrets, StreamStatus},
+    peering::{Peering, PeeringSecrets, StoredPeering, StreamStatus},
     tenancy::DEFAULT,
 };
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
-use state::{Key, consul_snapshot::kinds};
+use state::{Key, Reader, consul_snapshot::kinds};
 
 use super::writer::{Writer, named};
 use crate::{encode, go, go_value::GoValue, message_writer::MessageWriter};
@@ -84,16 +84,7 @@ pub(super) fn write_peerings(writer: &mut Writer<'_>) {
         if !writer.keeps("peerings", &row.peering.partition, DEFAULT) {
             continue;
         }
-        if row.tunnel.is_some() && row.peering.state.is_live() {
-            let peer = named("peer", &row.peering.name);
-            writer.omit(if row.admits_calls() {
-                format!(
-                    "the tunnel of {peer}, without which calls into the outbound-only cluster fail"
-                )
-            } else {
-                format!("-one-way of {peer}, without which Consul sends it the configured exports")
-            });
-        }
+        note_tunnel(writer, row);
         let mut peering = row.peering.clone();
         peering.stream_status = StreamStatus::default();
         // For a live peering, Consul stores only the initial state of a dialer or an acceptor, and
@@ -129,6 +120,25 @@ pub(super) fn write_peerings(writer: &mut Writer<'_>) {
             );
         }
         writer.warn("unless its default policy is deny, Consul admits the calls from peers that match no intention");
+    }
+}
+
+fn note_tunnel(writer: &mut Writer<'_>, row: &StoredPeering) {
+    if row.tunnel.is_none() || !row.peering.state.is_live() {
+        return;
+    }
+    let Peering { name, partition, .. } = &row.peering;
+    let peer = named("peer", name);
+    if row.admits_calls() {
+        return writer.omit(format!(
+            "the tunnel of {peer}, without which calls into the outbound-only cluster fail"
+        ));
+    }
+    let exports = Reader::new(writer.store).exports(partition).peers_by_pattern();
+    if exports.values().any(|peers| peers.contains(name)) {
+        writer.refuse(format!("the exports to {peer}, which only -one-way withholds"));
+    } else {
+        writer.omit(format!("-one-way of {peer}"));
     }
 }
 

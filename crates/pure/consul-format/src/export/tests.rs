@@ -417,3 +417,15 @@ fn tunnel_must_be_omitted_explicitly() {
     assert!(error.unsupported[0].starts_with("the tunnel of peer"), "{error}");
     assert_eq!(cluster.export("1.22", true).unwrap().omitted, error.unsupported);
 }
+
+#[test]
+fn exports_that_a_one_way_peering_withholds_prevent_an_export() {
+    let mut cluster = Cluster::new();
+    let peering = json!({"ID": cluster.next_id(), "Name": "hub"});
+    let row = json!({"peering": peering, "manual_addresses": ["hub:443"], "tunnel": "one-way"});
+    cluster.apply_json(json!({"PeeringEstablish": {"peering": row, "active": "s"}}));
+    assert!(cluster.export("1.22", false).is_err() && cluster.export("1.22", true).is_ok());
+    let services = json!([{"Name": "web", "Consumers": [{"Peer": "hub"}]}]);
+    cluster.write(&json!({"Kind": "exported-services", "Name": "default", "Services": services}));
+    assert_eq!(cluster.export("1.22", true).unwrap_err().protective.len(), 1);
+}

@@ -1,12 +1,15 @@
 //! The peering health check behind `GET /v1/health/service/?peer=NAME`.
 
 use http::StatusCode;
-use model::{PeeringState, peering::StoredPeering};
+use model::{
+    PeeringState,
+    peering::{StoredPeering, TunnelProblem},
+};
 
 use crate::{call::peer_meta::PeeringLookup, error::HttpError};
 
 impl PeeringLookup<'_> {
-    /// Rejects the request unless the peering is active and not suspended.
+    /// Rejects the request unless the peering is active, is not suspended, and lacks no tunnel.
     ///
     /// # Errors
     /// 404 if the peering does not exist or is hidden from the caller; otherwise 503 with its state
@@ -18,7 +21,9 @@ impl PeeringLookup<'_> {
                 Err(HttpError::not_found(format!("Peering not found for {:?}", self.call.peer())))
             }
             Some((stored, _))
-                if stored.peering.state == PeeringState::Active && !is_suspended(&stored) =>
+                if stored.peering.state == PeeringState::Active
+                    && !is_suspended(&stored)
+                    && tunnel_problem(&stored).is_none() =>
             {
                 Ok(())
             }
@@ -35,9 +40,16 @@ fn is_suspended(stored: &StoredPeering) -> bool {
     })
 }
 
+fn tunnel_problem(stored: &StoredPeering) -> Option<TunnelProblem> {
+    stored.live.as_ref()?.tunnel.as_ref()?.problem
+}
+
 /// Formats the peering's state, and the reason for that state, as one line.
 fn status_line(stored: &StoredPeering) -> String {
     let state = stored.peering.state;
+    if let Some(problem) = tunnel_problem(stored).filter(|_| state == PeeringState::Active) {
+        return format!("peering {} is {state}: {problem}", stored.peering.name);
+    }
     let trouble = stored.live.as_ref().and_then(|live| live.trouble.as_deref());
     let reason = trouble.unwrap_or(match state {
         PeeringState::Pending => {
