@@ -1,6 +1,6 @@
 //! The site's end of a tunnel, which dials the hub and then serves the streams.
 
-use std::{collections::BTreeSet, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, pin::pin, sync::Arc};
 
 use connector::forward::ProxySettings;
 use futures_util::FutureExt;

@@ -57,7 +57,7 @@ async fn peering_and_mesh_operations_survive() {
         partition: partition(),
         meta,
         server_external_addresses,
-        expires_in: Some(std::time::Duration::from_secs(3_600)),
+        expires_in: Some(Duration::from_secs(3_600)),
     };
     let peering_token = run(cluster, generate).await.token;
     let (peer_name, meta) = (name(), self::meta());

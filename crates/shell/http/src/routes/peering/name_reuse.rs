@@ -70,6 +70,8 @@ async fn grants(call: &Call, partition: &Str, peer: &PeerName) -> Option<String>
     let query =
         query::IntentionList { tenancy: Tenancy::all_namespaces(partition), keep_groups: false };
     let entries = read(call, &query).await;
+    let query = query::PeeringTermsGet { partition: partition.clone(), name: peer.clone() };
+    let terms = read(call, &query).await;
     let exports = exports.iter().map(|export| match &*export.namespace {
         DEFAULT => export.service.to_string(),
         namespace => format!("{namespace}/{}", export.service),
@@ -77,8 +79,6 @@ async fn grants(call: &Call, partition: &Str, peer: &PeerName) -> Option<String>
     let intentions = iter_intentions(entries.iter().map(|entry| &**entry))
         .filter(|intention| intention.source.peer.matches(peer))
         .map(|intention| format!("{} => {}", intention.source.name, intention.entry.name));
-    let query = query::PeeringTermsGet { partition: partition.clone(), name: peer.clone() };
-    let terms = read(call, &query).await;
     let withheld = terms
         .as_ref()
         .filter(|terms| terms.suspended)
