@@ -19,8 +19,6 @@ use crate::sidecar::HostPort;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Tunnels {
-    /// An opaque ID, by which a site tells apart the gateways behind a load balancer.
-    pub gateway: Str,
     /// Number of gateways that sites may meet. Some may be down, or unable to hold a tunnel.
     pub gateway_count: u32,
     /// The peers that an outbound-only gateway dials.

@@ -18,7 +18,7 @@ use super::{
     public_listener::handshake_timeout,
 };
 use crate::{
-    plan::{Direction, Hub, Listener, TunnelPeer, Tunnels, mix},
+    plan::{Direction, Hub, Listener, TunnelPeer, Tunnels},
     sidecar::{BindAddress, HostPort},
 };
 
@@ -76,7 +76,6 @@ pub(super) fn add(
     let gateways = gateway_registrations(builder.reader, DEFAULT);
     let gateway_count = gateways.iter().filter(|it| !is_outbound_only(it)).count();
     let mut tunnels = Tunnels {
-        gateway: opaque_id(proxy),
         gateway_count: u32::try_from(gateway_count).unwrap_or(u32::MAX),
         ..Tunnels::default()
     };
@@ -96,14 +95,6 @@ pub(super) fn add(
         bind.as_ref().map(|it| names::listener(&it.name, &BindAddress::Tcp(it.address.clone())));
     builder.plan.tunnels = Some(tunnels);
     bind
-}
-
-/// Returns the gateway's ID for sites, from which its node may be hidden. The node's random ID
-/// keeps them from testing guessed names.
-fn opaque_id(LocalProxy { node, service, .. }: &LocalProxy) -> Str {
-    let parts = format!("{}/{}/{}", node.id, node.node, service.id);
-    let hash = parts.bytes().fold(0, |state, byte| mix(state ^ u64::from(byte)));
-    format!("{hash:016x}").into()
 }
 
 /// Returns the address at which sidecars call sites. It authenticates no caller, so it must not

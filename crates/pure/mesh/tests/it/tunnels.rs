@@ -153,16 +153,14 @@ fn hub_forwards_to_a_site_only_on_its_separate_listener() {
 }
 
 #[test]
-fn gateways_of_a_hub_have_distinct_ids_that_name_no_node() {
+fn hub_counts_the_gateways_that_a_site_can_dial() {
     let mut cluster = hub();
-    let second = json!({"ID": "gw-2", "Service": "gw", "Kind": KIND, "Port": 9443});
-    cluster.register("node-1", &second, "passing");
-    let [first, second] = ["gw", "gw-2"].map(|id| {
-        let query = PlanQuery { implementation: Implementation::BuiltIn, ..plan_query(id) };
-        planner::plan(&cluster.reader(), &query).unwrap().tunnels.unwrap()
-    });
-    assert!(first.gateway != second.gateway && !first.gateway.contains("node"));
-    assert_eq!(first.gateway_count, 2);
+    for (node, is_outbound_only) in [("node-2", false), ("node-3", true)] {
+        let proxy = json!({"Config": {"outbound_only": is_outbound_only}});
+        let other = json!({"ID": "gw", "Service": "gw", "Kind": KIND, "Port": 1, "Proxy": proxy});
+        cluster.register(node, &other, "passing");
+    }
+    assert_eq!(built_in(&cluster).tunnels.unwrap().gateway_count, 2);
 }
 
 /// The other peer could give the separate listener as its address, and so open it to the public.
