@@ -63,10 +63,13 @@ macro_rules! configure {
             .max_frame_size($crate::buffer::BUFFER_SIZE as u32)
             .max_header_list_size(4 << 10)
             .data_frame_budget(64 << 20)
-            // h2 closes a connection after a few resets, but callers may reset at any rate.
+            // h2's defaults close a connection after a few resets, which callers cause at any rate.
             .max_pending_accept_reset_streams(4 * MAX_H2_STREAMS as usize)
-            .max_concurrent_reset_streams(MAX_H2_STREAMS as usize)
-            .max_local_error_reset_streams(None);
+            .max_concurrent_reset_streams(8 << 10)
+            .reset_stream_duration(std::time::Duration::from_secs(2))
+            // This counts the frames for streams that h2 has forgotten. Each queues a reset, so
+            // without a limit a peer that never reads could exhaust the memory.
+            .max_local_error_reset_streams(Some(16 << 10));
         builder
     }};
 }
