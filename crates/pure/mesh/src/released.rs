@@ -158,6 +158,9 @@ fn project(reader: &Reader<'_>, plan: &Plan, sidecar: Sidecar) -> ReleasedPlan {
     let inbound = plan.listeners.iter().filter(|one| one.direction == Direction::Inbound);
     let public = inbound.flat_map(|listener| &listener.filter_chains).find_map(|chain| {
         let Some(DownstreamTls::Mutual { peers, .. }) = &chain.tls else { return None };
+        // Those proxies cannot check a limited peer's server name, and so must refuse it.
+        let mut peers = peers.clone();
+        peers.retain(|peer| chain.required_names.iter().all(|it| !it.peers.contains(peer)));
         Some((peers, chain.authorization.as_ref()?, &chain.forwarding))
     });
     let inbound = match public.zip(sidecar.listen) {
@@ -170,7 +173,7 @@ fn project(reader: &Reader<'_>, plan: &Plan, sidecar: Sidecar) -> ReleasedPlan {
             None
         }
         Some(((peers, authorization, _), listen)) => {
-            trust.callers.clone_from(peers);
+            trust.callers = peers;
             Some(Inbound {
                 listen,
                 application: sidecar.application,

@@ -217,7 +217,7 @@ fn is_canonical(uri: &str) -> bool {
 }
 
 /// Returns the partition from which the peer exports its services.
-fn exported_partition(bundle: &TrustBundle) -> &str {
+pub(crate) fn exported_partition(bundle: &TrustBundle) -> &str {
     if bundle.exported_partition.is_empty() { DEFAULT } else { &bundle.exported_partition }
 }
 

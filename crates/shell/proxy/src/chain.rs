@@ -105,7 +105,7 @@ impl Chain {
         self.bucket.as_ref().is_none_or(|bucket| bucket.lock().try_take(Instant::now()))
     }
 
-    /// Returns the name of the setting behind a refusal.
+    /// Returns the name of the setting that has rejected a connection.
     pub(crate) fn limit_name(&self, reason: Reason) -> &'static str {
         match reason {
             Reason::RateLimited => "the peer's -max-rate",
@@ -115,9 +115,8 @@ impl Chain {
     }
 
     /// Returns `true` if the client with `uri` is a limited peer, and has used another's name.
-    pub(crate) fn denies_name(&self, uri: Option<&str>, server_name: Option<&str>) -> bool {
-        let mut required = self.config.required_names.iter();
-        required.any(|it| it.denies(uri.unwrap_or_default(), server_name.unwrap_or_default()))
+    pub(crate) fn denies_name(&self, uri: &str, server_name: &str) -> bool {
+        self.config.required_names.iter().any(|it| it.denies(uri, server_name))
     }
 
     /// Returns the flow of the client with `uri`, which is empty without a certificate.

@@ -71,7 +71,8 @@ struct Downstream {
     certificates: Vec<CertificateDer<'static>>,
     uri: Option<String>,
     local_uri: Option<String>,
-    has_denied_name: bool,
+    /// The name in the TLS handshake that the proxy has terminated, or else empty.
+    server_name: String,
 }
 
 /// The reason that a connection ended before it could be authorized.
@@ -278,7 +279,7 @@ impl Server {
                 return Err(closed.map_or_else(unmatched, SetupFailure::Closed));
             }
         };
-        let mut has_denied_name = false;
+        let mut server_name = String::new();
         let (stream, certificates, uri) = match &chain.tls {
             None => (Stream::plain(socket, hello.bytes, &stats.traffic), Vec::new(), None),
             Some(tls) => {
@@ -287,8 +288,7 @@ impl Server {
                 let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
                 let certificates = certificates.to_vec();
                 let uri = pki::leaf_uri(&certificates);
-                let server_name = stream.get_ref().1.server_name();
-                has_denied_name = chain.denies_name(uri.as_deref(), server_name);
+                server_name.push_str(stream.get_ref().1.server_name().unwrap_or_default());
                 let issuers = || chain.trust.issuers_of(uri.as_deref().unwrap_or_default());
                 let registration = self.connections.removals.register(&certificates, issuers);
                 (Stream::tls(stream.into(), &stats.traffic, registration), certificates, uri)
@@ -298,7 +298,7 @@ impl Server {
             stream,
             uri,
             certificates,
-            has_denied_name,
+            server_name,
             local_uri: chain.tls.as_ref().and_then(|tls| tls.local_uri()).map(str::to_owned),
             chain: ChainHandle::new(table, key, chain, self.connections.suspension.clone()),
         })
@@ -353,9 +353,6 @@ impl Server {
         if downstream.stream.is_remote_removed() {
             return Err(HOST_WAS_REMOVED.to_owned());
         }
-        if downstream.has_denied_name {
-            return Err("The peer has limits, and must use its own TLS server name".to_owned());
-        }
         let uri = downstream.uri.as_deref().unwrap_or_default();
         let destination = downstream.chain.configured().and_then(|chain| tcp_destination(&chain));
         let mut decision = None;
@@ -368,6 +365,9 @@ impl Server {
         let Some(chain) = downstream.chain.current() else {
             return Err("The proxy is suspended, or its listener is closed".to_owned());
         };
+        if chain.denies_name(uri, &downstream.server_name) {
+            return Err("The peer has limits, and must use its own TLS server name".to_owned());
+        }
         let Some(current) = tcp_destination(&chain) else { return Ok(chain) };
 
         // Discard the authority's decision if an update has changed the destination in the
@@ -415,9 +415,10 @@ impl Server {
         if is_named && chain.config.tls.is_none() {
             call.pass_tls_through();
         }
+        let server_name = downstream.server_name.as_str();
         let revoked = async {
             if chain.config.authorization.is_some() {
-                wait_for_revocation(uri, handle).await;
+                wait_for_revocation(uri, server_name, handle).await;
             } else if matches!(chain.config.matching, ChainMatch::ServerNames(_)) {
                 // A gateway that passes TLS through cannot identify the caller. It closes the
                 // connection only when the export is removed.
@@ -531,11 +532,12 @@ fn authorize_by_plan(chain: &Chain, uri: &str) -> Option<Decision> {
 /// The [`Authority`] may have allowed the client because of an intention that has not reached the
 /// plan yet. An initial denial by the plan therefore counts as a revocation only if it persists for
 /// [`MAX_PLAN_LAG`].
-async fn wait_for_revocation(uri: &str, mut handle: ChainHandle) {
+async fn wait_for_revocation(uri: &str, server_name: &str, mut handle: ChainHandle) {
     let deadline = Instant::now() + MAX_PLAN_LAG;
     let mut was_allowed = false;
     while let Some(chain) = handle.configured() {
-        let is_allowed = authorize_by_plan(&chain, uri).is_none_or(|decision| decision.allowed);
+        let is_allowed = !chain.denies_name(uri, server_name)
+            && authorize_by_plan(&chain, uri).is_none_or(|decision| decision.allowed);
         drop(chain);
         if is_allowed {
             handle.changed().await;

@@ -70,7 +70,7 @@ impl FilterChain {
     }
 }
 
-/// The server names under which the callers of one trust domain are accepted.
+/// The server names under which the callers of one remote partition are accepted.
 ///
 /// A mesh gateway that passes TLS through applies limits by server name alone. Only the proxy that
 /// verifies the caller can tell that it has used the name, and so the limits, of another peer.
@@ -78,7 +78,10 @@ impl FilterChain {
 #[serde(rename_all = "PascalCase")]
 pub struct RequiredName {
     pub trust_domain: Str,
-    /// The chain's peers in that trust domain. They share a CA, which can sign any of their IDs.
+    /// In lowercase.
+    pub partition: Str,
+    /// The chain's peers with that trust domain and partition. Only their common roots are trusted,
+    /// and those can sign any of their IDs.
     pub peers: BTreeSet<PeerName>,
     /// The ends of those peers' server names, in lowercase.
     pub suffixes: Vec<Str>,
@@ -89,7 +92,7 @@ impl RequiredName {
     pub fn denies(&self, uri: &str, server_name: &str) -> bool {
         let name = server_name.to_ascii_lowercase();
         let is_bound = matches!(SpiffeId::parse(uri), Some(SpiffeId::Service(id))
-            if id.host.eq_ignore_ascii_case(&self.trust_domain));
+            if id.host.eq_ignore_ascii_case(&self.trust_domain) && id.partition == self.partition);
         is_bound && !self.suffixes.iter().any(|suffix| name.ends_with(&**suffix))
     }
 }

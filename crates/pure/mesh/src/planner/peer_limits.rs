@@ -6,14 +6,17 @@ use std::{
 };
 
 use model::{
-    PeerName, Tenancy,
+    PeerName, Str, Tenancy,
     connect::peered_sni,
     intention::Service,
     mesh::discovery_chain::{Overrides, ServiceId},
 };
 
 use super::builder::Builder;
-use crate::plan::{DownstreamTls, FilterChain, Protocol, RequiredName};
+use crate::{
+    plan::{DownstreamTls, FilterChain, Protocol, RequiredName},
+    trust::exported_partition,
+};
 
 /// Applies the limits of `peer` to its chain for one export.
 pub(super) fn limit(builder: &Builder<'_>, peer: &PeerName, chain: &mut FilterChain) {
@@ -34,8 +37,8 @@ pub(super) fn require_names(builder: &mut Builder<'_>) {
     {
         return;
     }
-    let domains = limited_domains(builder);
-    if domains.is_empty() {
+    let origins = limited_origins(builder);
+    if origins.is_empty() {
         return;
     }
     let mut by_service = BTreeMap::new();
@@ -46,36 +49,41 @@ pub(super) fn require_names(builder: &mut Builder<'_>) {
         {
             let required = by_service
                 .entry(authorization.destination.clone())
-                .or_insert_with_key(|service| required_names(builder, service, peers, &domains));
+                .or_insert_with_key(|service| required_names(builder, service, peers, &origins));
             chain.required_names.clone_from(required);
         }
     }
     builder.plan.listeners = listeners;
 }
 
-fn trust_domain(builder: &Builder<'_>, peer: &PeerName) -> Option<String> {
-    Some(builder.plan.trust.peers.get(peer)?.trust_domain.to_ascii_lowercase())
+/// The trust domain and the partition of a peer's services, in lowercase.
+type Origin = (Str, Str);
+
+fn origin(builder: &Builder<'_>, peer: &PeerName) -> Option<Origin> {
+    let bundle = builder.plan.trust.peers.get(peer)?;
+    let partition = exported_partition(bundle).to_lowercase();
+    Some((bundle.trust_domain.to_ascii_lowercase().into(), partition.into()))
 }
 
-/// Returns the trust domains of the callers with limits. The local one is omitted, because local
+/// Returns the origins of the callers with limits. The local trust domain is omitted, because local
 /// services use other names, and a peer that shares the CA can pose as one of them.
-fn limited_domains(builder: &Builder<'_>) -> BTreeSet<String> {
+fn limited_origins(builder: &Builder<'_>) -> BTreeSet<Origin> {
     let plan = &builder.plan;
     let limited = plan.trust.callers.iter().filter(|peer| {
-        builder
-            .reader
-            .peering_terms(&plan.tenancy.partition, peer)
-            .is_some_and(|it| it.has_limits())
+        let terms = builder.reader.peering_terms(&plan.tenancy.partition, peer);
+        terms.is_some_and(|it| it.has_limits())
     });
-    let domains = limited.filter_map(|peer| trust_domain(builder, peer));
-    domains.filter(|it| !it.eq_ignore_ascii_case(&plan.trust.local.trust_domain)).collect()
+    let origins = limited.filter_map(|peer| origin(builder, peer));
+    origins
+        .filter(|(domain, _)| !domain.eq_ignore_ascii_case(&plan.trust.local.trust_domain))
+        .collect()
 }
 
 fn required_names(
     builder: &Builder<'_>,
     service: &Service,
     callers: &BTreeSet<PeerName>,
-    domains: &BTreeSet<String>,
+    origins: &BTreeSet<Origin>,
 ) -> Vec<RequiredName> {
     let partition = &service.tenancy.partition;
     let local_domain = &builder.plan.trust.local.trust_domain;
@@ -85,12 +93,13 @@ fn required_names(
         format!(".{}", unnamed.trim_start_matches('.')).into()
     };
     let mut required = Vec::new();
-    for domain in domains {
-        let is_member = |peer: &&PeerName| trust_domain(builder, peer).as_ref() == Some(domain);
+    for limited in origins {
+        let is_member = |peer: &&PeerName| origin(builder, peer).as_ref() == Some(limited);
         let peers: BTreeSet<PeerName> = callers.iter().filter(is_member).cloned().collect();
         if !peers.is_empty() {
             let suffixes = peers.iter().map(suffix).collect();
-            required.push(RequiredName { trust_domain: domain.as_str().into(), peers, suffixes });
+            let (trust_domain, partition) = limited.clone();
+            required.push(RequiredName { trust_domain, partition, peers, suffixes });
         }
     }
     if !required.is_empty() && is_passed_through(builder, service) { required } else { Vec::new() }

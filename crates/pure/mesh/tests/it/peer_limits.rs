@@ -86,6 +86,8 @@ fn sidecar_of_a_tcp_export_requires_a_limited_peers_own_name() {
         let denies = public.required_names.iter().any(|it| it.denies(&uri, &name));
         assert_eq!(denies, is_denied, "{caller} as {name}");
     }
+    let other_partition = "spiffe://west.consul/ap/team/ns/default/dc/dc1/svc/api";
+    assert!(!public.required_names[0].denies(other_partition, &server_name("team")));
     assert_eq!(public.tls, public_chain(&unlimited).tls);
     assert_eq!(encode(public)["Tls"]["Mutual"]["peers"], json!(["north"]), "for 0.4.0");
 

@@ -140,12 +140,14 @@ pub(super) fn ambiguous_certificates(trust: &Trust, forbidden: &str) -> Rbac {
     Rbac { policies, denies: true }
 }
 
-/// Returns rules that deny the callers of each trust domain unless they send a required name.
+/// Returns rules that deny the callers of each origin unless they send a required name.
 pub(super) fn other_server_names(required: &[RequiredName]) -> Rbac {
-    let policies = required.iter().map(|RequiredName { trust_domain, suffixes, .. }| {
-        let callers = vec![caller::in_domain(trust_domain)];
-        (trust_domain.to_string(), policy(permission::other_server_name(suffixes), callers))
-    });
+    let policies =
+        required.iter().map(|RequiredName { trust_domain, partition, suffixes, .. }| {
+            let callers = vec![caller::in_partition(trust_domain, partition)];
+            let denial = policy(permission::other_server_name(suffixes), callers);
+            (format!("{trust_domain}/{partition}"), denial)
+        });
     Rbac { policies: policies.collect(), denies: true }
 }
 

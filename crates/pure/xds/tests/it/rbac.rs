@@ -76,6 +76,7 @@ impl Filter {
             Condition::Any(any) => *any,
             Condition::Header(header) => self.has_header(header, head),
             Condition::UrlPath(path) => self.matches(path.path.as_ref().unwrap(), head.uri.path()),
+            Condition::RequestedServerName(_) => panic!("no intention names a server"),
         }
     }
 

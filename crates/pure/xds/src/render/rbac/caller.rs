@@ -251,6 +251,12 @@ pub(super) fn in_domain(domain: &str) -> Principal {
     authenticated(format!("(?i:spiffe://{domain})/(?s:.*)"))
 }
 
+/// Matches the ID of any service in one partition of a trust domain.
+pub(super) fn in_partition(domain: &str, partition: &str) -> Principal {
+    let prefix = prefix_regex(domain, Some(partition), IdSource::Certificate);
+    authenticated(format!("{prefix}/ns/(?s:.*)"))
+}
+
 /// Matches the ID of any service or mesh gateway in a datacenter.
 pub(super) fn in_datacenter(datacenter: &Str) -> Principal {
     let datacenter = datacenter_regex(Some(datacenter), IdSource::Certificate);

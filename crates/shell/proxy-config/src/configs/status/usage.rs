@@ -117,3 +117,72 @@ impl StatusBoard {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use mesh::{
+        BindAddress, DefaultPolicy,
+        plan::{Authorization, ChainMatch, Direction, FilterChain, Forwarding, Identity, Listener},
+    };
+    use model::{
+        agent::ScopedId,
+        mesh::traffic::{self, FlowEnd, FlowKey},
+    };
+
+    use super::*;
+    use crate::configs::assembly::tests::plan;
+
+    fn plan_that_admits(peer: &str) -> Plan {
+        let destination = Service::in_default_tenancy("db");
+        let identity = Identity::Service(destination.clone());
+        let default = DefaultPolicy::Explicit(true);
+        let chain = FilterChain {
+            matching: ChainMatch::Any,
+            tls: Some(DownstreamTls::Mutual { identity, peers: [peer.into()].into() }),
+            authorization: Some(Authorization {
+                destination,
+                rules: Vec::new(),
+                default,
+                jwt_providers: Vec::new(),
+            }),
+            stat_prefix: "public".into(),
+            max_connections: None,
+            max_rate: None,
+            required_names: Vec::new(),
+            forwarding: Forwarding::Tcp { cluster: "app".into(), idle_timeout: None },
+        };
+        let listener = Listener {
+            name: "public".into(),
+            address: BindAddress::Tcp(mesh::HostPort { address: "127.0.0.1".into(), port: 1 }),
+            direction: Direction::Inbound,
+            filter_chains: vec![chain],
+            handshake_timeout: Duration::ZERO,
+            balances_connections: false,
+        };
+        Plan { listeners: vec![listener], ..plan(&[]) }
+    }
+
+    #[test]
+    fn proxies_share_a_counter_and_cannot_add_one_outside_their_plan() {
+        let batches = [("west", "db"), ("north", "db"), ("west", "other"), ("", "db")].map(
+            |(peer, service)| {
+                let source = Some(FlowEnd::new(&peer.into(), "default", "default", "web"));
+                let destination =
+                    Some(FlowEnd::new(&PeerName::local(), "default", "default", service));
+                let key = FlowKey { direction: traffic::Direction::Inbound, source, destination };
+                Batch { sent_bytes: 5, ..Batch::new(key, false) }
+            },
+        );
+        let proxies = ["a", "b"].map(|id| ProxyKey::Local(ScopedId::in_default_namespace(id)));
+        let mut records = Records::default();
+        for proxy in &proxies {
+            records.by_proxy.entry(proxy.clone()).or_default();
+            records.add_usage(proxy, &plan_that_admits("west"), &batches);
+        }
+        records.by_proxy.remove(&proxies[0]);
+        let counters = records.by_proxy[&proxies[1]].usage.values();
+        assert_eq!(counters.map(|it| it.lock().sent_bytes).collect::<Vec<_>>(), [10]);
+    }
+}
