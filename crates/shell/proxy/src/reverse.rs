@@ -1,8 +1,8 @@
 //! Tunnels, through which a *hub* calls a *site* that accepts no connections.
 //!
-//! The site's gateway dials the hub's, and both prove their identity with mutual TLS. The roles then
-//! reverse: the hub is the HTTP/2 client, and opens a `CONNECT` stream for each connection. See
-//! `docs/internals/tunnels.md`.
+//! The site's gateway dials the hub's, and both prove their identity with mutual TLS. The roles
+//! then reverse: the hub is the HTTP/2 client, and opens a `CONNECT` stream for each connection.
+//! See `docs/internals/tunnels.md`.
 //!
 //! A [`Peering`] holds the state of its tunnels under one lock, and decides which of them may carry
 //! calls. The task of each tunnel follows that decision.
