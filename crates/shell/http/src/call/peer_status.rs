@@ -51,7 +51,7 @@ fn status_line(stored: &StoredPeering) -> String {
         return format!("peering {} is {state}: {problem}", stored.peering.name);
     }
     let trouble = stored.live.as_ref().and_then(|live| live.trouble.as_deref());
-    let reason = trouble.unwrap_or(match state {
+    let reason = trouble.unwrap_or_else(|| match state {
         PeeringState::Pending => {
             "the peer has not used its peering token, or has not reconnected yet"
         }
