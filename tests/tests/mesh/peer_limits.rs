@@ -23,8 +23,9 @@ const EXPORTS: [(&str, Proxy, bool); 4] = [
     ("api-envoy", Proxy::Envoy, true),
     ("api-built-in", Proxy::BuiltIn, true),
 ];
-const MAX_CONNECTIONS: usize = 3;
-const MAX_RATE: f64 = 10.0;
+const MAX_CONNECTIONS: usize = 2;
+/// Low enough for a busy machine to exceed it on all paths at once.
+const MAX_RATE: f64 = 5.0;
 const PAYLOAD_BYTES: usize = 999;
 const TOO_MANY_REQUESTS: &str = "HTTP/1.1 429";
 
@@ -41,6 +42,7 @@ impl Path<'_> {
     fn open(&self) -> Result<impl Sized + use<>, String> {
         let describe = |error: std::io::Error| format!("{}: {error}", self.server_name);
         let mut stream = BufReader::new(self.client.connect(self.port, &self.server_name)?);
+        stream.get_ref().sock.set_nodelay(true).map_err(describe)?;
         let payload = format!("{}\n", "x".repeat(PAYLOAD_BYTES - 1));
         let head =
             format!("POST /echo HTTP/1.1\r\nhost: a\r\ncontent-length: {PAYLOAD_BYTES}\r\n\r\n");
