@@ -28,11 +28,15 @@ pub fn finding(peer: &str, summary: &TunnelSummary, now: Timestamp) -> Option<Fi
                 let text = problem.to_string();
                 let (reason, fix) = text.split_once("; ").unwrap_or((&text, ""));
                 let finding = Finding::new(code, format!("no tunnel with {peer}: {reason}"));
-                // The problem's own advice is for the hub.
-                if problem == TunnelProblem::NoTunnel && summary.role != TunnelRole::Hub {
-                    finding.with_remedy()
-                } else {
-                    finding.detail(format!("To fix it, {fix}."))
+                match (problem, summary.role) {
+                    (TunnelProblem::NoTunnel, TunnelRole::Hub) => {
+                        finding.detail(format!("For the cause, {fix}.")).actor(peer)
+                    }
+                    (TunnelProblem::NoTunnel, _) => finding.with_remedy(),
+                    (TunnelProblem::PeerUnsupported, _) => {
+                        finding.detail(format!("To fix it, {fix}.")).actor(peer)
+                    }
+                    _ => finding.detail(format!("To fix it, {fix}.")),
                 }
             })
         }

@@ -47,6 +47,7 @@ pub(super) fn add_outage(
     let cause = tunnel.filter(|it| it.role == TunnelRole::Site && !has_answer);
     if let Some((hop, summary)) = cause.and_then(|it| Some((tunnels::cause(peer, it)?, it))) {
         found.add_coded(&hop.details(tunnels::describe(summary)), true);
+        connection.retain(|it| !matches!(it, Finding::LocalGatewayFailed { .. }));
     }
     found.add_connection(connection);
     for hop in terms::periods(input.row, input.now) {

@@ -66,6 +66,9 @@ pub(super) struct View<'a> {
     dialog: String,
 }
 
+/// The parts of a text, each with `true` if it is code.
+type Advice = Vec<(bool, String)>;
+
 struct TabLink {
     word: &'static str,
     href: String,
@@ -157,10 +160,12 @@ impl<'a> View<'a> {
     }
 
     /// Returns the tone, headline and advice of the finding about the terms or tunnels.
-    fn condition(&self) -> Option<(&'static str, String, String)> {
+    fn condition(&self) -> Option<(&'static str, String, Advice)> {
         let finding = self.row.condition.as_deref()?;
         let is_bad = finding.is_broken() && finding.code.group() == Group::Tunnel;
-        let advice = finding.code.advice().replace('`', "");
+        let text = finding.code.advice();
+        let parts = text.split('`').map(str::to_owned);
+        let advice = [false, true].into_iter().cycle().zip(parts).collect();
         Some((
             if is_bad { "bad" } else { "warn" },
             sentence(&finding.summary, &self.row.name),

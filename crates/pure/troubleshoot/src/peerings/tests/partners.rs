@@ -91,7 +91,7 @@ fn site_names_the_cause_of_a_missing_tunnel_with_and_without_a_stream() {
         let site = Fixture::site(0, Some(error));
         let symptom = Finding::LocalGatewayFailed { address: ADDRESS.into(), reason: "eof".into() };
         for diagnosis in [site.connected("cluster-a"), site.diagnose_dial_failure(symptom)] {
-            assert_eq!(codes(&diagnosis)[0], expected);
+            assert_eq!(codes(&diagnosis), [expected]);
             assert!(diagnosis.summary.starts_with("no tunnel with cluster-a"), "{diagnosis:?}");
             assert_eq!(diagnosis.details.concat().matches("Last error: evidence").count(), 1);
             let finding = finding(&diagnosis).unwrap();
