@@ -20,15 +20,17 @@ fn wait_for_imports(cluster: &MeshCluster, expected: &[&str]) {
     });
 }
 
-/// Waits until `consul troubleshoot call` ends with a broken hop of this code.
+/// Waits until `consul troubleshoot call` names this cause. Its status is `unknown` instead of
+/// `broken` while the latest calls have succeeded.
 #[track_caller]
 fn wait_for_cause(cluster: &MeshCluster, arguments: &[&str], code: &str) {
-    mesh::wait_eq("the trace names the cause", json!([code, "broken"]), || {
+    mesh::wait("the trace names the cause", || {
         let line = [&["troubleshoot", "call", "-format=json"], arguments].concat();
         let output = cluster.agent().cli(&line)?;
         let report: Value = serde_json::from_slice(&output.stdout).map_err(|e| e.to_string())?;
-        let last = report["Findings"].as_array().and_then(|all| all.last());
-        last.map(|it| json!([it["Code"], it["Status"]])).ok_or_else(|| report.to_string())
+        let mut findings = report["Findings"].as_array().into_iter().flatten();
+        let cause = findings.find(|it| it["Status"] == "broken" || it["Status"] == "unknown");
+        if cause.is_some_and(|it| it["Code"] == code) { Ok(()) } else { Err(report.to_string()) }
     });
 }
 
