@@ -414,7 +414,7 @@ fn tunnel_must_be_omitted_explicitly() {
     let row = rows.iter().find(|row| !row.is_dialer() && row.peering.state.is_live()).unwrap();
     cluster.apply(Command::PeeringTunnel { id: row.peering.id.clone(), is_site: true });
     let error = cluster.export("1.22", false).unwrap_err();
-    assert!(error.unsupported[0].starts_with("the tunnel of peer"), "{error}");
+    assert!(error.unsupported[0].starts_with("the tunnel of the peer"), "{error}");
     assert_eq!(cluster.export("1.22", true).unwrap().omitted, error.unsupported);
 }
 
