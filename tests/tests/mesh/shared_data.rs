@@ -80,8 +80,8 @@ fn calls_reach_hidden_instances_of_allowed_services() {
     west.wait_for("/v1/peering/east", |row| row["State"] == "FAILING");
     set_terms(&west, "east", &json!({"Imports": ["db"]}));
     wait_for_imports(&west, &["db"]);
-    wait_for_cause(&west, &["web", "peer:east/api"], "terms.not-allowed");
+    wait_for_cause(&west, &["-dns", "web", "peer:east/api"], "terms.not-allowed");
     set_terms(&west, "east", &json!({"Suspended": true}));
     wait_for_imports(&west, &[]);
-    wait_for_cause(&west, &["web", "peer:east/api"], "terms.suspended");
+    wait_for_cause(&west, &["-dns", "web", "peer:east/api"], "terms.suspended");
 }
