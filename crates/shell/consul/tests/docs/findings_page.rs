@@ -238,6 +238,12 @@ counterpart in a trace:
 
 {Conditions of a peering}
 
+### Terms and tunnels
+
+These findings also appear in `consul doctor` and in a trace.
+
+{Terms and tunnels}
+
 ### Granting access
 
 The commands that let a peer call a service can end with these findings:
