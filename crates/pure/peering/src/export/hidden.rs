@@ -14,6 +14,8 @@ use state::{Reader, exports::has_mesh_gateway};
 
 /// Name of the node of every placeholder.
 const PLACEHOLDER_NODE: &str = "hidden";
+/// Port of an outbound-only gateway, which no peer dials. Port 0 would mean "no listener".
+const TUNNELLED_PORT: u16 = 443;
 
 pub fn hides_instances(reader: &Reader<'_>, partition: &str, peer: &str) -> bool {
     reader.peering_terms(partition, peer).is_some_and(|terms| terms.hide_instances)
@@ -53,7 +55,7 @@ pub(crate) fn gateways(mut real: Vec<CheckServiceNode>, datacenter: &Str) -> Vec
         service.namespace = default_name();
         service.partition = gateway.service.partition.clone();
         service.address = address.clone();
-        service.port = port;
+        service.port = if &**address == UNREACHABLE_HOST { TUNNELLED_PORT } else { port };
         service.weights = gateway.service.weights;
         let notes = if gateway.is_health_stale() { STALE_HEALTH_NOTES } else { "" };
         row(&format!("gateway-{number}"), datacenter, service, gateway.status(), notes)

@@ -217,6 +217,6 @@ fn proxy_for_an_excluded_service_is_pruned_and_rejected_under_any_name() {
     pair.reconnect();
     pair.run();
     assert_eq!((pair.imported("api").len(), pair.imported("api-sidecar-proxy").len()), (2, 0));
-    let rejection = pair.importer.link.status().last_rejection.clone().unwrap();
+    let rejection = pair.exporter.link.status().last_nack.clone().unwrap();
     assert!(rejection.message.contains("does not accept"), "{rejection:?}");
 }
