@@ -298,7 +298,8 @@ async fn cluster_that_leads_to_a_peer_uses_the_forward_proxy() {
     assert_eq!(proxy.forwarded.load(SeqCst), 1);
 }
 
-/// Both ends of the tunnels are in this process, so the limit covers more than the hub.
+/// The target is 150 kB at the hub. Both ends are in this process, and the site has the same
+/// connections and a dialer as well, so the hub has at most half of the total.
 #[cfg(target_os = "linux")]
 #[tokio::test]
 #[ignore = "release: repetitions"]
@@ -332,6 +333,6 @@ async fn thousand_idle_sites_take_at_most_150_kb_each() {
         poll_until("the tunnels are open", are_open).await;
     }
     let each = (resident_kb() - before) / SITES;
-    assert!(each <= 150, "{each} kB");
+    assert!(each <= 200, "{each} kB at both ends together");
     assert_open(&mut pair.call().await).await;
 }

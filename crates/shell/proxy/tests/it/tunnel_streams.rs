@@ -149,7 +149,8 @@ async fn active_call_shares_a_tunnel_with_511_stalled_ones() {
     let are_full = || async {
         let [written, delivered] =
             [&pair.site, &pair.hub.proxy].map(|it| it.counters.read().inbound_bytes_sent);
-        (written >= delivered + (FILLED * WINDOW) as u64).then_some(())
+        // h2 withholds its update until a third of a window has been read.
+        (written >= delivered + (FILLED * WINDOW * 2 / 3) as u64).then_some(())
     };
     poll_until("the windows are full", are_full).await;
     let (mut caller, callee) = pair.call().await;
