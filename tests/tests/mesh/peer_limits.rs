@@ -25,7 +25,7 @@ const EXPORTS: [(&str, Proxy, bool); 4] = [
 ];
 const MAX_CONNECTIONS: usize = 2;
 /// Low enough for a busy machine to exceed it on all paths at once.
-const MAX_RATE: f64 = 5.0;
+const MAX_RATE: f64 = 2.0;
 const PAYLOAD_BYTES: usize = 999;
 const TOO_MANY_REQUESTS: &str = "HTTP/1.1 429";
 
@@ -88,9 +88,15 @@ impl Path<'_> {
 
     /// Compares the admitted calls with those of an ideal bucket, whatever the machine's speed.
     fn assert_rate_limit(&self, other_peer: Option<&Self>) {
+        // Keep the connections between attempts, because one burst has too few tokens for all.
+        let mut held = Vec::new();
         mesh::wait("the connection limit is lifted", || {
-            self.open_many(MAX_CONNECTIONS + 1).map(drop)
+            while held.len() <= MAX_CONNECTIONS {
+                held.push(self.open()?);
+            }
+            Ok(())
         });
+        drop(held);
         let (started_at, error) = mesh::wait("the bucket is empty", || {
             let mut attempts = (0..100).map(|_| (Instant::now(), self.call()));
             let refused = attempts.find_map(|(at, result)| Some((at, result.err()?)));
@@ -114,7 +120,7 @@ impl Path<'_> {
             if let Some(other) = other_peer {
                 other.call().unwrap();
             }
-            expected < 3.0 * MAX_RATE
+            expected < 5.0 * MAX_RATE
         });
         let allowed = 1.0 + started_at.elapsed().as_secs_f64() * MAX_RATE;
         let range = 0.9 * expected..=1.1 * allowed;
