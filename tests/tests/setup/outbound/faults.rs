@@ -102,14 +102,14 @@ fn calls_continue_while_both_cas_rotate() {
         connect_both_ways(&outbound);
         let traffic = start_traffic(&outbound);
         for name in ["plant-1", "hub-1"] {
-            let accepted = outbound.proxy.accepted();
             let server = outbound.host(name);
+            let status = "/v1/agent/connect/proxy-status/mesh-gateway";
+            let before = wait_for(server, status, |it| it["Leaf"].is_object())["Leaf"].clone();
             let config = json!({"Provider": "consul", "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": 384}});
             request(server, "PUT", "/v1/connect/ca/configuration", &config);
             wait_for(server, "/v1/agent/connect/ca/roots", |it| !it["Roots"][1].is_null());
-            // Leaf certificates are renewed within 30 seconds, which these calls outlast.
-            traffic.iter().for_each(|calls| calls.wait_for_calls(700));
-            assert!(outbound.proxy.accepted() > accepted);
+            wait_for(server, status, |it| it["Leaf"].is_object() && it["Leaf"] != before);
+            traffic.iter().for_each(|calls| calls.wait_for_calls(40));
         }
         traffic.into_iter().for_each(|calls| calls.assert_no_failures());
         // New tunnels need the new certificates.
@@ -198,10 +198,9 @@ fn each_fault_of_the_proxy_is_diagnosed_and_ends_by_itself() {
         // This timeout is shorter than the interval of the tunnel's pings.
         proxy.set_idle_timeout(Some(Duration::from_secs(3)));
         proxy.close_all();
-        for _ in 0..2 {
-            wait_for_call(hub, 9100, 9001);
-            wait_for_check(hub, "api", true);
-        }
+        let accepted = proxy.accepted();
+        let has_redialed = || (proxy.accepted() >= accepted + 10).then_some(()).ok_or(());
+        assert_eq!(poll::until(TIMEOUT, has_redialed), Ok(()));
         wait_for_both_calls(&outbound);
 
         assert_eq!(outbound.blocked_packets(), 0);
