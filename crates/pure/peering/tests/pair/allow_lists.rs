@@ -36,6 +36,9 @@ fn stored(sim: &Simulation, side: usize) -> Vec<String> {
 /// Waits until the stream is idle, and asserts that both sides have a proof of correct imports.
 fn settle(sim: &mut Simulation, context: &str) {
     sim.run_until_quiet(1_200_000).unwrap_or_else(|error| panic!("{context}: {error}"));
+    // A stream counts as idle while a stalled network holds only heartbeats, and so the proofs.
+    let stalled_until = sim.net.stalled_until[0].max(sim.net.stalled_until[1]);
+    sim.run_until(stalled_until);
     assert_eq!((sim.check_invariants(), sim.failed_proofs()), (Ok(()), 0), "{context}");
     for side in [0, 1] {
         let status = status(sim, side);
