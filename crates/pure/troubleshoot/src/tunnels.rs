@@ -49,6 +49,7 @@ pub fn finding(peer: &str, summary: &TunnelSummary, now: Timestamp) -> Option<Fi
                 let seconds = (now.0 / 1_000_000_000).unsigned_abs();
                 last_error(it).is_some_and(|error| {
                     error.repeats >= MIN_UNSTABLE_REPEATS
+                        && !is_past_outage(error)
                         && seconds.saturating_sub(error.at) <= UNSTABLE_SECONDS
                 })
             };
@@ -63,6 +64,19 @@ pub fn finding(peer: &str, summary: &TunnelSummary, now: Timestamp) -> Option<Fi
         }
     };
     Some(finding.details(describe(summary)))
+}
+
+/// Returns `true` if dials failed and now succeed. Their repeats count the attempts during an
+/// outage, not lost tunnels.
+const fn is_past_outage(error: &TunnelError) -> bool {
+    error.is_resolved
+        && matches!(
+            error.cause,
+            TunnelFailure::ProxyUnreachable
+                | TunnelFailure::ProxyUnauthorized
+                | TunnelFailure::ProxyRefused
+                | TunnelFailure::HubUnreachable
+        )
 }
 
 /// Returns the cause that a gateway has identified, unless another gateway has a tunnel.

@@ -151,13 +151,23 @@ pub(super) fn render(verdict: Verdict, found: Findings<'_>) -> (Report, Vec<Find
             report.summary += &format!(", for {}", Elapsed(millis));
         }
         report.details.extend(connection::stale_data_notice(context));
-        if context.is_dialer {
+        if context.is_dialer && !findings.iter().any(is_at_gateway_proxy) {
             report.details.extend(connection::new_token_notice(&findings, context));
             let command = context.local_command("retry");
             report = report.with_step("After fixing the cause:", command, "skips the backoff");
         }
     }
     (report, findings)
+}
+
+/// Returns `true` for a fault of a site's HTTP proxy, after whose repair the gateway redials.
+fn is_at_gateway_proxy(finding: &Finding) -> bool {
+    matches!(
+        super::status::code(finding),
+        report::Code::TunnelProxyUnreachable
+            | report::Code::TunnelProxyUnauthorized
+            | report::Code::TunnelProxyRefused
+    )
 }
 
 /// Renders the report for a healthy peering, including the DNS names of the imported services.

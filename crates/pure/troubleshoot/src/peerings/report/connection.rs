@@ -198,7 +198,8 @@ fn render_gateway_failure(address: &str, reason: &str, context: &ReportContext<'
     let (detail, place) = match gateway {
         Some(gateway) if is_critical(gateway) => ("The gateway is down.".to_owned(), here()),
         Some(gateway) if gateway.checks.iter().any(|check| !check.service_id.is_empty()) => {
-            let rest = format!("the servers of {peer} are down, or a firewall blocks them");
+            let rest =
+                format!("the servers of {peer} are down, or a firewall or HTTP proxy blocks them");
             (
                 format!("The gateway passes its checks. The gateway or {rest}."),
                 format!("On {peer}:"),

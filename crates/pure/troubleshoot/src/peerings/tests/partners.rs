@@ -94,6 +94,8 @@ fn site_names_the_cause_of_a_missing_tunnel_with_and_without_a_stream() {
             assert_eq!(codes(&diagnosis), [expected]);
             assert!(diagnosis.summary.starts_with("no tunnel with cluster-a"), "{diagnosis:?}");
             assert_eq!(diagnosis.details.concat().matches("Last error: evidence").count(), 1);
+            let has_retry = suggested_commands(&diagnosis).concat().contains("peering retry");
+            assert!(!has_retry || !expected.starts_with("tunnel.proxy-"), "{diagnosis:?}");
             let finding = finding(&diagnosis).unwrap();
             assert_eq!((finding.code.as_str(), finding.status), (expected, Status::Broken));
         }
@@ -113,6 +115,16 @@ fn site_with_a_tunnel_is_healthy_unless_that_keeps_failing() {
         let diagnosis = Fixture::site(2, Some(error)).connected("cluster-a");
         assert_eq!((diagnosis.verdict, status(&diagnosis)), (Verdict::Ok, expected));
         assert!(diagnosis.details.concat().contains("edge on vm: 2 tunnels, round trip 1.5 ms"));
+    }
+}
+
+#[test]
+fn site_is_healthy_after_an_outage_of_its_proxy() {
+    let at = NOW_MS / 1_000;
+    for (is_resolved, expected) in [(true, Status::Ok), (false, Status::Warning)] {
+        let cause = TunnelFailure::ProxyUnreachable;
+        let error = TunnelError { cause, at, repeats: 9, is_resolved, ..TunnelError::default() };
+        assert_eq!(status(&Fixture::site(2, Some(error)).connected("cluster-a")), expected);
     }
 }
 

@@ -133,8 +133,16 @@ impl Cause {
             self.finding = hop.clone();
         } else if is_predicted && find(Code::Endpoints).is_some() && self.is_dead_end() {
             self.finding = Finding::new(Code::Endpoints, "the destination has endpoints");
+        } else if let Some(hop) = find(Code::TrafficNoEndpoint)
+            && self.finding.code == hop.code
+            && let [call] = self.calls.as_mut_slice()
+        {
+            // The trace has lowered this failure because its cause has gone. That proves nothing
+            // about the proxies of other callers.
+            call.finding.status = hop.status;
+            self.finding = hop.clone();
         }
-        // The verdict on observed calls is shared with the other commands, so it stays.
+        // The verdict on observed calls is shared with the other commands, so its text stays.
         for call in self.calls.iter_mut().filter(|call| call.symptom.is_none()) {
             call.finding = self.finding.clone();
         }

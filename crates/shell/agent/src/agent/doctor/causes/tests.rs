@@ -113,6 +113,22 @@ fn trace_overrules_a_prediction_but_no_observed_failure() {
 }
 
 #[test]
+fn trace_lowers_a_lack_of_endpoints_that_has_ended_for_the_only_caller() {
+    let finding = Finding::new(Code::TrafficNoEndpoint, "no endpoint").with_status(Status::Broken);
+    let call = |source: &str| Call { finding: finding.clone(), ..failing(source, "east/api") };
+    for (calls, traced, expected) in [
+        (vec![call("web")], Status::Warning, Status::Warning),
+        (vec![call("web")], Status::Broken, Status::Broken),
+        (vec![call("web"), call("job")], Status::Warning, Status::Broken),
+    ] {
+        let mut causes = group(&[], calls);
+        causes.groups[0].apply_trace(&[finding.clone().with_status(traced)]);
+        causes.merge(1);
+        assert_eq!(causes.groups[0].finding.status, expected);
+    }
+}
+
+#[test]
 fn dead_end_is_a_warning_until_it_has_callers() {
     let finding = Finding::new(Code::EndpointsMissing, "no instance");
     let call = |source, is_unused| Call {
