@@ -191,6 +191,7 @@ fn each_fault_of_the_proxy_is_diagnosed_and_ends_by_itself() {
             let variable = outbound.proxy_variable("changed");
             let report = plant.run(&format!("{variable} consul cluster init -gateway outbound"));
             assert!(report.stdout.contains("earlier proxy settings"), "{}", report.text());
+            assert!(report.stdout.contains("Press Ctrl-C where it runs"), "{}", report.text());
             stop_gateway(plant, "TERM");
             start_gateway(plant);
         });

@@ -2,6 +2,7 @@
 
 mod access;
 mod name_reuse;
+mod upgrade;
 
 use http::Method;
 use model::{
@@ -56,6 +57,10 @@ pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
         ));
     }
     request.partition = call.scope().partition_with_body(&request.partition)?;
+    if must_expire {
+        let remedy = "omit it (in the UI, empty \"Token expires in\") for a token without expiry";
+        Box::pin(upgrade::require(&call, &request.partition, "ExpiresIn", remedy)).await?;
+    }
     let reuse = name_reuse::before_peering(&call, &request.partition, &request.peer_name).await;
     let origin = loopback_origin(&call).filter(|_| request.server_external_addresses.is_empty());
     let (token, mut warnings, report, expires_at) =
@@ -128,6 +133,10 @@ pub(super) async fn establish(call: Call) -> Result<Reply, HttpError> {
         return missing("PeeringToken");
     }
     request.partition = call.scope().partition_with_body(&request.partition)?;
+    if request.one_way {
+        let remedy = "omit it and export nothing to the peer";
+        Box::pin(upgrade::require(&call, &request.partition, "OneWay", remedy)).await?;
+    }
     let warnings = name_reuse::before_peering(&call, &request.partition, &request.peer_name).await;
     let report = Box::pin(extra.establish(&call, request)).await?;
     let reply =

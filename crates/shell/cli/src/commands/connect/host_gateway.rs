@@ -37,6 +37,7 @@ pub(crate) struct Started {
     writes: Vec<&'static str>,
     /// Warnings about what the operator still has to do for calls to pass through the gateway.
     warnings: Vec<String>,
+    has_earlier_proxy: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -108,6 +109,11 @@ impl HostGateway {
         for write in started.writes {
             outcome.step(true, write);
         }
+        if started.has_earlier_proxy {
+            let summary = "The running gateway still has its earlier proxy settings";
+            let remedy = "Press Ctrl-C where it runs, and repeat the command.";
+            outcome.finding(Finding::new(Code::SetupGateway, summary).detail(remedy));
+        }
         for warning in started.warnings {
             outcome.finding(Finding::new(Code::SetupGateway, warning));
         }
@@ -152,13 +158,7 @@ impl HostGateway {
             &["-token-file", &token_file, "-http-addr", agent],
         ];
         processes.start_gateway(&arguments.concat(), &self.proxy).await?;
-        if was_running && self.proxy.is_changed && !host.uses_systemd() {
-            started.warnings.push(
-                "The running gateway still has its earlier proxy settings; press Ctrl-C where it \
-                 runs, and repeat the command"
-                    .to_owned(),
-            );
-        }
+        started.has_earlier_proxy = was_running && self.proxy.is_changed && !host.uses_systemd();
         match processes.watch(wait_until_healthy(&client)).await {
             Ok(()) if is_new => {}
             Ok(()) => return Ok(started),
