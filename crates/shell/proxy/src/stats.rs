@@ -185,7 +185,7 @@ pub struct Counters {
     applied: watch::Sender<u64>,
     /// Warnings that do not come from the plan.
     warnings: Mutex<Vec<String>>,
-    /// By the local ID of the peering.
+    /// Keyed by the local peering ID.
     tunnels: Mutex<BTreeMap<Str, TunnelStatus>>,
     connected_sites: watch::Sender<Option<BTreeSet<Str>>>,
 }
