@@ -122,13 +122,16 @@ fn a_suspension_survives_a_restore_and_a_new_peering() {
 fn expiry_and_one_way_are_refused_without_effect_before_the_upgrade_ends() {
     let scratch = Scratch::new("terms-upgrade").unwrap();
     let limit = "raft_max_apply_version = 8\n";
-    let east = Datacenter::start(&scratch, &consul_binary(), "east", 1, limit);
+    let mut east = Datacenter::start(&scratch, &consul_binary(), "east", 1, limit);
+    east.add_client("east-client", "");
     let token = r#"{"PeerName": "west", "ExpiresIn": "1h", "Export": ["web"]}"#;
     let establish = r#"{"PeerName": "west", "PeeringToken": "unused", "OneWay": true}"#;
     for (path, body) in [("/v1/peering/token", token), ("/v1/peering/establish", establish)] {
-        let reply = east.leader().request("POST", path, body).unwrap();
-        assert_eq!(reply.status, 400, "{}", reply.body);
-        assert!(reply.body.contains("finish the upgrade, or omit it"), "{}", reply.body);
+        for agent in [east.leader(), east.agent("east-client")] {
+            let reply = agent.request("POST", path, body).unwrap();
+            assert_eq!(reply.status, 400, "{}", reply.body);
+            assert!(reply.body.contains("finish the upgrade, or omit it"), "{}", reply.body);
+        }
     }
     for path in ["/v1/peering/west", "/v1/config/exported-services/default"] {
         assert_eq!(east.leader().request("GET", path, "").unwrap().status, 404, "{path}");

@@ -98,7 +98,8 @@ pub use options::{Bootstrap, ServerOptions};
 pub use peers::AcceptedStream;
 pub use peers::operations::{
     AddPeerAccess, DeletePeering, DiagnosePeerings, DialFromGateways, Establish, GenerateToken,
-    GeneratedToken, GrantPeerAccess, GrantedPeerAccess, InquireOfPeer, RequestProof, RetryPeering,
+    GeneratedToken, GrantPeerAccess, GrantedPeerAccess, InquireOfPeer, RequestProof,
+    RequirePeeringUpgrade, RetryPeering,
 };
 pub use proxy_status::ReportProxies;
 pub use raft::OpenError;

@@ -51,8 +51,9 @@ use crate::{
         operations::{
             AddPeerAccess, DeletePeering, DiagnosePeerings, DialFromGateways, Establish,
             GenerateToken, GeneratedToken, GrantPeerAccess, GrantedPeerAccess, InquireOfPeer,
-            RequestProof, RetryPeering, delete_peering, diagnose_peerings, establish,
-            generate_token, inquire_of_peer, request_proof, retry_peering,
+            RequestProof, RequirePeeringUpgrade, RetryPeering, delete_peering, diagnose_peerings,
+            establish, generate_token, inquire_of_peer, request_proof, require_peering_upgrade,
+            retry_peering,
         },
     },
     proxy_status::{ProxyStatuses, ReportProxies},
@@ -131,6 +132,8 @@ operations! {
     AddPeerAccess => Box<troubleshoot::peerings::AccessReport>,
     /// Establishes a peering from another cluster's token.
     Establish => (),
+    /// Fails unless all servers support expiring tokens and one-way peerings.
+    RequirePeeringUpgrade => (),
     /// Asks a peer to verify that the data imported from it is current. Returns the request's
     /// sequence number.
     RequestProof => u64,
@@ -211,6 +214,7 @@ impl Operation {
     pub(crate) const fn effect(&self) -> Effect {
         match self {
             Self::RequestProof(_)
+            | Self::RequirePeeringUpgrade(_)
             | Self::DiagnosePeerings(_)
             | Self::InquireOfPeer(_)
             | Self::DialFromGateways(_)
@@ -274,6 +278,7 @@ impl Operation {
             Self::GrantPeerAccess(request) => request.required_permissions(),
             Self::AddPeerAccess(request) => request.required_permissions(),
             Self::Establish(request) => peering_permission(Write, &request.partition),
+            Self::RequirePeeringUpgrade(request) => peering_permission(Write, &request.partition),
             // Checking the freshness of imported data requires only read access to the peering.
             Self::RequestProof(request) => peering_permission(Read, &request.partition),
             Self::DiagnosePeerings(request) => request.required_permissions(),
@@ -374,6 +379,9 @@ impl OperationRouter {
             }
             Operation::Establish(params) => {
                 Outcome::Establish(establish(&self.peerings, request, params).await?)
+            }
+            Operation::RequirePeeringUpgrade(_) => {
+                Outcome::RequirePeeringUpgrade(require_peering_upgrade(replica).await?)
             }
             Operation::RequestProof(params) => {
                 Outcome::RequestProof(request_proof(&self.peerings, &params))

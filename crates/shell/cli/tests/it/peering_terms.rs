@@ -69,6 +69,8 @@ fn an_old_agent_is_named_and_its_token_is_not_printed() {
         assert!(outcome.stderr.contains("0.5 or later"), "{command}: {}", outcome.stderr);
         assert_eq!((outcome.exit, &*outcome.stdout), (1, ""), "{command}");
     }
+    let stderr = run(&server, "peering generate-token -name east -expires-in 1h -export a").stderr;
+    assert!(stderr.contains("is withheld, and applied -export"), "{stderr}");
 }
 
 #[test]

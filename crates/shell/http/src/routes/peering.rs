@@ -73,10 +73,12 @@ pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
             (Some(token), warnings, None, expires_at)
         };
     if must_expire && token.is_some() && expires_at.is_none() {
-        return Err(HttpError::internal(
-            "the token is withheld, because the leader did not record its expiry; upgrade all \
-             servers to Proconsul 0.5.0 or later",
-        ));
+        // The reply has the stored secret, which may be that of a concurrent request.
+        let granted = if report.is_some() { ", and Export and Allow were applied" } else { "" };
+        return Err(HttpError::internal(format!(
+            "the token is withheld, because the leader did not record its expiry; any earlier \
+             token was replaced{granted}. Repeat the request"
+        )));
     }
     if let Some((warning, origin)) = warnings.first_mut().zip(origin) {
         warning.push_str(&origin);

@@ -9,6 +9,7 @@ mod grant;
 mod inquire;
 mod proof;
 mod retry;
+mod upgrade;
 
 pub use delete::DeletePeering;
 pub(crate) use delete::delete_peering;
@@ -25,3 +26,5 @@ pub use proof::RequestProof;
 pub(crate) use proof::request_proof;
 pub use retry::RetryPeering;
 pub(crate) use retry::retry_peering;
+pub use upgrade::RequirePeeringUpgrade;
+pub(crate) use upgrade::require_peering_upgrade;

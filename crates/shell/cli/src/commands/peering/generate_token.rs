@@ -117,11 +117,10 @@ impl Subcommand for GenerateToken {
         let context = format!("Error generating peering token for {name}");
         let response = client.post("/v1/peering/token").json(&body).send_ok().await;
         let error_kind = response.as_ref().err().and_then(ClientError::api_error_kind);
-        let cannot_expire = || {
-            Failure::new(format!("{context}: -expires-in needs an agent of Proconsul 0.5 or later"))
-        };
+        let cannot_expire =
+            format!("{context}: -expires-in needs an agent of Proconsul 0.5 or later");
         if self.expires_in.is_some() && error_kind == Some(ApiErrorKind::UnknownField) {
-            return Err(cannot_expire());
+            return Err(Failure::new(cannot_expire));
         }
         if has_plan && error_kind == Some(ApiErrorKind::UnknownField) {
             return Err(Failure::new(format!(
@@ -135,7 +134,11 @@ impl Subcommand for GenerateToken {
         let expires_at = body_json.get("ExpiresAt").and_then(Value::as_str);
         // An agent that ignores the field has generated a token that never expires.
         if self.expires_in.is_some() && expires_at.is_none() && !self.dry_run {
-            return Err(cannot_expire());
+            let granted = if has_plan { ", and applied -export and -allow" } else { "" };
+            return Err(Failure::new(format!(
+                "{cannot_expire}. The agent replaced any earlier token with one that is \
+                 withheld{granted}"
+            )));
         }
         if has_plan {
             // The warnings come first, so that the output ends with the next step.

@@ -18,6 +18,10 @@ use crate::{RpcError, peers::PeeringManager};
 
 /// Maximum number of plans that are tried under concurrent writes.
 const MAX_ATTEMPTS: u32 = 16;
+/// Remedy for a partly applied request for a token.
+const REPEAT: &str = "Repeat the request to complete it";
+/// Remedy after an `Establish`, which cannot be repeated.
+const ADD_THE_REST: &str = "Add the rest, but do not repeat the request: its token is used";
 
 /// A request for a peering token, exports and intentions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -61,7 +65,7 @@ impl GrantPeerAccess {
         let addition = self.addition();
         let AddPeerAccess { partition, peer_name, .. } = &addition;
         state::peering::check_can_generate(&peerings.replica.store(), partition, peer_name)?;
-        let report = *Box::pin(addition.run(peerings)).await?;
+        let report = *Box::pin(addition.run_with_remedy(peerings, REPEAT)).await?;
         if self.dry_run {
             return Ok(Box::new(GrantedPeerAccess {
                 token: None,
@@ -74,7 +78,7 @@ impl GrantPeerAccess {
         let applied: Vec<String> = changes.map(|step| step.summary.clone()).collect();
         let generated = Box::pin(generate_token(peerings, request, self.token)).await;
         let GeneratedToken { token, expires_at, .. } =
-            generated.map_err(|error| with_progress(error, &applied))?;
+            generated.map_err(|error| with_progress(error, &applied, REPEAT))?;
         Ok(Box::new(GrantedPeerAccess { token: Some(token), warnings, report, expires_at }))
     }
 
@@ -100,6 +104,14 @@ impl AddPeerAccess {
         &self,
         peerings: &PeeringManager,
     ) -> Result<Box<AccessReport>, RpcError> {
+        self.run_with_remedy(peerings, ADD_THE_REST).await
+    }
+
+    async fn run_with_remedy(
+        &self,
+        peerings: &PeeringManager,
+        remedy: &str,
+    ) -> Result<Box<AccessReport>, RpcError> {
         if self.dry_run {
             let (_, report) = self.plan(peerings).await?;
             return Ok(Box::new(report));
@@ -110,7 +122,7 @@ impl AddPeerAccess {
             Ok(Box::pin(peerings.replica.command(command)).await?.is_success())
         };
         let report = apply(|| self.plan(peerings), commit, &mut applied).await;
-        let mut report = report.map_err(|error| with_progress(error, &applied))?;
+        let mut report = report.map_err(|error| with_progress(error, &applied, remedy))?;
         for step in &mut report.steps {
             step.is_change |= applied.contains(&step.summary);
         }
@@ -172,14 +184,11 @@ where
 
 /// Adds the steps that were already applied to an error's message. The error becomes `Internal`,
 /// which is never retried, because a retry would lose the list of steps.
-fn with_progress(error: RpcError, applied: &[String]) -> RpcError {
+fn with_progress(error: RpcError, applied: &[String], remedy: &str) -> RpcError {
     if applied.is_empty() {
         return error;
     }
-    RpcError::Internal(format!(
-        "{error}. Already applied: {}. Repeat the request to complete it",
-        applied.join("; ")
-    ))
+    RpcError::Internal(format!("{error}. Already applied: {}. {remedy}", applied.join("; ")))
 }
 
 #[cfg(test)]
@@ -203,7 +212,9 @@ mod tests {
         let results = RefCell::new(results.into_iter());
         let commit = |_| ready(results.borrow_mut().next().unwrap_or(Ok(false)));
         let mut applied = Vec::new();
-        apply(plan, commit, &mut applied).await.map_err(|error| with_progress(error, &applied))
+        apply(plan, commit, &mut applied)
+            .await
+            .map_err(|error| with_progress(error, &applied, REPEAT))
     }
 
     #[tokio::test]
@@ -219,5 +230,11 @@ mod tests {
         let expected = "No cluster leader. Already applied: Allow web in west to call api. Repeat \
                         the request to complete it";
         assert_eq!(error.to_string(), expected);
+    }
+
+    #[test]
+    fn failure_after_establish_does_not_advise_reusing_the_token() {
+        let error = with_progress(RpcError::NoLeader, &["Export api".into()], ADD_THE_REST);
+        assert!(error.to_string().contains("Export api. Add the rest, but do not repeat"));
     }
 }
