@@ -182,6 +182,10 @@ impl<'a> View<'a> {
         rows
     }
 
+    fn is_suspended(&self) -> bool {
+        self.peer.terms.as_ref().is_some_and(|terms| terms.suspended)
+    }
+
     fn tunnel_role(&self) -> Option<&'static str> {
         Some(match self.peer.tunnel.as_ref()?.role {
             TunnelRole::Hub => {

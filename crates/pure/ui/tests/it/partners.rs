@@ -82,6 +82,14 @@ fn peering_without_calls_is_not_shown_as_active() {
 }
 
 #[test]
+fn suspended_exports_are_not_shown_as_removed() {
+    for is_suspended in [false, true] {
+        let html = sample(is_suspended, Value::Null).html("fra1/peers/ams1/exported-services");
+        assert_eq!(html.contains("Resuming restores those"), is_suspended, "{html}");
+    }
+}
+
+#[test]
 fn changing_terms_needs_peering_write() {
     let sample = sample(false, Value::Null);
     for path in [DETAILS, TERMS] {
