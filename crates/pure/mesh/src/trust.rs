@@ -153,6 +153,19 @@ impl Trust {
         bundles
     }
 
+    /// Returns [`Self::inbound_bundles`] by trust domain in lower case, for Envoy, which takes one
+    /// bundle for each. The partitions of a peer's cluster keep only their common roots, so that
+    /// one cannot impersonate another.
+    pub fn inbound_domains(&self) -> BTreeMap<String, TrustBundle> {
+        let mut domains = BTreeMap::<String, TrustBundle>::new();
+        for bundle in self.inbound_bundles() {
+            let common = domains.entry(bundle.trust_domain.to_ascii_lowercase());
+            let common = common.or_insert_with(|| bundle.clone());
+            common.root_pems.retain(|root| bundle.root_pems.contains(root));
+        }
+        domains
+    }
+
     /// Returns the trust bundle that verifies upstreams in `peer`, or the local bundle if `peer` is
     /// empty or in the local trust domain. Returns `None` if the peer has no bundle, or cannot be
     /// told apart from the local cluster.

@@ -138,13 +138,13 @@ impl TrustBundles {
             Self::MeshGateway(_) => trust_in(reader, &live_peers(reader)),
         };
         let Some(trust) = trust else { return Vec::new() };
-        let inbound = trust.inbound_bundles();
+        let inbound = trust.inbound_domains();
         let verified = |bundle: &Arc<TrustBundle>| {
             let roots: &TrustBundle = if let Self::Upstream(_) = self {
                 trust.upstream_bundle(&bundle.peer_name)?.as_ref()
             } else {
-                let mut of_peers = inbound.iter().filter(|it| !it.peer_name.is_local());
-                of_peers.find(|it| it.trust_domain.eq_ignore_ascii_case(&bundle.trust_domain))?
+                let common = inbound.get(&bundle.trust_domain.to_ascii_lowercase());
+                common.filter(|it| !it.peer_name.is_local())?
             };
             Some(TrustBundle { root_pems: roots.root_pems.clone(), ..TrustBundle::clone(bundle) })
         };

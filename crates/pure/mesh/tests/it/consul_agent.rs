@@ -183,6 +183,19 @@ fn trust_bundles_are_limited_to_consumers_and_need_service_write() {
 }
 
 #[test]
+fn peer_cannot_add_its_root_to_the_trust_domain_of_another() {
+    let mut cluster = with_sources(&json!([{"Name": "a", "Action": "allow"}]));
+    let epoch = cluster.add_peer("copy", "copy.consul");
+    cluster.apply(&json!({"TrustBundlePut": {"id": "copy", "epoch": epoch, "bundle": {
+        "TrustDomain": "east.consul", "PeerName": "copy", "Partition": "default",
+        "RootPEMs": ["copy root", "east root"], "ExportedPartition": "other",
+    }}}));
+    let bundles = run(&cluster, &TrustBundles::MeshGateway("gw".into()));
+    let roots: Vec<_> = bundles.into_iter().flat_map(|it| it.root_pems).collect();
+    assert_eq!(roots, ["east root", "east root"]);
+}
+
+#[test]
 fn upstreams_and_exports_follow_intentions_and_acls() {
     let mut cluster = with_sources(&json!([{"Name": "a", "Action": "allow"}]));
     for name in ["a", "web", "db"] {

@@ -97,14 +97,7 @@ impl Secrets {
 /// Returns a validator that accepts each trust domain only from its own roots, or `None` if there
 /// is no valid root.
 pub(super) fn caller_validator(trust: &Trust, output: &mut Output) -> Option<Any> {
-    // Envoy takes one bundle for each trust domain, but each partition of a peer's cluster sends
-    // its own. Trust only their common roots, so that one partition cannot impersonate another.
-    let mut bundles = BTreeMap::<String, TrustBundle>::new();
-    for bundle in trust.inbound_bundles() {
-        let common = bundles.entry(bundle.trust_domain.to_ascii_lowercase());
-        let common = common.or_insert_with(|| bundle.clone());
-        common.root_pems.retain(|root| bundle.root_pems.contains(root));
-    }
+    let mut bundles = trust.inbound_domains();
     bundles.remove("");
     let domains = bundles.into_iter().filter_map(|(name, bundle)| {
         let roots = valid_roots(&bundle, output);
