@@ -50,6 +50,8 @@ pub struct Assessment {
     /// The proxies' percentiles, averaged by their numbers of calls.
     pub latency: Option<Latency>,
     pub last_call_age: Option<Duration>,
+    /// The time since the last call of a proxy whose latest calls include failures.
+    pub failure_age: Option<Duration>,
     /// The last error of the flow that `cause` names, or else of the first hop.
     pub last_error: Option<LastError>,
     /// `true` if `cause` is at a mesh gateway of this cluster, on the way to a peer.
@@ -114,6 +116,8 @@ fn combine(flows: &[(Hop, &Flow)]) -> Assessment {
             }
         }
     }
+    let failing = first.current.iter().filter(|it| it.flow.latest.failed() > 0);
+    let failure_age = failing.map(|it| it.flow.last_call_age).min();
     let Flow { is_http, recent, latest, latency, last_call_age, last_error, .. } = first.total;
     let witness = cause.and_then(|cause| flows.get(cause.flow));
     let leads_to_peer = |it: &Flow| it.key.destination.iter().any(|end| !end.peer.is_local());
@@ -127,6 +131,7 @@ fn combine(flows: &[(Hop, &Flow)]) -> Assessment {
         rate: first.rate,
         latency,
         last_call_age: Some(last_call_age),
+        failure_age,
         last_error: witness.map_or(last_error, |(_, flow)| flow.last_error.clone()),
         fails_at_local_gateway: witness
             .is_some_and(|it| it.0 == Hop::Gateway && leads_to_peer(it.1)),
@@ -149,6 +154,7 @@ impl Default for Assessment {
             rate: 0.0,
             latency: None,
             last_call_age: None,
+            failure_age: None,
             last_error: None,
             fails_at_local_gateway: false,
             denial: None,
@@ -212,7 +218,15 @@ impl Assessment {
 
     pub(crate) fn count_failures(&self) -> Option<String> {
         let failed = self.latest.failed();
-        (failed > 0).then(|| format!("{failed} of the latest {} calls failed.", self.latest.calls))
+        let (calls, when) = (self.latest.calls, self.when());
+        (failed > 0).then(|| format!("{failed} of the latest {calls} calls failed{when}."))
+    }
+
+    /// Dates evidence that is not new, because a paused caller's failures outlast a repair.
+    fn when(&self) -> String {
+        let age = self.cause.and(self.failure_age).or(self.last_call_age);
+        let age = age.filter(|age| *age > MAX_SKEW);
+        age.map(|age| format!(" {}s ago", age.as_secs())).unwrap_or_default()
     }
 
     /// Returns `true` if a call has just been made.
@@ -229,8 +243,10 @@ impl Assessment {
     /// Describes the state and its cause in one line, without the names of the services.
     pub fn summary(&self) -> String {
         let calls = if self.is_http { "requests" } else { "connections" };
-        let Some(age) = self.last_call_age else { return "no recent calls".to_owned() };
-        let when = if age > MAX_SKEW { format!(" {}s ago", age.as_secs()) } else { String::new() };
+        if self.last_call_age.is_none() {
+            return "no recent calls".to_owned();
+        }
+        let when = self.when();
         let share = |count: u64| format!("{count} of the latest {} {calls}", self.latest.calls);
         if let Some(node) = &self.stale_node {
             return format!("the calls on node {node} are unknown: its reports have stopped");

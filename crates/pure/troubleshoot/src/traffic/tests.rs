@@ -229,3 +229,17 @@ fn summary_names_the_status_of_the_applications_client_errors() {
     assert!(summary.ends_with("with a 4xx status, most recently 429"), "{summary}");
     assert!(assess([(Hop::Destination, &answered)]).summary().ends_with("with a 4xx status"));
 }
+
+#[test]
+fn failures_of_a_paused_caller_are_dated() {
+    let failed = |age| aged(flow(100, Reason::NoHealthyEndpoint, 503), age);
+    for (flows, status, expected) in [
+        (vec![failed(0)], Status::Broken, "100 of the latest 100 calls failed."),
+        (vec![failed(12)], Status::Broken, "100 of the latest 100 calls failed 12s ago."),
+        (vec![failed(21)], Status::Unknown, "100 of the latest 100 calls failed 21s ago."),
+        (vec![failed(9), healthy()], Status::Broken, "100 of the latest 200 calls failed 9s ago."),
+    ] {
+        let seen = assess(flows.iter().map(|it| (Hop::Source, it)));
+        assert_eq!((seen.status(), seen.count_failures().as_deref()), (status, Some(expected)));
+    }
+}
