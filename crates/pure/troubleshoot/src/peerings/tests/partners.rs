@@ -162,6 +162,24 @@ fn hub_names_an_incapable_gateway_and_the_callers_on_consul() {
 }
 
 #[test]
+fn exports_to_a_one_way_peer_are_a_warning() {
+    let mut fixture = Fixture::upgraded();
+    let dialer = json!({
+        "ID": "c", "Name": "cluster-c", "State": "ESTABLISHING", "PeerID": "other",
+        "PeerServerAddresses": ["10.9.0.3:8503"],
+    });
+    let row = json!({"peering": dialer, "tunnel": "one-way"});
+    fixture.apply(&json!({"PeeringEstablish": {"peering": row, "active": "u"}}));
+    fixture.register("web", "passing", "");
+    assert_eq!(status(&fixture.connected("cluster-c")), Status::Ok);
+    fixture.export_to("cluster-c", &[("default", "web")]);
+    let diagnosis = fixture.connected("cluster-c");
+    assert_eq!(codes(&diagnosis), ["tunnel.one-way"]);
+    assert_eq!((diagnosis.verdict, status(&diagnosis)), (Verdict::Ok, Status::Warning));
+    assert!(diagnosis.exported.is_empty(), "{diagnosis:?}");
+}
+
+#[test]
 fn suspension_replaces_the_findings_that_it_causes() {
     let mut fixture = Fixture::upgraded();
     fixture.add_caller_of("cluster-a");
