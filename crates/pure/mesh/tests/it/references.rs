@@ -220,6 +220,7 @@ fn standby_is_listed_with_its_callers_health_and_use() {
     };
     assert!(states(&cluster).is_empty());
     assert_eq!(ALL.read(&cluster.reader()).totals, [(MissingKind::Import, 1)]);
+    assert_eq!(ALL.read(&cluster.reader()).missing[0].peer.as_ref().unwrap().peer, "east");
     import(&mut cluster, epoch, &[imported_db("tcp", "critical")]);
     assert_eq!(states(&cluster), [(Some(UpstreamError::Unhealthy), false)]);
     import(&mut cluster, epoch, &[imported_db("tcp", "passing")]);

@@ -57,6 +57,9 @@ pub struct Missing {
     pub problem: String,
     /// The first objects that refer to it, such as `service-resolver "db"`.
     pub referrers: Vec<Str>,
+    /// The partition and the peer of a missing import, unless a sameness group should provide it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peer: Option<Scope>,
 }
 
 /// Query for the missing objects among some references, in their order.
@@ -267,7 +270,11 @@ impl<'r, 's> Checker<'r, 's> {
             (*total <= MAX_MISSING).then(|| {
                 let hint = self.similar.as_ref().map(|name| format!("; did you mean {name}?"));
                 let problem = format!("{problem}{}", hint.unwrap_or_default());
-                self.missing.push(Missing { kind, problem, referrers: Vec::new() });
+                let peer = match (reference, kind) {
+                    (Reference::Service { scope, .. }, MissingKind::Import) => Some(scope.clone()),
+                    _ => None,
+                };
+                self.missing.push(Missing { kind, problem, referrers: Vec::new(), peer });
                 self.missing.len() - 1
             })
         });

@@ -5,13 +5,13 @@
 
 pub(crate) mod standby;
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::BoxFuture;
-use model::{Caller, Str, Timestamp, certificate::Validity};
+use model::{Caller, Str, Timestamp, certificate::Validity, peering::StoredPeering};
 use server::{ReadOptions, RpcError, RpcQuery};
 use state::{
-    query::CaRootsGet,
+    query::{CaRootsGet, PeeringList},
     references::{
         CertificateRole, CheckConfiguration, ConfigurationFacts, Missing, MissingKind,
         StoredCertificate,
@@ -21,11 +21,14 @@ use tokio::time::timeout;
 use troubleshoot::{
     certificates,
     report::{Code, Finding, Status},
+    terms,
 };
 
 use super::Agent;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// Time to wait for the peerings, of which only a leader knows the live state.
+const PEERINGS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of objects that one finding lists.
 const MAX_LISTED: usize = 5;
 
@@ -84,12 +87,42 @@ async fn stored_findings(
             validity: Validity { not_before: it.not_before, not_after: it.not_after },
         }
     }));
+    let omission = Box::pin(omit_suspended(agent, caller, &mut facts));
+    timeout(PEERINGS_TIMEOUT, omission).await.unwrap_or_default();
     let mut findings = evaluate(&facts, agent.cluster().now());
     if is_partial {
         let summary = "some stored configuration was not checked, because ACLs hide it";
         findings.push(Finding::new(Code::ReferenceNotChecked, summary).with_remedy());
     }
     Ok(findings)
+}
+
+/// Omits the imports that a suspension has removed. Those of unreadable peerings remain.
+async fn omit_suspended(agent: &Agent, caller: &Caller, facts: &mut ConfigurationFacts) {
+    let partitions: BTreeSet<Str> =
+        facts.missing.iter().filter_map(|it| Some(it.peer.as_ref()?.partition.clone())).collect();
+    for partition in partitions {
+        let query = PeeringList { partition };
+        for row in Box::pin(read(agent, caller, &query)).await.unwrap_or_default() {
+            omit_if_suspended(facts, &row, agent.cluster().now());
+        }
+    }
+}
+
+fn omit_if_suspended(facts: &mut ConfigurationFacts, row: &StoredPeering, now: Timestamp) {
+    if !terms::periods(row, now).iter().any(Finding::is_broken) {
+        return;
+    }
+    let before = facts.missing.len();
+    facts.missing.retain(|missing| {
+        !missing.peer.as_ref().is_some_and(|scope| {
+            scope.partition == row.peering.partition && scope.peer.matches(&row.peering.name)
+        })
+    });
+    let omitted = before - facts.missing.len();
+    for (_, total) in facts.totals.iter_mut().filter(|it| it.0 == MissingKind::Import) {
+        *total = total.saturating_sub(omitted);
+    }
 }
 
 fn evaluate(facts: &ConfigurationFacts, now: Timestamp) -> Vec<Finding> {
@@ -135,6 +168,12 @@ fn merge(findings: Vec<Finding>) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
+    use model::{
+        Scope,
+        peering::{LiveStatus, Period},
+    };
+    use serde_json::json;
+
     use super::*;
 
     const fn day(number: i64) -> Timestamp {
@@ -169,11 +208,40 @@ mod tests {
     }
 
     #[test]
+    fn suspension_hides_only_the_imports_of_its_peer() {
+        let missing = |peer: &str| Missing {
+            kind: MissingKind::Import,
+            problem: peer.to_owned(),
+            referrers: vec!["web".into()],
+            peer: Some(Scope { partition: "default".into(), peer: peer.into() }),
+        };
+        let mut facts = ConfigurationFacts {
+            missing: vec![missing("east"), missing("west")],
+            totals: vec![(MissingKind::Import, 2)],
+            certificates: Vec::new(),
+        };
+        for (partition, name, suspended) in
+            [("default", "east", true), ("default", "west", false), ("team", "west", true)]
+        {
+            let peering = json!({"ID": name, "Name": name, "State": "ACTIVE"});
+            let mut row: StoredPeering =
+                serde_json::from_value(json!({"peering": peering})).unwrap();
+            row.peering.partition = partition.into();
+            let peer_period = Period { suspended, ends_at: None };
+            row.live = Some(LiveStatus { peer_period, ..LiveStatus::default() });
+            omit_if_suspended(&mut facts, &row, day(100));
+        }
+        assert_eq!(facts.missing, [missing("west")]);
+        assert_eq!(facts.totals, [(MissingKind::Import, 1)]);
+    }
+
+    #[test]
     fn many_objects_of_one_kind_are_one_finding() {
         let missing = |number| Missing {
             kind: MissingKind::Service,
             problem: format!("no service \"s{number}\" is registered"),
             referrers: vec!["tcp-route \"db\"".into()],
+            peer: None,
         };
         let facts = ConfigurationFacts {
             missing: (0..100).map(missing).collect(),

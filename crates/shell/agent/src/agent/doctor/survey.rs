@@ -83,10 +83,6 @@ pub(super) async fn run(agent: &Agent, server: &Server, viewer: &Viewer) -> Mesh
             |it: &Finding| matches!(it.code, Code::ProxyUnsupported | Code::ReferenceImport);
         survey.findings.retain(|it| it.status != Status::Warning || !is_effect(it));
     }
-    // A suspension removes the imports, whatever the peer exports.
-    if survey.findings.iter().any(|it| matches!(it.code, Code::TermsSuspended | Code::TermsEnded)) {
-        survey.findings.retain(|it| it.code != Code::ReferenceImport);
-    }
     if viewer.sees_only_status() {
         let status = Status::of(&survey.findings);
         let hidden =
