@@ -272,6 +272,7 @@ fn imports(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Passthrough>
     // belongs to the peer that was there first.
     peers.sort_by_key(|(_, bundle)| bundle.create_index);
     let mut owners: BTreeMap<String, &PeerName> = BTreeMap::new();
+    let site_names = tunnels::SiteNames::read(builder);
     let mut imports = Vec::new();
     for (row, bundle) in peers {
         let peer = &row.peering.name;
@@ -308,6 +309,13 @@ fn imports(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Passthrough>
             ));
         }
         for (sni, (namespace, name)) in services {
+            if site_names.contains(&sni) {
+                builder.warn(format!(
+                    "services of peer {peer} are not forwarded: an outbound-only peer of the \
+                     default partition uses their trust domain"
+                ));
+                continue;
+            }
             let owner = *owners.entry(sni.clone()).or_insert(peer);
             if owner != peer {
                 builder.warn(format!(

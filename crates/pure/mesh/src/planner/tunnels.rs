@@ -1,6 +1,10 @@
 //! A mesh gateway's part in tunnels: the hubs that it dials, or the sites that it accepts.
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+};
 
 use model::{
     NodeService, PeerName, Str,
@@ -18,6 +22,7 @@ use super::{
     public_listener::handshake_timeout,
 };
 use crate::{
+    inbound::peer_bundle,
     plan::{Direction, Hub, Listener, TunnelPeer, Tunnels},
     sidecar::{BindAddress, HostPort},
 };
@@ -95,6 +100,36 @@ pub(super) fn add(
         bind.as_ref().map(|it| names::listener(&it.name, &BindAddress::Tcp(it.address.clone())));
     builder.plan.tunnels = Some(tunnels);
     bind
+}
+
+/// The server names that a gateway outside the default partition leaves to the sites.
+///
+/// Another peer could export such a name with a hub's separate listener as its address, and so open
+/// that listener to the public. Addresses cannot be checked instead, because they may be host
+/// names.
+pub(super) struct SiteNames {
+    suffixes: BTreeSet<String>,
+}
+
+impl SiteNames {
+    pub(super) fn read(builder: &Builder<'_>) -> Self {
+        // Within the default partition, each server name already has one owner.
+        if &*builder.plan.tenancy.partition == DEFAULT {
+            return Self { suffixes: BTreeSet::new() };
+        }
+        let rows = builder.reader.query_unfiltered(&PeeringList { partition: default_name() });
+        let suffixes = rows.iter().filter(|row| row.is_tunnelled()).filter_map(|row| {
+            let peering = &row.peering;
+            let bundle = peer_bundle(builder.reader, &peering.partition, &peering.name).ok()?;
+            Some(format!(".external.{}", bundle.trust_domain).to_ascii_lowercase())
+        });
+        Self { suffixes: suffixes.collect() }
+    }
+
+    /// Tries every suffix of the lowercase `name`, because one trust domain can end in another.
+    pub(super) fn contains(&self, name: &str) -> bool {
+        name.match_indices('.').any(|(start, _)| self.suffixes.contains(name.split_at(start).1))
+    }
 }
 
 /// Returns the address at which sidecars call sites. It authenticates no caller, so it must not

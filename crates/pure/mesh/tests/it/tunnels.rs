@@ -4,7 +4,7 @@ use mesh::{
     plan::{
         Discovery, Endpoints, Forwarding, Identity, Plan, Transport, TunnelPeer, UpstreamError,
     },
-    planner::{self, Implementation, PlanQuery},
+    planner::{self, Implementation, PlanQuery, ProxyRef},
 };
 use serde_json::{Value, json};
 use state::{Reader, Reply};
@@ -171,6 +171,33 @@ fn peer_with_a_copied_root_puts_no_name_of_a_site_on_the_public_port() {
     for found in [built_in(&cluster), plan(&cluster)] {
         assert_eq!(server_names(&found.listeners[0]), [LOCAL_SERVERS]);
         assert!(warns(&found, "peer west are not forwarded"));
+    }
+    assert_eq!(server_names(&built_in(&cluster).listeners[1]), [imported("plant")]);
+}
+
+#[test]
+fn peer_of_another_partition_puts_no_name_of_a_site_on_a_public_port() {
+    let mut cluster = hub();
+    cluster.apply(&json!({"PartitionPut": {"partition": {"Name": "team"}, "create": true}}));
+    cluster.apply(&json!({"Register": {
+        "scope": {"partition": "team", "peer": ""}, "skip_node_update": false, "checks": [],
+        "node": {"Node": "node-3", "Address": "10.0.0.3", "Datacenter": "dc1"},
+        "service": {"ID": "gw", "Service": "gw", "Kind": KIND, "Port": 8443},
+    }}));
+    let mut guest = row("guest");
+    guest["Partition"] = json!("team");
+    let peering = json!({"peering": guest});
+    cluster.apply(&json!({"PeeringGenerate": {"peering": peering, "establishment": "none"}}));
+
+    let tenancy = model::Tenancy { partition: "team".into(), ..model::Tenancy::default() };
+    let proxy = ProxyRef::Registered { tenancy, node: "node-3".into(), id: "gw".into() };
+    let query = PlanQuery { proxy, ..plan_query("gw") };
+    // Two partitions may peer with the same cluster, unless it is a site.
+    for (owner, expected) in [("west", vec![imported("west")]), ("plant", vec![])] {
+        import(&mut cluster, "guest", owner);
+        let found = planner::plan(&cluster.reader(), &query).unwrap();
+        assert_eq!(found.all_listeners().flat_map(server_names).collect::<Vec<_>>(), expected);
+        assert_eq!(warns(&found, "an outbound-only peer"), expected.is_empty());
     }
     assert_eq!(server_names(&built_in(&cluster).listeners[1]), [imported("plant")]);
 }
