@@ -57,27 +57,33 @@ impl ProxySettings {
     }
 
     /// Returns the proxy for `host` and `port`, or `None` if they are dialed directly. An invalid
-    /// URL fails at [`ForwardProxy::connect`], so that a typing error does not bypass the proxy.
+    /// URL or host fails at [`ForwardProxy::connect`], so that it does not bypass the proxy.
+    ///
+    /// The peer chooses the host, so only `NO_PROXY` exempts one, even on loopback.
     pub fn select(&self, host: &str, port: u16) -> Option<ForwardProxy> {
         if self.url.is_empty() {
             return None;
         }
         let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
         let target = format!("{host}:{port}");
-        let uri: Uri = format!("https://{target}").parse().ok()?;
-        // The peer chooses the host. One with `/` or `@` would parse as another, and cannot
-        // resolve.
-        if uri.host() != Some(host.as_str()) {
-            return None;
-        }
+        let uri = format!("https://{target}").parse::<Uri>().ok();
+        // A host with `/` or `@` would parse as another.
+        let Some(uri) = uri.filter(|uri| uri.host() == Some(host.as_str())) else {
+            return Some(ForwardProxy { proxy: parse_url(&self.url), target: None });
+        };
         // Apply `NO_PROXY` with a placeholder, because the matcher ignores an invalid URL.
         let variable = |name: &str| match name {
             "HTTPS_PROXY" => Some("proxy".to_owned()),
             "NO_PROXY" => Some(self.no_proxy.clone()),
             _ => None,
         };
-        proxy::for_target(&uri, &proxy::matcher_for_port(variable, Some(port)))?;
-        Some(ForwardProxy { proxy: parse_url(&self.url), target })
+        proxy::matcher_for_port(variable, Some(port)).intercept(&uri)?;
+        Some(ForwardProxy { proxy: parse_url(&self.url), target: Some(target) })
+    }
+
+    /// Like [`Self::select`], but loopback addresses are dialed directly, as Consul's servers do.
+    pub fn select_unless_loopback(&self, host: &str, port: u16) -> Option<ForwardProxy> {
+        if proxy::is_loopback(host) { None } else { self.select(host, port) }
     }
 }
 
@@ -109,8 +115,8 @@ fn address_of(proxy: &Intercept) -> String {
 pub struct ForwardProxy {
     /// `None` if the URL is invalid.
     proxy: Option<Intercept>,
-    /// The peer's `host:port`.
-    target: String,
+    /// The peer's `host:port`, or `None` if the host is invalid.
+    target: Option<String>,
 }
 
 impl ForwardProxy {
@@ -125,6 +131,7 @@ impl ForwardProxy {
     /// Fails unless the proxy has accepted the request within `timeout`.
     pub async fn connect(&self, timeout: Duration) -> Result<TcpStream, ProxyError> {
         let proxy = self.proxy.as_ref().ok_or(ProxyError::InvalidUrl)?;
+        let target = self.target.as_deref().ok_or(ProxyError::InvalidHost)?;
         let deadline = Instant::now() + timeout;
         let dial = async {
             let stream = tcp::connect(address_of(proxy)).await?;
@@ -133,7 +140,7 @@ impl ForwardProxy {
         let dialed = timeout_at(deadline, Box::pin(dial)).await;
         let dialed = dialed.map_err(|_| ProxyError::Unreachable("timed out".to_owned()))?;
         let mut stream = dialed.map_err(|error| ProxyError::Unreachable(error.to_string()))?;
-        let accepted = timeout_at(deadline, proxy::handshake(&mut stream, proxy, &self.target));
+        let accepted = timeout_at(deadline, proxy::handshake(&mut stream, proxy, target));
         accepted.await.map_err(|_| ProxyError::NoResponse("no response"))??;
         Ok(stream)
     }
@@ -212,10 +219,25 @@ mod tests {
     }
 
     #[test]
-    fn loopback_and_malformed_hosts_have_no_proxy() {
-        for host in ["127.0.0.1", "::1", "a.example/b", "a@b.example", "a\r\nb"] {
-            assert!(select(host, "http://proxy.example").is_none(), "{host}");
+    fn only_no_proxy_exempts_an_address_of_a_peer() {
+        let settings = |no_proxy: &str| ProxySettings::new("http://proxy.example", no_proxy);
+        for host in ["127.0.0.1", "::1", "::ffff:127.0.0.1", "localhost"] {
+            assert!(settings("").select(host, 443).is_some(), "{host}");
+            assert!(settings("").select_unless_loopback(host, 443).is_none(), "{host}");
         }
+        assert!(settings("127.0.0.1:443").select("127.0.0.1", 443).is_none());
+        assert!(settings("127.0.0.1:443").select("127.0.0.1", 8500).is_some());
+        assert!(settings("").select_unless_loopback("a.example", 443).is_some());
         assert!(select("a.example", "").is_none());
+    }
+
+    #[tokio::test]
+    async fn malformed_host_is_not_dialed() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = listener.local_addr().unwrap().to_string();
+        for host in ["a.example/b", "a@direct.example", "a\r\nb"] {
+            let proxy = select(host, &url).unwrap();
+            assert_eq!(proxy.connect(TIMEOUT).await.err(), Some(ProxyError::InvalidHost), "{host}");
+        }
     }
 }

@@ -15,6 +15,8 @@ const MAX_RESPONSE_HEAD_BYTES: usize = 8 * 1024;
 pub enum ProxyError {
     /// The URL is malformed, or needs SOCKS or TLS.
     InvalidUrl,
+    /// The host to reach is neither a name nor an IP address.
+    InvalidHost,
     /// There is no TCP connection to the proxy, for this reason.
     Unreachable(String),
     /// Status 407.
@@ -31,6 +33,7 @@ impl ProxyError {
             Self::InvalidUrl => {
                 "write it as http://USER:PASSWORD@HOST:PORT, and percent-encode the password"
             }
+            Self::InvalidHost => "ask the peer to correct its address",
             Self::Unreachable(_) => "check the proxy's address, and that it runs",
             Self::Unauthorized { has_credentials: false } => {
                 "add USER:PASSWORD@ to HTTPS_PROXY; only Basic authentication is supported"
@@ -50,6 +53,7 @@ impl fmt::Display for ProxyError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::InvalidUrl => f.write_str("invalid or unsupported URL"),
+            Self::InvalidHost => f.write_str("the peer's address has an invalid host"),
             Self::Unreachable(cause) => f.write_str(cause),
             Self::Unauthorized { .. } => f.write_str("status 407"),
             Self::Refused { status } => write!(f, "status {status}"),
@@ -115,9 +119,12 @@ fn exception(entry: &str, port: Option<u16>) -> &str {
 /// Selects the proxy for `uri`. Loopback addresses are never proxied.
 pub fn for_target(uri: &Uri, proxies: &Matcher) -> Option<Intercept> {
     let host = uri.host()?.trim_matches(['[', ']']);
-    let is_loopback = host.eq_ignore_ascii_case("localhost")
-        || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback());
-    if is_loopback { None } else { proxies.intercept(uri) }
+    if is_loopback(host) { None } else { proxies.intercept(uri) }
+}
+
+pub(crate) fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost")
+        || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
 /// Opens a `CONNECT` tunnel to the host of `target` over `stream`, an existing connection to
