@@ -65,7 +65,7 @@ impl DialTarget {
             return None;
         }
         let (host, port) = split_host_port(&self.address).ok()?;
-        ProxySettings::from_env().select(host, port)
+        ProxySettings::from_env().select_unless_loopback(host, port)
     }
 }
 
