@@ -359,3 +359,54 @@ impl TcpCall {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use mesh::HostPort;
+    use model::mesh::traffic::{Direction, FlowKey};
+    use tokio::time::advance;
+
+    use super::*;
+    use crate::flows::{FlowSpec, Flows};
+
+    fn observe(call: &mut TcpCall, sent: u64, received: u64, has_closed: bool) {
+        let caller = End { bytes: sent, has_closed, ..End::default() };
+        let next_hop = End { bytes: received, ..End::default() };
+        call.observe(&mut Context::from_waker(Waker::noop()), caller, next_hop, || false);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn closing_alert_is_neither_a_stall_nor_a_failure_if_tls_is_passed_through() {
+        const ROUNDS: u64 = 9;
+        const ALERT_BYTES: u64 = 24;
+        for passes_tls_through in [true, false] {
+            let flows = Flows::default();
+            let key = FlowKey { direction: Direction::Inbound, source: None, destination: None };
+            let flow = flows.get(FlowSpec { key, is_http: false, reaches_application: false });
+            let endpoint = ApplicationAddress::Tcp(HostPort { address: "db".into(), port: 1 });
+            let mut call = TcpCall::connected(flow, &endpoint, Instant::now());
+            if passes_tls_through {
+                call.pass_tls_through();
+            }
+            for round in 1..=ROUNDS {
+                observe(&mut call, round, round - 1, false);
+                observe(&mut call, round, round, false);
+                advance(Duration::from_secs(1)).await;
+            }
+
+            // Envoy closes a second after its alert. The first request's timer fires in between.
+            observe(&mut call, ROUNDS + ALERT_BYTES, ROUNDS, false);
+            advance(Duration::from_millis(1_100)).await;
+            observe(&mut call, ROUNDS + ALERT_BYTES, ROUNDS, false);
+            let batch = flows.take().batches.remove(0);
+            assert_eq!((batch.counts.calls, batch.has_failures()), (1, false));
+            assert_eq!(batch.open.map_or(0, |open| open.failed()), 0);
+
+            observe(&mut call, ROUNDS + ALERT_BYTES, ROUNDS, true);
+            let reason = flows.take().batches.pop().and_then(|it| it.counts.main_reason());
+            assert_eq!(reason, (!passes_tls_through).then_some(Reason::Unanswered));
+        }
+    }
+}
