@@ -390,3 +390,44 @@ impl AsyncWrite for TunnelStream {
         Poll::Ready(self.shared.send_end(&mut self.shared.state.lock()))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Adds a stream that has received `size` bytes and its end.
+    fn add_stream(budget: &UnreadBudget, peering: u64, size: usize) -> Arc<Shared> {
+        let state = State { unread_bytes: size, has_received_end: true, ..State::default() };
+        let shared = Arc::new(Shared {
+            peering,
+            state: Mutex::new(state),
+            unsent: Arc::default(),
+            reader: AtomicWaker::new(),
+            task: AtomicWaker::new(),
+        });
+        budget.used.fetch_add(size, SeqCst);
+        budget.streams.lock().insert(Arc::as_ptr(&shared).addr(), Arc::clone(&shared));
+        shared
+    }
+
+    #[test]
+    fn budget_evicts_the_fullest_stream_of_the_fullest_peering_until_the_rest_fits() {
+        // The fullest stream of all belongs to the peering that holds less.
+        let sizes = [(1, 60), (2, 20), (2, 40), (2, 30)];
+        for (max, expected) in [
+            (150, [60, 20, 40, 30]),
+            (149, [60, 20, 0, 30]),
+            (109, [0, 20, 0, 30]),
+            (49, [0, 20, 0, 0]),
+        ] {
+            let budget = UnreadBudget::new(max);
+            let streams = sizes.map(|(peering, size)| add_stream(&budget, peering, size));
+            budget.enforce();
+            for (stream, size) in streams.iter().zip(expected) {
+                let state = stream.state.lock();
+                assert_eq!((state.unread_bytes, state.has_received_end), (size, size > 0), "{max}");
+            }
+            assert_eq!(budget.used.load(SeqCst), expected.iter().sum::<usize>());
+        }
+    }
+}
