@@ -19,11 +19,11 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use tokio::net::TcpListener;
 
 use crate::{
-    cluster::{Cluster, now},
+    cluster::{Cluster, Leaf, now},
     sidecar::{Sidecar, connect, free_port, listener, loopback, plain_cluster},
     tunnel_fixture::*,
     tunnel_streams::raise_file_limit,
-    wait::poll_until,
+    wait::{poll_until, with_timeout},
 };
 
 #[tokio::test]
@@ -142,6 +142,83 @@ async fn removed_host_loses_its_tunnels_and_gets_no_more() {
         .await;
     assert!(!gateway.is_connected());
     wait_for_failure(&dialer, RejectedByPeer).await;
+}
+
+/// Returns a certificate that expires in a few seconds. Handshakes use the system clock.
+fn expiring_leaf(cluster: &Cluster) -> Leaf {
+    let fresh = gateway_leaf(cluster);
+    let chain = [CertificateDer::from_pem_slice(fresh.chain_pem.as_bytes()).unwrap()];
+    let lifetime = pki::leaf_expiry(&chain).unwrap() - now();
+    cluster.issue_leaf(&gateway_uri(cluster), now() + 7 - lifetime)
+}
+
+async fn assert_expiry_ends_only_new_calls(is_at_hub: bool) {
+    let [hub, site] = ["hub", "site"].map(Cluster::new);
+    let gateway = HubGateway::start(&hub, &site, Limits::default()).await;
+    let proxy = ForwardProxy::start(gateway.public_port).await;
+    let application = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let plan = site_plan(&site, &hub, application.local_addr().unwrap().port());
+    let leaf = if is_at_hub {
+        gateway.proxy.set_leaf(expiring_leaf(&hub)).await;
+        gateway_leaf(&site)
+    } else {
+        expiring_leaf(&site)
+    };
+    let dialer = proxy.start_site(plan, leaf, Limits::default());
+    let wait_for_tunnels = async |count: u32| {
+        for end in [&gateway.proxy, &dialer] {
+            wait_for_status(end, "the tunnels", |status| status.tunnels == count).await;
+        }
+    };
+    wait_for_tunnels(2).await;
+    let mut open = call(gateway.tunnel_port, &application).await;
+
+    wait_for_tunnels(0).await;
+    assert!(!gateway.is_connected());
+    let (mut refused, _) = send_client_hello(gateway.tunnel_port, "db").await;
+    assert_eq!(read_all(&mut refused).await, (0, true));
+    assert_open(&mut open).await;
+
+    let (renewed, cluster) = if is_at_hub { (&gateway.proxy, &hub) } else { (&dialer, &site) };
+    renewed.set_leaf(gateway_leaf(cluster)).await;
+    wait_for_tunnels(2).await;
+    assert_open(&mut open).await;
+    assert_open(&mut call(gateway.tunnel_port, &application).await).await;
+}
+
+#[tokio::test]
+async fn expiry_of_either_certificate_stops_new_calls_until_it_is_renewed() {
+    let [at_hub, at_site] = [true, false].map(|it| Box::pin(assert_expiry_ends_only_new_calls(it)));
+    tokio::join!(at_hub, at_site);
+}
+
+#[tokio::test]
+async fn tunnel_beyond_64_is_refused_unless_it_can_displace_one_that_drains() {
+    raise_file_limit();
+    let limits = Limits { drain_timeout: Duration::from_secs(600), ..Limits::default() };
+    let Pair { hub_cluster, site_cluster, hub, site, proxy, application } =
+        Pair::start_with(limits, usize::MAX).await;
+    let mut open = call(hub.tunnel_port, &application).await;
+    let start_gateway = || {
+        let plan = site_plan(&site_cluster, &hub_cluster, 1);
+        proxy.start_site(plan, gateway_leaf(&site_cluster), Limits::default())
+    };
+    // Each of the site's gateways opens two tunnels.
+    let _others: Vec<_> = (1..32).map(|_| start_gateway()).collect();
+    wait_for_status(&hub.proxy, "the limit", |it| it.tunnels == 64).await;
+    let excess = start_gateway();
+    wait_for_failure(&excess, TunnelFailure::TooManyTunnels).await;
+    assert_eq!(hub.proxy.counters.tunnels()[0].tunnels, 64);
+    drop(excess.stop);
+    with_timeout("shutdown", excess.task).await.unwrap();
+
+    // The call keeps one tunnel of the first gateway draining, until its place is needed.
+    drop(site.stop);
+    wait_for_status(&hub.proxy, "two tunnels drain", |it| it.tunnels == 62).await;
+    assert_open(&mut open).await;
+    let _replacement = start_gateway();
+    wait_for_status(&hub.proxy, "the replacements", |it| it.tunnels == 64).await;
+    assert_eq!(read_all(&mut open.0).await, (0, true));
 }
 
 #[tokio::test]
