@@ -375,41 +375,79 @@ async fn cluster_that_leads_to_a_peer_uses_the_forward_proxy() {
     assert_eq!(proxy.forwarded.load(SeqCst), 1);
 }
 
-/// The target is 150 kB at the hub. Both ends are in this process, and the site has the same
-/// connections and a dialer as well, so the hub has at most half of the total.
+/// The hub runs in the test's process, and the sites in a child process that runs the same test.
 #[cfg(target_os = "linux")]
 #[tokio::test]
 #[ignore = "release: repetitions"]
 async fn thousand_idle_sites_take_at_most_150_kb_each() {
+    const NAME: &str = "tunnel_peers::thousand_idle_sites_take_at_most_150_kb_each";
+    const VARIABLE: &str = "PROXY_TEST_IDLE_SITES";
     const SITES: usize = 1_000;
+    raise_file_limit();
+    let ids: Vec<String> = (0..SITES).map(|number| format!("s{number}")).collect();
+    if let Ok(settings) = std::env::var(VARIABLE) {
+        return Box::pin(run_idle_sites(&ids, &settings)).await;
+    }
     let resident_kb = || {
         let status = std::fs::read_to_string("/proc/self/status").unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
-        line.trim_end_matches("kB").trim().parse::<usize>().unwrap()
+        line.trim_end_matches("kB").trim().parse::<usize>().unwrap() * 1_024 / 1_000
     };
-    raise_file_limit();
-    let pair = Pair::start().await;
+    let [hub, site] = ["hub", "site"].map(Cluster::new);
+    let gateway = HubGateway::start(&hub, &site, Limits::default()).await;
+    let leaf = gateway_leaf(&site);
+    let roots = hub.bundle("hub").root_pems.clone();
+    let settings = (gateway.public_port, roots, &leaf.chain_pem, leaf.private_key.expose());
     let before = resident_kb();
-    let ids = || (0..SITES).map(|number| format!("s{number}"));
-    let sites = ids().map(|id| tunnel_peer(&pair.site_cluster, &id));
-    pair.hub.proxy.update_plan(|plan| tunnels(plan).sites.extend(sites)).await;
-    // Add the sites in batches, because simultaneous handshakes would leave their buffers behind.
-    for batch in ids().collect::<Vec<_>>().chunks(100) {
-        let add = |plan: &mut Plan| {
-            for id in batch {
-                let mut hub = tunnels(plan).hubs[0].clone();
-                hub.peer = tunnel_peer(&pair.hub_cluster, id);
-                hub.addresses = vec![loopback(pair.hub.public_port)];
-                tunnels(plan).hubs.push(hub);
-            }
-        };
-        pair.site.update_plan(add).await;
-        let are_open = || async {
-            pair.site.counters.tunnels().iter().all(|it| it.tunnels == 2).then_some(())
-        };
-        poll_until("the tunnels are open", are_open).await;
+    let sites = ids.iter().map(|id| tunnel_peer(&site, id));
+    gateway.proxy.update_plan(|plan| tunnels(plan).sites.extend(sites)).await;
+    let mut child = tokio::process::Command::new(std::env::current_exe().unwrap())
+        .args([NAME, "--exact", "--ignored", "--nocapture"])
+        .env(VARIABLE, serde_json::to_string(&settings).unwrap())
+        .stdin(std::process::Stdio::piped())
+        .stdout(std::process::Stdio::null())
+        .spawn()
+        .unwrap();
+    for count in (100..=SITES).step_by(100) {
+        wait_for_idle_sites(&gateway.proxy, count).await;
     }
     let each = (resident_kb() - before) / SITES;
-    assert!(each <= 200, "{each} kB at both ends together");
-    assert_open(&mut pair.call().await).await;
+    // Waiting closes the child's input, upon which it exits.
+    assert!(with_timeout("the sites stop", child.wait()).await.unwrap().success());
+    assert!(each <= 150, "{each} kB at the hub");
+}
+
+#[cfg(target_os = "linux")]
+async fn wait_for_idle_sites(gateway: &Sidecar, count: usize) {
+    let are_open = || async {
+        let open = gateway.counters.tunnels().iter().filter(|it| it.tunnels == 2).count();
+        (open >= count).then_some(())
+    };
+    poll_until("the tunnels are open", are_open).await;
+}
+
+/// Keeps tunnels open for each of the peerings `ids`, until the standard input ends.
+#[cfg(target_os = "linux")]
+async fn run_idle_sites(ids: &[String], settings: &str) {
+    let (port, root_pems, chain_pem, key): (u16, Vec<String>, String, String) =
+        serde_json::from_str(settings).unwrap();
+    let [hub, site] = ["hub", "site"].map(Cluster::new);
+    let mut plan = site_plan(&site, &hub, 1);
+    let bundle = TrustBundle { root_pems, ..TrustBundle::clone(&hub.bundle("hub")) };
+    plan.trust.peers.insert("hub".into(), Arc::new(bundle));
+    let mut template = tunnels(&mut plan).hubs.remove(0);
+    template.addresses = vec![loopback(port)];
+    let gateway = Sidecar::start(plan, Leaf { chain_pem, private_key: model::Secret::new(key) });
+    // Add the sites in batches, because simultaneous handshakes would leave their buffers behind.
+    let mut count = 0;
+    for batch in ids.chunks(100) {
+        let hubs = batch
+            .iter()
+            .map(|id| mesh::plan::Hub { peer: tunnel_peer(&hub, id), ..template.clone() });
+        gateway.update_plan(|plan| tunnels(plan).hubs.extend(hubs)).await;
+        count += batch.len();
+        wait_for_idle_sites(&gateway, count).await;
+    }
+    let read = || std::io::read_to_string(std::io::stdin());
+    tokio::task::spawn_blocking(read).await.unwrap().unwrap();
 }
