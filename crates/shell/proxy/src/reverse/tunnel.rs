@@ -38,8 +38,11 @@ use crate::{
 pub(super) const MAX_STREAMS: u32 = 512;
 /// The limit that h2 enforces. The difference is for notices, and for resets on their way.
 pub(super) const MAX_H2_STREAMS: u32 = MAX_STREAMS + 16;
-/// Flow control window of a stream, in bytes. It permits 40 MB/s at a round trip of 50 ms.
-pub(super) const STREAM_WINDOW: u32 = 2 << 20;
+/// Flow control window of a stream, in bytes. h2 withholds its update until a third has been read,
+/// so only two thirds are certain to pass in a round trip. That is 40 MB/s at 50 ms.
+pub(super) const STREAM_WINDOW: u32 = 3 << 20;
+// The connection's window is the sum of all windows, and HTTP/2 limits it to 31 bits.
+const _: () = assert!(MAX_H2_STREAMS * STREAM_WINDOW < 1 << 31);
 /// Timeout for each of the steps that open a tunnel.
 pub(super) const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of bytes received in one interval from which a tunnel is not pinged.

@@ -15,7 +15,7 @@ use crate::{
     wait::{poll_until, with_timeout},
 };
 
-const WINDOW: usize = 2 << 20;
+const WINDOW: usize = 3 << 20;
 
 pub(crate) fn raise_file_limit() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
@@ -130,7 +130,7 @@ async fn shutdown_resets_tunnelled_calls_after_the_drain_timeout() {
 
 #[tokio::test]
 async fn active_call_shares_a_tunnel_with_511_stalled_ones() {
-    /// Number of the stalled calls that fill their window. All would need a gigabyte.
+    /// Number of the stalled calls that fill their window. All would need 1.5 GiB.
     const FILLED: usize = 6;
     raise_file_limit();
     let pair = Pair::start_with(Limits::default(), 1).await;
