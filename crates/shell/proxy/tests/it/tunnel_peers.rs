@@ -19,11 +19,11 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use tokio::net::TcpListener;
 
 use crate::{
-    cluster::{Cluster, now},
+    cluster::{Cluster, Leaf, now},
     sidecar::{Sidecar, connect, free_port, listener, loopback, plain_cluster},
     tunnel_fixture::*,
     tunnel_streams::raise_file_limit,
-    wait::poll_until,
+    wait::{poll_until, with_timeout},
 };
 
 #[tokio::test]
@@ -142,6 +142,83 @@ async fn removed_host_loses_its_tunnels_and_gets_no_more() {
         .await;
     assert!(!gateway.is_connected());
     wait_for_failure(&dialer, RejectedByPeer).await;
+}
+
+/// Returns a certificate that expires in a few seconds. Handshakes use the system clock.
+fn expiring_leaf(cluster: &Cluster) -> Leaf {
+    let fresh = gateway_leaf(cluster);
+    let chain = [CertificateDer::from_pem_slice(fresh.chain_pem.as_bytes()).unwrap()];
+    let lifetime = pki::leaf_expiry(&chain).unwrap() - now();
+    cluster.issue_leaf(&gateway_uri(cluster), now() + 7 - lifetime)
+}
+
+async fn assert_expiry_ends_only_new_calls(is_at_hub: bool) {
+    let [hub, site] = ["hub", "site"].map(Cluster::new);
+    let gateway = HubGateway::start(&hub, &site, Limits::default()).await;
+    let proxy = ForwardProxy::start(gateway.public_port).await;
+    let application = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let plan = site_plan(&site, &hub, application.local_addr().unwrap().port());
+    let leaf = if is_at_hub {
+        gateway.proxy.set_leaf(expiring_leaf(&hub)).await;
+        gateway_leaf(&site)
+    } else {
+        expiring_leaf(&site)
+    };
+    let dialer = proxy.start_site(plan, leaf, Limits::default());
+    let wait_for_tunnels = async |count: u32| {
+        for end in [&gateway.proxy, &dialer] {
+            wait_for_status(end, "the tunnels", |status| status.tunnels == count).await;
+        }
+    };
+    wait_for_tunnels(2).await;
+    let mut open = call(gateway.tunnel_port, &application).await;
+
+    wait_for_tunnels(0).await;
+    assert!(!gateway.is_connected());
+    let (mut refused, _) = send_client_hello(gateway.tunnel_port, "db").await;
+    assert_eq!(read_all(&mut refused).await, (0, true));
+    assert_open(&mut open).await;
+
+    let (renewed, cluster) = if is_at_hub { (&gateway.proxy, &hub) } else { (&dialer, &site) };
+    renewed.set_leaf(gateway_leaf(cluster)).await;
+    wait_for_tunnels(2).await;
+    assert_open(&mut open).await;
+    assert_open(&mut call(gateway.tunnel_port, &application).await).await;
+}
+
+#[tokio::test]
+async fn expiry_of_either_certificate_stops_new_calls_until_it_is_renewed() {
+    let [at_hub, at_site] = [true, false].map(|it| Box::pin(assert_expiry_ends_only_new_calls(it)));
+    tokio::join!(at_hub, at_site);
+}
+
+#[tokio::test]
+async fn tunnel_beyond_64_is_refused_unless_it_can_displace_one_that_drains() {
+    raise_file_limit();
+    let limits = Limits { drain_timeout: Duration::from_secs(600), ..Limits::default() };
+    let Pair { hub_cluster, site_cluster, hub, site, proxy, application } =
+        Pair::start_with(limits, usize::MAX).await;
+    let mut open = call(hub.tunnel_port, &application).await;
+    let start_gateway = || {
+        let plan = site_plan(&site_cluster, &hub_cluster, 1);
+        proxy.start_site(plan, gateway_leaf(&site_cluster), Limits::default())
+    };
+    // Each of the site's gateways opens two tunnels.
+    let _others: Vec<_> = (1..32).map(|_| start_gateway()).collect();
+    wait_for_status(&hub.proxy, "the limit", |it| it.tunnels == 64).await;
+    let excess = start_gateway();
+    wait_for_failure(&excess, TunnelFailure::TooManyTunnels).await;
+    assert_eq!(hub.proxy.counters.tunnels()[0].tunnels, 64);
+    drop(excess.stop);
+    with_timeout("shutdown", excess.task).await.unwrap();
+
+    // The call keeps one tunnel of the first gateway draining, until its place is needed.
+    drop(site.stop);
+    wait_for_status(&hub.proxy, "two tunnels drain", |it| it.tunnels == 62).await;
+    assert_open(&mut open).await;
+    let _replacement = start_gateway();
+    wait_for_status(&hub.proxy, "the replacements", |it| it.tunnels == 64).await;
+    assert_eq!(read_all(&mut open.0).await, (0, true));
 }
 
 #[tokio::test]
@@ -298,41 +375,79 @@ async fn cluster_that_leads_to_a_peer_uses_the_forward_proxy() {
     assert_eq!(proxy.forwarded.load(SeqCst), 1);
 }
 
-/// The target is 150 kB at the hub. Both ends are in this process, and the site has the same
-/// connections and a dialer as well, so the hub has at most half of the total.
+/// The hub runs in the test's process, and the sites in a child process that runs the same test.
 #[cfg(target_os = "linux")]
 #[tokio::test]
 #[ignore = "release: repetitions"]
 async fn thousand_idle_sites_take_at_most_150_kb_each() {
+    const NAME: &str = "tunnel_peers::thousand_idle_sites_take_at_most_150_kb_each";
+    const VARIABLE: &str = "PROXY_TEST_IDLE_SITES";
     const SITES: usize = 1_000;
+    raise_file_limit();
+    let ids: Vec<String> = (0..SITES).map(|number| format!("s{number}")).collect();
+    if let Ok(settings) = std::env::var(VARIABLE) {
+        return Box::pin(run_idle_sites(&ids, &settings)).await;
+    }
     let resident_kb = || {
         let status = std::fs::read_to_string("/proc/self/status").unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
-        line.trim_end_matches("kB").trim().parse::<usize>().unwrap()
+        line.trim_end_matches("kB").trim().parse::<usize>().unwrap() * 1_024 / 1_000
     };
-    raise_file_limit();
-    let pair = Pair::start().await;
+    let [hub, site] = ["hub", "site"].map(Cluster::new);
+    let gateway = HubGateway::start(&hub, &site, Limits::default()).await;
+    let leaf = gateway_leaf(&site);
+    let roots = hub.bundle("hub").root_pems.clone();
+    let settings = (gateway.public_port, roots, &leaf.chain_pem, leaf.private_key.expose());
     let before = resident_kb();
-    let ids = || (0..SITES).map(|number| format!("s{number}"));
-    let sites = ids().map(|id| tunnel_peer(&pair.site_cluster, &id));
-    pair.hub.proxy.update_plan(|plan| tunnels(plan).sites.extend(sites)).await;
-    // Add the sites in batches, because simultaneous handshakes would leave their buffers behind.
-    for batch in ids().collect::<Vec<_>>().chunks(100) {
-        let add = |plan: &mut Plan| {
-            for id in batch {
-                let mut hub = tunnels(plan).hubs[0].clone();
-                hub.peer = tunnel_peer(&pair.hub_cluster, id);
-                hub.addresses = vec![loopback(pair.hub.public_port)];
-                tunnels(plan).hubs.push(hub);
-            }
-        };
-        pair.site.update_plan(add).await;
-        let are_open = || async {
-            pair.site.counters.tunnels().iter().all(|it| it.tunnels == 2).then_some(())
-        };
-        poll_until("the tunnels are open", are_open).await;
+    let sites = ids.iter().map(|id| tunnel_peer(&site, id));
+    gateway.proxy.update_plan(|plan| tunnels(plan).sites.extend(sites)).await;
+    let mut child = tokio::process::Command::new(std::env::current_exe().unwrap())
+        .args([NAME, "--exact", "--ignored", "--nocapture"])
+        .env(VARIABLE, serde_json::to_string(&settings).unwrap())
+        .stdin(std::process::Stdio::piped())
+        .stdout(std::process::Stdio::null())
+        .spawn()
+        .unwrap();
+    for count in (100..=SITES).step_by(100) {
+        wait_for_idle_sites(&gateway.proxy, count).await;
     }
     let each = (resident_kb() - before) / SITES;
-    assert!(each <= 200, "{each} kB at both ends together");
-    assert_open(&mut pair.call().await).await;
+    // Waiting closes the child's input, upon which it exits.
+    assert!(with_timeout("the sites stop", child.wait()).await.unwrap().success());
+    assert!(each <= 150, "{each} kB at the hub");
+}
+
+#[cfg(target_os = "linux")]
+async fn wait_for_idle_sites(gateway: &Sidecar, count: usize) {
+    let are_open = || async {
+        let open = gateway.counters.tunnels().iter().filter(|it| it.tunnels == 2).count();
+        (open >= count).then_some(())
+    };
+    poll_until("the tunnels are open", are_open).await;
+}
+
+/// Keeps tunnels open for each of the peerings `ids`, until the standard input ends.
+#[cfg(target_os = "linux")]
+async fn run_idle_sites(ids: &[String], settings: &str) {
+    let (port, root_pems, chain_pem, key): (u16, Vec<String>, String, String) =
+        serde_json::from_str(settings).unwrap();
+    let [hub, site] = ["hub", "site"].map(Cluster::new);
+    let mut plan = site_plan(&site, &hub, 1);
+    let bundle = TrustBundle { root_pems, ..TrustBundle::clone(&hub.bundle("hub")) };
+    plan.trust.peers.insert("hub".into(), Arc::new(bundle));
+    let mut template = tunnels(&mut plan).hubs.remove(0);
+    template.addresses = vec![loopback(port)];
+    let gateway = Sidecar::start(plan, Leaf { chain_pem, private_key: model::Secret::new(key) });
+    // Add the sites in batches, because simultaneous handshakes would leave their buffers behind.
+    let mut count = 0;
+    for batch in ids.chunks(100) {
+        let hubs = batch
+            .iter()
+            .map(|id| mesh::plan::Hub { peer: tunnel_peer(&hub, id), ..template.clone() });
+        gateway.update_plan(|plan| tunnels(plan).hubs.extend(hubs)).await;
+        count += batch.len();
+        wait_for_idle_sites(&gateway, count).await;
+    }
+    let read = || std::io::read_to_string(std::io::stdin());
+    tokio::task::spawn_blocking(read).await.unwrap().unwrap();
 }
