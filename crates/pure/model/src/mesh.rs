@@ -8,5 +8,3 @@ pub mod gateway_service;
 pub mod history;
 pub mod proxy_status;
 pub mod traffic;
-
-pub use crate::tunnel;

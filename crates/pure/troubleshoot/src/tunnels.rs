@@ -2,8 +2,8 @@
 
 use model::{
     Timestamp,
-    mesh::tunnel::{TunnelError, TunnelFailure},
     peering::{GatewayTunnels, TunnelProblem, TunnelRole, TunnelSummary},
+    tunnel::{TunnelError, TunnelFailure},
 };
 
 use crate::report::{Code, Finding};

@@ -24,10 +24,8 @@ use model::{
     Str, acl,
     agent::ScopedId,
     intention::Service,
-    mesh::{
-        proxy_status::{ConfigState, ProxyStatus},
-        tunnel::TunnelStatus,
-    },
+    mesh::proxy_status::{ConfigState, ProxyStatus},
+    tunnel::TunnelStatus,
 };
 use server::ClusterClient;
 use tokio::{sync::watch::Receiver, time::Instant};

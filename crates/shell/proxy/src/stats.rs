@@ -10,7 +10,7 @@ use std::{
 };
 
 use mesh::{plan::Direction, traffic::Report};
-use model::{ServiceName, Str, mesh::tunnel::TunnelStatus};
+use model::{ServiceName, Str, tunnel::TunnelStatus};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use model::{Secret, Str, mesh::tunnel::TunnelStatus};
+use model::{Secret, Str, tunnel::TunnelStatus};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{Endpoints, EndpointsDelta, EndpointsQuery, Identity, Plan, RemovedHosts};

@@ -7,10 +7,8 @@ use mesh::plan::{
 };
 use model::{
     Timestamp,
-    mesh::{
-        proxy_status::{ConfigState, LeafValidity, ProxyStatus, ReportGap},
-        tunnel::TunnelStatus,
-    },
+    mesh::proxy_status::{ConfigState, LeafValidity, ProxyStatus, ReportGap},
+    tunnel::TunnelStatus,
 };
 use tokio::time::Instant;
 use troubleshoot::proxies::upstreams::{self, Upstream};

@@ -5,7 +5,7 @@ use std::{fmt::Display, io};
 use connector::forward::ProxyError;
 use model::{
     Str,
-    mesh::tunnel::{TunnelError, TunnelFailure},
+    tunnel::{TunnelError, TunnelFailure},
 };
 use pki::PeerCertRejection;
 use rustls::{CertificateError, OtherError};

@@ -12,7 +12,7 @@ use std::{
 use futures_util::FutureExt;
 use h2::{SendStream, client::SendRequest};
 use http::{Method, Request, Uri};
-use model::{Str, mesh::tunnel::TunnelFailure};
+use model::{Str, tunnel::TunnelFailure};
 use parking_lot::Mutex;
 use tokio::{io::AsyncWriteExt, time::Instant};
 

@@ -13,7 +13,7 @@ use h2::client::SendRequest;
 use mesh::plan::HOST_WAS_REMOVED;
 use model::{
     Str,
-    mesh::tunnel::{TunnelError, TunnelStatus},
+    tunnel::{TunnelError, TunnelStatus},
 };
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, UnixTime};

@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use h2::{Reason, RecvStream, server::SendResponse};
 use http::{Method, Request, Response, StatusCode};
 use mesh::HostPort;
-use model::{Str, mesh::tunnel::TunnelFailure};
+use model::{Str, tunnel::TunnelFailure};
 use throttle::{Backoff, jitter};
 use tokio::time::{sleep, timeout};
 

@@ -11,7 +11,7 @@ use std::{
 
 use h2::{Ping, PingPong, SendStream};
 use http::{HeaderMap, Method, Request};
-use model::{Str, mesh::tunnel::TunnelFailure};
+use model::{Str, tunnel::TunnelFailure};
 use rustls::pki_types::UnixTime;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},

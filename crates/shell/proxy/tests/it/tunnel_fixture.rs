@@ -16,7 +16,7 @@ use mesh::{
         TunnelPeer, Tunnels,
     },
 };
-use model::mesh::tunnel::{TunnelError, TunnelFailure, TunnelStatus};
+use model::tunnel::{TunnelError, TunnelFailure, TunnelStatus};
 use parking_lot::Mutex;
 use proxy::{Limits, PlanOnlyAuthority};
 use tokio::{

@@ -11,8 +11,8 @@ use mesh::plan::{
 };
 use model::{
     join::{DeniedHost, HostId},
-    mesh::tunnel::TunnelFailure::{self, IdentityRejected, RejectedByPeer},
     peering::TrustBundle,
+    tunnel::TunnelFailure::{self, IdentityRejected, RejectedByPeer},
 };
 use proxy::{Limits, PlanOnlyAuthority};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};

@@ -3,11 +3,9 @@
 use std::net::Ipv4Addr;
 
 use model::{
-    mesh::{
-        proxy_status::ProxyStatus,
-        tunnel::{TunnelError, TunnelFailure, TunnelStatus},
-    },
+    mesh::proxy_status::ProxyStatus,
     peering::Period,
+    tunnel::{TunnelError, TunnelFailure, TunnelStatus},
 };
 
 use super::*;

@@ -1,9 +1,8 @@
 //! The tunnels that a built-in mesh gateway reports. They last no longer than its stream.
 
 use model::{
-    agent::ScopedId,
-    mesh::{proxy_status::ProxyStatus, tunnel::TunnelStatus},
-    peering::TUNNEL_REPORT_LIFETIME,
+    agent::ScopedId, mesh::proxy_status::ProxyStatus, peering::TUNNEL_REPORT_LIFETIME,
+    tunnel::TunnelStatus,
 };
 use tokio::time::Instant;
 
