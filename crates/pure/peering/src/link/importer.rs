@@ -518,10 +518,10 @@ impl Importer {
     }
 
     /// Records a committed service list, and clears the rejections of services that are no longer
-    /// listed.
+    /// listed, and of their synthetic proxies.
     fn on_list_imported(&mut self, list: PeerList, status: &mut LinkStatus) {
         self.rejected.retain(|key| match key {
-            ProofKey::Service(name) => list.contains(name),
+            ProofKey::Service(name) => list.retains(name),
             ProofKey::Singleton(_) => true,
         });
         self.over_quota.retain_listed(&list);

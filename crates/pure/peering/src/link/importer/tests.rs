@@ -62,6 +62,30 @@ fn rejected_service_is_outdated_until_it_is_imported() {
     }
 }
 
+#[test]
+fn rejected_proxy_is_outdated_while_its_service_is_listed() {
+    let (mut importer, mut status) = (importer(), LinkStatus::default());
+    let proxy = "web-sidecar-proxy";
+    let list = |name: &str| {
+        let list = ExportedServiceList { services: vec![name.into()] };
+        response(Resource::ExportedServiceList, "exported-service-list", &list)
+    };
+    let rejected = response(Resource::ExportedService, proxy, &ExportedService::default());
+    for (update, result, expected) in [
+        (rejected, Err("full".to_owned()), &[proxy][..]),
+        (list("Web"), Ok(()), &[proxy][..]),
+        (list("db"), Ok(()), &[][..]),
+    ] {
+        for import in importer.on_response(update).unwrap() {
+            let Effect::Import(ticket, _) = import else { continue };
+            importer.on_import_result(ticket, result.clone(), 1, &mut status);
+        }
+        let outdated: Vec<String> = status.outdated_services().map(|it| it.to_string()).collect();
+        assert_eq!(outdated, expected);
+        assert_eq!(status.last_rejection.is_none(), expected.is_empty());
+    }
+}
+
 fn importer() -> Importer {
     let local = LocalNames { peer_name: "west".into(), partition: "default".into() };
     Importer::new(local, true)
