@@ -50,6 +50,7 @@ use crate::truncate::truncate_untrusted;
 use crate::{Code, ExportSource, StoredServices};
 
 pub use event::{DeltaMismatch, Effect, Event, ExportsChanged, LocalQuota, Ticket};
+pub use frame::restart_notice;
 pub use inquiries::{InquiryEffect, InquiryError, MAX_OPEN_INQUIRIES};
 pub use removal_feed::RemovalStatus;
 pub use status::{LinkStatus, NackRecord, VerifiedProof};
@@ -326,6 +327,9 @@ impl Link {
         match frame.payload {
             Some(Payload::Request(request)) => self.on_request(&request, now),
             Some(Payload::Response(response)) => self.on_response(response, now),
+            Some(Payload::Heartbeat(heartbeat)) if heartbeat.restart => {
+                self.fail(Code::FailedPrecondition, "the peer is resynchronizing".to_owned());
+            }
             Some(Payload::Heartbeat(heartbeat)) => {
                 self.status.last_heartbeat = Some(now);
                 self.timers.on_heartbeat(now);

@@ -9,6 +9,10 @@ use crate::{LinkStatus, VerifiedProof};
 /// Equals three heartbeat intervals.
 pub const ACTIVE_WINDOW_MS: u64 = 45_000;
 
+/// Time for which a peering stays active without a stream after a deliberate restart, in
+/// milliseconds. It exceeds the dialer's longest delay after a restart.
+const RESTART_GRACE_MS: u64 = 10_000;
+
 /// The leader's in-memory record of one peering's streams.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamRecord {
@@ -30,6 +34,9 @@ pub struct StreamRecord {
     pub down_since: Option<u64>,
     /// Number of streams on which the peer has sent a frame.
     pub established_streams: u64,
+    /// Time of a deliberate restart, until the peer sends its first frame on a new stream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restarted_at: Option<u64>,
 }
 
 /// Event emitted when the peer's first frame arrives on a new stream.
@@ -62,6 +69,7 @@ impl StreamRecord {
         self.connected = true;
         if status.last_frame.is_some() {
             self.last_error = None;
+            self.restarted_at = None;
         }
         if status.verified.is_some() && status.verified != self.verified {
             self.previous_verified = self.verified;
@@ -81,6 +89,14 @@ impl StreamRecord {
         self.last_error = error;
     }
 
+    /// Records that either side ended the stream on purpose, and that a new one should follow.
+    pub fn on_restart(&mut self, now: u64) {
+        self.connected = false;
+        if self.link.as_ref().is_some_and(|link| link.last_frame.is_some()) {
+            self.restarted_at = Some(now);
+        }
+    }
+
     /// Records the start of an outage, unless one is already recorded.
     pub fn mark_down(&mut self, since: u64) {
         self.down_since.get_or_insert(since);
@@ -96,6 +112,7 @@ impl StreamRecord {
 /// | open, no frame for 45 s | FAILING |
 /// | open, no frame yet | FAILING if the previous stream broke, else as stored |
 /// | none, the last one broke | FAILING |
+/// | no frame since a deliberate restart | ACTIVE for 10 s or until a dial fails, then FAILING |
 /// | no frame under this leader, but a stream existed before its election | FAILING |
 /// | none yet, or the last one ended cleanly | as stored |
 ///
@@ -111,12 +128,18 @@ pub fn reported_state(
     }
     let is_recent = |timestamp: u64| now.saturating_sub(timestamp) <= ACTIVE_WINDOW_MS;
     let is_down = record.last_error.is_some() || (had_stream && record.established_streams == 0);
-    let failing_or_stored = if is_down { PeeringState::Failing } else { stored };
+    let is_in_grace =
+        |at: u64| record.down_since.is_none() && now.saturating_sub(at) <= RESTART_GRACE_MS;
+    let without_frames = match record.restarted_at {
+        Some(at) if !is_down && is_in_grace(at) => PeeringState::Active,
+        None if !is_down => stored,
+        _ => PeeringState::Failing,
+    };
     match record.link.as_ref().filter(|_| record.connected) {
-        None => failing_or_stored,
+        None => without_frames,
         Some(link) => match link.last_frame {
             Some(last_frame) if is_recent(last_frame) => PeeringState::Active,
-            None if is_recent(link.connected_at) => failing_or_stored,
+            None if is_recent(link.connected_at) => without_frames,
             _ => PeeringState::Failing,
         },
     }
@@ -182,6 +205,22 @@ mod tests {
         });
         assert_eq!(reported_state(STORED_STATE, &record, false, 9_003), PeeringState::Active);
         assert_eq!(record.last_error, None);
+    }
+
+    #[test]
+    fn restart_is_a_failure_only_if_no_stream_follows() {
+        let mut record = record_with_stream(1_000, Some(2_000));
+        record.on_restart(3_000);
+        let state = |record: &StreamRecord, now| reported_state(STORED_STATE, record, true, now);
+        assert_eq!(state(&record, 13_000), PeeringState::Active);
+        assert_eq!(state(&record, 13_001), PeeringState::Failing);
+        let mut unreachable = record.clone();
+        unreachable.mark_down(3_100);
+        assert_eq!(state(&unreachable, 3_100), PeeringState::Failing);
+        let next =
+            LinkStatus { connected_at: 3_100, last_frame: Some(3_200), ..LinkStatus::default() };
+        assert_eq!(record.update(&next), Some(ConnectEvent::Connected));
+        assert_eq!((record.restarted_at, record.last_error), (None, None));
     }
 
     #[test]

@@ -132,6 +132,7 @@ pub enum Effect {
     /// polled.
     HalfClose,
     /// Instructs the caller to end the stream with this error and report the peering as failing.
+    /// [`Code::FailedPrecondition`] instead asks for a restart, which is not a failure.
     Fail { code: Code, message: String },
     /// The stream ended cleanly. An acceptor should return gRPC status OK, and a dialer should
     /// close the connection.

@@ -88,6 +88,7 @@ pub(super) fn heartbeat(
         quota,
         suspended: period.suspended,
         ends_at: period.ends_at.map(|at| at.0),
+        restart: false,
     }))
 }
 
@@ -105,7 +106,14 @@ pub(super) const fn proof_request(number: u64) -> ReplicationMessage {
         quota: None,
         suspended: false,
         ends_at: None,
+        restart: false,
     }))
+}
+
+/// Builds the last frame before a deliberate restart. A gRPC status could not replace it, because a
+/// dialer cannot send one.
+pub fn restart_notice() -> ReplicationMessage {
+    frame(Payload::Heartbeat(Heartbeat { restart: true, ..Heartbeat::default() }))
 }
 
 pub(super) const fn terminated() -> ReplicationMessage {

@@ -26,3 +26,15 @@ fn partial_frame_extends_the_timeout_and_is_answered() {
     assert!(!link.timers.poll_timeout(120_999));
     assert!(link.timers.poll_timeout(121_000));
 }
+
+#[test]
+fn restart_notice_ends_the_stream_with_the_code_for_a_restart() {
+    let options =
+        LinkOptions { role: Role::Acceptor, peer_name: "east".into(), partition: "default".into() };
+    let mut link = Link::new(options, 0);
+    link.handle(Event::Frame(restart_notice()), 1);
+    link.handle(Event::PeerEof, 2);
+    let effect = link.poll_effect();
+    assert!(matches!(effect, Some(Effect::Fail { code: Code::FailedPrecondition, .. })));
+    assert_eq!(link.poll_effect(), None);
+}

@@ -214,18 +214,23 @@ pub(super) async fn dial_loop(
             }
             Err(failed) => Err(failed),
         };
+        let was_stable = is_open && rt::now().duration_since(started) >= MIN_STABLE_DURATION;
+        if was_stable && end.is_ok() {
+            backoff.on_success();
+            last_errors.clear();
+        }
         let failed = match end {
             Ok(StreamEnd::Done { peer_notified }) => {
                 return on_stream_done(peerings, &dial, peer_notified).await;
             }
-            Ok(StreamEnd::Replaced) => return,
-            Ok(StreamEnd::Broken { status }) => {
-                if rt::now().duration_since(started) >= MIN_STABLE_DURATION {
-                    backoff.on_success();
-                    last_errors.clear();
-                }
-                AttemptError::from_status(&address, status)
+            // The address works, so keep it. The backoff only slows a peer that keeps restarting.
+            Ok(StreamEnd::Restart { .. }) if !stop.is_cancelled() => {
+                wait = with_jitter(backoff.on_failure(Code::FailedPrecondition as i32));
+                unreachable = 0;
+                continue;
             }
+            Ok(StreamEnd::Replaced | StreamEnd::Restart { .. }) => return,
+            Ok(StreamEnd::Broken { status }) => AttemptError::from_status(&address, status),
             Err(failed) => failed,
         };
         if dial.is_deleted && is_deletion_acknowledged(&failed.status) {
@@ -234,7 +239,6 @@ pub(super) async fn dial_loop(
         if stop.is_cancelled() {
             return;
         }
-        let was_stable = is_open && rt::now().duration_since(started) >= MIN_STABLE_DURATION;
         unreachable = if was_stable { 1 } else { unreachable + 1 };
         cursor.advance(&order, failed.status.code(), was_stable);
         // The peer's other servers are probably up, so back off only after trying all of them.

@@ -1,13 +1,13 @@
 //! I/O driver for a [`Link`]. It feeds the link frames, store changes, import results and timers,
 //! and executes its effects. It contains no protocol logic.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::BoxStream};
 use model::{Elapsed, PeerName, Str, peering::TunnelRole};
 use peering::{
     ConnectEvent, Effect, Event, ImportRequest, ImportWriterOptions, Link, LinkOptions, Role,
-    Termination,
+    Termination, link::restart_notice,
 };
 use raft::rt::{
     self, Instant,
@@ -30,6 +30,10 @@ use super::{
 /// Size above which a frame is handled on the blocking pool, in bytes.
 const MAX_INLINE_FRAME_BYTES: usize = 128 * 1024;
 
+/// Time to wait for the peer to close a restarted stream. Dropping the stream earlier could discard
+/// the notice.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The reason why a stream ended.
 #[derive(Debug)]
 pub(crate) enum StreamEnd {
@@ -40,6 +44,8 @@ pub(crate) enum StreamEnd {
     },
     /// A newer stream replaced this stream, or the server is stopping.
     Replaced,
+    /// Either side ended the stream on purpose, so that a new one resynchronizes the peers.
+    Restart { reason: String },
     /// The stream failed.
     Broken {
         /// Error from the transport or the link.
@@ -88,6 +94,12 @@ impl Pump {
         let error = match &end {
             StreamEnd::Broken { status } => Some(status.message().to_owned()),
             StreamEnd::Done { .. } | StreamEnd::Replaced => None,
+            StreamEnd::Restart { reason } => {
+                tracing::info!(peer_name = %self.peer_name, %reason, "restarting the peering stream");
+                peerings.streams.end_for_restart(&id, epoch, peerings.replica.clock().millis());
+                Box::pin(self.announce_restart(reason)).await;
+                return end;
+            }
         };
         // Errors are expected once the peering has ended.
         if let Some(error) = error.as_ref().filter(|_| peerings.is_live(&id)) {
@@ -95,6 +107,19 @@ impl Pump {
         }
         peerings.streams.end(&id, epoch, error, peerings.replica.clock().millis());
         end
+    }
+
+    /// Tells the peer that the stream has not failed, and that a dialer may reconnect at once.
+    async fn announce_restart(&mut self, reason: &str) {
+        let Some(outbound) = self.outbound.take() else { return };
+        let inbound = &mut self.inbound;
+        let closing = async move {
+            drop(outbound.send(Box::new(Ok(restart_notice()))).await);
+            drop(outbound.send(Box::new(Err(Status::failed_precondition(reason)))).await);
+            while inbound.next().await.is_some_and(|frame| frame.is_ok()) {}
+        };
+        // The peer may not be reading; the stream ends regardless.
+        let _ = rt::timeout_at(rt::now() + RESTART_TIMEOUT, closing).await;
     }
 
     async fn run_event_loop(&mut self) -> StreamEnd {
@@ -259,7 +284,7 @@ impl Pump {
     ) -> Result<bool, StreamEnd> {
         let mut has_notified = false;
         let was_over_quota = self.link.status().over_quota.is_some();
-        while let Some(event) = imports.next_event(requests).map_err(Self::broken)? {
+        while let Some(event) = imports.next_event(requests).map_err(Self::ended_by_writer)? {
             if let Event::Imported { result: Err(error), .. } = &event {
                 failures::notice!(warn, peer_name = %self.peer_name, %error, "import rejected");
             }
@@ -312,7 +337,7 @@ impl Pump {
             let (sent, blocked) = self.transmit();
             if self.has_new_role() {
                 let message = "the dialer's mesh gateways have changed direction; resynchronizing";
-                return Err(self.fail(Status::failed_precondition(message)));
+                return Err(StreamEnd::Restart { reason: message.to_owned() });
             }
             self.peerings.offload.start_exports(&self.peerings.export_cache, &self.peerings.tasks);
             let connect_event =
@@ -363,6 +388,9 @@ impl Pump {
             }
             Effect::HalfClose => self.outbound = None,
             Effect::Ended => return Err(StreamEnd::Done { peer_notified: false }),
+            Effect::Fail { code: peering::Code::FailedPrecondition, message } => {
+                return Err(StreamEnd::Restart { reason: message });
+            }
             Effect::Fail { code, message } => {
                 return Err(self.fail(Status::new(Code::from_i32(code.number()), message)));
             }
@@ -434,6 +462,14 @@ impl Pump {
             let _ = outbound.try_send(Box::new(Err(status.clone())));
         }
         Self::broken(status)
+    }
+
+    fn ended_by_writer(status: Status) -> StreamEnd {
+        if status.code() == Code::FailedPrecondition {
+            StreamEnd::Restart { reason: status.message().to_owned() }
+        } else {
+            Self::broken(status)
+        }
     }
 
     const fn broken(status: Status) -> StreamEnd {

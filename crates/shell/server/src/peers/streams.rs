@@ -248,12 +248,21 @@ impl StreamRegistry {
     /// Records the end of a stream and its error, if any. `now` is the time on the replica's
     /// monotonic clock, in milliseconds.
     pub(crate) fn end(&self, id: &Str, epoch: u64, error: Option<String>, now: u64) {
+        self.end_with(id, epoch, |record| record.on_stream_end(error, now));
+    }
+
+    /// Like [`Self::end`], for a deliberate restart.
+    pub(crate) fn end_for_restart(&self, id: &Str, epoch: u64, now: u64) {
+        self.end_with(id, epoch, |record| record.on_restart(now));
+    }
+
+    fn end_with(&self, id: &Str, epoch: u64, record_end: impl FnOnce(&mut StreamRecord)) {
         if let Some(entry) = self.entries().get_mut(id)
             && entry.running.as_ref().is_some_and(|(running, _)| *running == epoch)
         {
             entry.running = None;
             if entry.ignored_epoch != Some(epoch) {
-                entry.record.on_stream_end(error, now);
+                record_end(&mut entry.record);
             }
             // An entry without a record is no longer reported, which followers learn as a removal.
             entry.changed_at = self.notify_readers();
