@@ -35,6 +35,12 @@ pub trait ExportSource {
     /// is disabled.
     fn is_proxied(&self, service: &str) -> bool;
 
+    /// Returns `true` if the peer may see no real instances. The link reads this when the export
+    /// list has changed.
+    fn is_hidden(&self) -> bool {
+        false
+    }
+
     /// Returns a handle that the link holds while it exports `service`, if the source has a cache.
     fn lease(&self, _service: &str) -> Option<CacheLease> {
         None

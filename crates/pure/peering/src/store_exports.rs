@@ -64,10 +64,6 @@ impl StoreExports<'_> {
         if self.is_hidden() { Ipv4Addr::UNSPECIFIED.into() } else { actual }
     }
 
-    fn is_hidden(&self) -> bool {
-        hidden::hides_instances(&Reader::new(&self.store), self.partition, self.peer_name)
-    }
-
     /// Returns `false` if the terms hide the servers, and the peer has no need to dial them.
     fn may_name_servers(&self) -> bool {
         let reader = Reader::new(&self.store);
@@ -164,6 +160,10 @@ impl ExportSource for StoreExports<'_> {
     fn is_proxied(&self, service: &str) -> bool {
         self.connect
             && is_mesh_service(&Reader::new(&self.store), self.partition, &self.store_name(service))
+    }
+
+    fn is_hidden(&self) -> bool {
+        hidden::hides_instances(&Reader::new(&self.store), self.partition, self.peer_name)
     }
 
     fn lease(&self, service: &str) -> Option<CacheLease> {

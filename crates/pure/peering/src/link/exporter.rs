@@ -66,6 +66,8 @@ pub(super) struct Exporter {
     leases: BTreeMap<Str, Option<CacheLease>>,
     list: ExportList,
     has_sent_list: bool,
+    /// The value of [`ExportSource::is_hidden`] when the list was last refreshed.
+    is_hidden: bool,
     /// Services for which the peer rejected the removal of the synthetic proxy. The removal is
     /// retried when the export list is next refreshed.
     rejected_withdrawals: BTreeSet<Str>,
@@ -376,6 +378,9 @@ impl Exporter {
     /// Re-reads the exported names and the gateways if they are stale, and queues the affected
     /// resources.
     fn refresh_stale(&mut self, source: &dyn ExportSource, status: &mut LinkStatus) {
+        if self.list.is_stale() {
+            self.follow_hiding(source.is_hidden());
+        }
         let refresh = self.list.is_stale().then(|| self.list.refresh(source));
         if std::mem::take(&mut self.gateways_are_stale) {
             let old = std::mem::replace(&mut self.gateways, source.gateways());
@@ -400,6 +405,19 @@ impl Exporter {
             id.strip_suffix(SIDECAR_SUFFIX).is_none_or(|name| self.has_proxy(name, source))
         });
         self.enqueue_list_changes(refresh, source);
+    }
+
+    /// Abandons the open updates when instances become hidden, because their unsent parts have the
+    /// real ones.
+    fn follow_hiding(&mut self, is_hidden: bool) {
+        let was_hidden = std::mem::replace(&mut self.is_hidden, is_hidden);
+        if is_hidden && !was_hidden {
+            for key in self.transfers.open_keys() {
+                self.transfers.forget(&key);
+                self.window.abandon_parts(&key);
+                self.force_resend(key);
+            }
+        }
     }
 
     /// Stops tracking a service that is no longer exported. No update is sent for the service

@@ -146,6 +146,10 @@ impl Transfers {
         self.open.iter().any(|update| update.key == *key)
     }
 
+    pub(super) fn open_keys(&self) -> Vec<ResourceKey> {
+        self.open.iter().map(|update| update.key.clone()).collect()
+    }
+
     pub(super) fn is_waiting(&self, key: &ResourceKey) -> bool {
         self.waiting.contains(key)
     }

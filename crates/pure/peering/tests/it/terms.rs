@@ -152,6 +152,26 @@ fn hiding_replaces_imported_instances_despite_the_shared_cache() {
 }
 
 #[test]
+fn hiding_abandons_an_update_that_is_under_way() {
+    let mut pair = exporting_api();
+    register_gateway(&mut pair.exporter, 999, "passing", &json!({}));
+    let large = json!({"Service": "api", "Tags": ["x".repeat(20_000)]});
+    for number in 200..300 {
+        register(&mut pair.exporter, number, "passing", &large);
+    }
+    let is_unfinished = |it: &Response| it.delta.as_ref().is_some_and(|delta| delta.more);
+    while !pair.sent.last().is_some_and(is_unfinished) {
+        assert!(pair.step());
+    }
+    pair.sent.clear();
+    set_terms(&mut pair.exporter, |terms| terms.hide_instances = true);
+    pair.run();
+    assert!(!has_marker(&pair.sent));
+    assert_eq!(endpoints(&pair, "api"), ["hidden unreachable.invalid:0 passing"]);
+    assert!(pair.is_proven());
+}
+
+#[test]
 fn limited_peer_is_not_sent_to_the_sidecars_when_the_last_gateway_goes() {
     let mut pair = exporting_api();
     register_gateway(&mut pair.exporter, 999, "passing", &json!({}));
