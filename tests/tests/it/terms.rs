@@ -81,6 +81,30 @@ fn end_date_and_token_expiry_survive_an_election() {
 }
 
 #[test]
+fn resuming_is_no_stream_failure_on_either_side() {
+    let scratch = Scratch::new("terms-resume").unwrap();
+    let east = Cluster::start(&scratch, &consul_binary(), "east", "west");
+    let west = Cluster::start(&scratch, &consul_binary(), "west", "east");
+    peers::connect_with_retry(&west, &east);
+    for (cluster, other) in [(&east, &west), (&west, &east)] {
+        cluster.register("web", 8080);
+        cluster.export(&["web"]);
+        other.wait_for_imported("web", "passing");
+    }
+    let failures =
+        || [&east, &west].map(|it| it.agent.process.log().matches("peering stream failed").count());
+    let before = failures();
+    for cluster in [&east, &west] {
+        run(&cluster.agent, &format!("peering suspend -name {}", cluster.peer)).unwrap();
+        cluster.wait_for_removed("web");
+        run(&cluster.agent, &format!("peering resume -name {}", cluster.peer)).unwrap();
+        east.wait_for_imported("web", "passing");
+        west.wait_for_imported("web", "passing");
+        assert_eq!(failures(), before, "after resuming {}", cluster.peer);
+    }
+}
+
+#[test]
 fn a_suspension_survives_a_restore_and_a_new_peering() {
     let scratch = Scratch::new("terms-restore").unwrap();
     let east = Cluster::start(&scratch, &consul_binary(), "east", "west");
