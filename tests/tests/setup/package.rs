@@ -37,7 +37,7 @@ fn quick_start_works_with_the_package_under_systemd() {
             let user = format!("{ON_HOST} sh -c 'ps -o user= $(systemctl show -P MainPID consul)'");
             assert_eq!(host.ok(&user), "consul\n", "{}", host.name);
         }
-        verify_result(&setup);
+        verify_result(&setup, "");
 
         verify_repetition(&mut setup);
 
@@ -45,11 +45,13 @@ fn quick_start_works_with_the_package_under_systemd() {
         let server = setup.host("west-1");
         let caller = setup.host("west-2");
         reboot_all(&setup, &cgroup);
+        verify_result(&setup, "");
         changes::install_second_service(acceptor, server, caller);
         changes::rotate_tokens(server, caller);
         changes::replace_a_manual_unit(caller);
         changes::change_address(server, caller);
         reboot_all(&setup, &cgroup);
+        verify_result(&setup, "sudo ");
         caller.eventually(&CALL.replace("9100", "9101"), "Directory listing");
         changes::uninstall(server, caller);
         changes::verify_units(caller);
@@ -59,7 +61,7 @@ fn quick_start_works_with_the_package_under_systemd() {
         let restarts = format!("{ON_HOST} systemctl show -P NRestarts consul");
         acceptor.ok(&format!("{ON_HOST} sudo systemctl kill --signal=KILL consul"));
         acceptor.eventually(&restarts, "1");
-        verify_result(&setup);
+        verify_result(&setup, "sudo ");
 
         acceptor.ok(&format!("{ON_HOST} sudo apt-get remove --yes proconsul"));
         acceptor.fails(&format!("{ON_HOST} pgrep -x consul"));
@@ -92,12 +94,12 @@ fn reboot_all(setup: &QuickStart, cgroup: &Cgroup) {
     setup.hosts.iter().for_each(systemd::power_off);
     setup.host("west-2").fails(CALL);
     setup.hosts.iter().rev().for_each(|host| systemd::boot(host, cgroup));
-    verify_result(setup);
 }
 
-fn verify_result(setup: &QuickStart) {
-    for step in on_hosts(steps(PAGE, "Check the result")) {
-        setup.host(&step.host).eventually(&step.line, "");
+/// Runs the quick start's checks with `prefix`, because a client needs `sudo` after a rotation.
+fn verify_result(setup: &QuickStart, prefix: &str) {
+    for step in steps(PAGE, "Check the result") {
+        setup.host(&step.host).eventually(&format!("{ON_HOST} {prefix}{}", step.line), "");
     }
     let read = format!("{ON_HOST} consul peering read -name east");
     setup.host("west-1").eventually(&read, "ACTIVE");

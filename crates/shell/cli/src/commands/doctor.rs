@@ -74,13 +74,14 @@ impl Subcommand for Doctor {
         };
         let could_not_run = |failure: Failure| failure.exit(EXIT_COULD_NOT_RUN);
         let mut client = call.client(&self.http).map_err(could_not_run)?;
+        // A saved token of a service does not count, because the host's next rotation deletes it.
+        let needs_sudo = !client.has_token() && has_packaged_units() && !geteuid().is_root();
         if !self.http.gives_token(call.environment)
             && !client.has_token()
             && let Some(flags) = self.http.as_host(call.environment)
         {
             client = call.client(&flags).map_err(could_not_run)?;
         }
-        let needs_sudo = !client.has_token() && has_packaged_units() && !geteuid().is_root();
         let failed = |error: ClientError| {
             let cause = match error {
                 ClientError::Status { code: 404, .. } => {
