@@ -76,7 +76,8 @@ pub(super) fn rotate_tokens(server: &Host, host: &Host) {
     assert!(!repeated.contains("done "), "{repeated}");
     host.eventually(&call(9100), "Directory listing");
     assert_eq!(sudo(host, process), before[1]);
-    assert_contains(&host.fails(&format!("{ON_HOST} consul doctor")), &["run it with sudo"]);
+    // The agent accepts the deleted token until its cache expires.
+    host.eventually(&format!("! {ON_HOST} consul doctor 2>&1"), "run it with sudo");
 }
 
 pub(super) fn replace_a_manual_unit(host: &Host) {
