@@ -226,7 +226,9 @@ fn diagnosis_row(context: &RenderContext<'_>, diagnosis: &Diagnosis) -> FindingR
     let remedy = |step: &Step| {
         let parts = [&step.purpose, &step.location, &step.remark].map(String::as_str);
         let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
-        Remedy { instruction: parts.join(" · "), command: step.command.clone() }
+        // A location ends in a colon, which already separates it from the remark.
+        let instruction = parts.join(" · ").replace(": · ", ": ");
+        Remedy { instruction, command: step.command.clone() }
     };
     let mut row = FindingRow {
         mark: status_badge(peerings::status(diagnosis)),

@@ -50,11 +50,11 @@ impl PeeringProblem {
             PeeringState::Active => return None,
             PeeringState::Failing if peer.is_dialer => (
                 format!("Cannot reach any server of {name}."),
-                "Traffic still goes to the last known instances, but changes in the peer are not received. The peering diagnosis looks for the cause.".to_owned(),
+                "The last known instances stay in the catalog, but changes in the peer are not received. The peering diagnosis looks for the cause.".to_owned(),
             ),
             PeeringState::Failing => (
                 format!("{name} is not responding."),
-                "Traffic still goes to the last known instances, but changes in the peer are not received. The peer dials this cluster, so if the peering diagnosis finds no cause, check the peering's page there.".to_owned(),
+                "The last known instances stay in the catalog, but changes in the peer are not received. The peer dials this cluster, so if the peering diagnosis finds no cause, check the peering's page there.".to_owned(),
             ),
             PeeringState::Pending => (
                 "The token has not been used yet.".to_owned(),
