@@ -2,12 +2,14 @@
 
 import contextlib
 import threading
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from string import Template
 
 from cluster import Cluster
 from container import Container
+from pod import Pod
 from system import CommandError, announce, assert_equal, start_thread, wait_for
 
 CALL_INTERVAL_SECONDS = 0.2
@@ -19,7 +21,14 @@ def deploy(cluster: Cluster, name: str) -> Container:
     """Deploys a service, and returns its application's container."""
     template = Template(Path(__file__).with_name("workload.yaml").read_text())
     cluster.kube.apply(template.substitute(name=name, cluster=cluster.name))
-    pod = cluster.wait_for_pod("app", name)
+
+    def find_ready_pods() -> list[Pod]:
+        # consul-k8s skips a pod whose address its cache lacks, until the Endpoints change again.
+        change = {"metadata": {"annotations": {"polled": str(time.monotonic())}}}
+        cluster.kube.api.send("PATCH", f"/api/v1/namespaces/default/endpoints/{name}", change)
+        return cluster.ready_pods("app", name)
+
+    pod = wait_for(f"a pod of {name} in {cluster.name}", find_ready_pods)[0]
     assert "consul-dataplane" in pod.containers, f"{name} has no sidecar"
     return pod.containers[name]
 
