@@ -366,43 +366,41 @@ impl OperationRouter {
         host: Option<HostId>,
         operation: Operation,
     ) -> Result<Outcome, RpcError> {
-        let Self { replica, logins, tokens, ca, proxies, .. } = self;
+        let Self { replica, peerings, logins, tokens, ca, proxies, .. } = self;
         Ok(match operation {
             Operation::GenerateToken(params) => {
-                Outcome::GenerateToken(generate_token(&self.peerings, request, params).await?)
+                Outcome::GenerateToken(generate_token(peerings, request, params).await?)
             }
             Operation::GrantPeerAccess(params) => {
-                Outcome::GrantPeerAccess(params.run(&self.peerings, request).await?)
+                Outcome::GrantPeerAccess(params.run(peerings, request).await?)
             }
-            Operation::AddPeerAccess(params) => {
-                Outcome::AddPeerAccess(params.run(&self.peerings).await?)
-            }
+            Operation::AddPeerAccess(params) => Outcome::AddPeerAccess(params.run(peerings).await?),
             Operation::Establish(params) => {
-                Outcome::Establish(establish(&self.peerings, request, params).await?)
+                Outcome::Establish(establish(peerings, request, params).await?)
             }
             Operation::RequirePeeringUpgrade(_) => {
                 Outcome::RequirePeeringUpgrade(require_peering_upgrade(replica).await?)
             }
             Operation::RequestProof(params) => {
-                Outcome::RequestProof(request_proof(&self.peerings, &params))
+                Outcome::RequestProof(request_proof(peerings, &params))
             }
             Operation::DiagnosePeerings(params) => {
-                Outcome::DiagnosePeerings(diagnose_peerings(&self.peerings, params).await?)
+                Outcome::DiagnosePeerings(diagnose_peerings(peerings, params).await?)
             }
             Operation::InquireOfPeer(params) => {
-                Outcome::InquireOfPeer(inquire_of_peer(&self.peerings, params).await)
+                Outcome::InquireOfPeer(inquire_of_peer(peerings, params).await)
             }
             Operation::DialFromGateways(params) => {
-                Outcome::DialFromGateways(params.run(&self.peerings, host).await)
+                Outcome::DialFromGateways(params.run(peerings, host).await)
             }
             Operation::RetryPeering(params) => {
-                Outcome::RetryPeering(retry_peering(&self.peerings, params).await?)
+                Outcome::RetryPeering(retry_peering(peerings, params).await?)
             }
             Operation::DeletePeering(params) => {
-                Outcome::DeletePeering(delete_peering(&self.peerings, request, params).await?)
+                Outcome::DeletePeering(delete_peering(peerings, request, params).await?)
             }
             Operation::ChangeIntention(params) => {
-                Outcome::ChangeIntention(change_intention(&self.replica, request, params).await?)
+                Outcome::ChangeIntention(change_intention(replica, request, params).await?)
             }
             Operation::CreateSession(params) => {
                 Outcome::CreateSession(self.sessions.create_session(request, params).await?)
@@ -411,59 +409,57 @@ impl OperationRouter {
                 Outcome::RenewSession(self.sessions.renew_session(params).await?)
             }
             Operation::SetPreparedQuery(params) => {
-                Outcome::SetPreparedQuery(set_prepared_query(&self.replica, request, params).await?)
+                Outcome::SetPreparedQuery(set_prepared_query(replica, request, params).await?)
             }
-            Operation::UpdateCoordinate(params) => Outcome::UpdateCoordinate(
-                self.coordinates.update(&self.replica, request, params).await?,
-            ),
+            Operation::UpdateCoordinate(params) => {
+                Outcome::UpdateCoordinate(self.coordinates.update(replica, request, params).await?)
+            }
             Operation::ReportProxies(params) => Outcome::ReportProxies(proxies.report(params)?),
-            Operation::SetCa(params) => Outcome::SetCa(self.ca.set_ca(request, params).await?),
-            Operation::SetVaultCa(params) => {
-                Outcome::SetVaultCa(self.ca.set_ca(request, params.0).await?)
-            }
+            Operation::SetCa(params) => Outcome::SetCa(ca.set_ca(request, params).await?),
+            Operation::SetVaultCa(vault) => Outcome::SetVaultCa(ca.set_ca(request, vault.0).await?),
             Operation::InspectAgentCa(_) => {
                 Outcome::InspectAgentCa(agent_ca::inspect(replica).await?)
             }
             Operation::RotateAgentCa(_) => {
-                Outcome::RotateAgentCa(agent_ca::rotate(&self.replica, request).await?)
+                Outcome::RotateAgentCa(agent_ca::rotate(replica, request).await?)
             }
             Operation::SignLeaf(params) => Outcome::SignLeaf(ca.sign_leaf(params, host).await?),
             Operation::ChangeKeyring(params) => {
-                Outcome::ChangeKeyring(Box::pin(params.run(&self.replica)).await?)
+                Outcome::ChangeKeyring(Box::pin(params.run(replica)).await?)
             }
             Operation::SetAclObject(params) => {
                 Outcome::SetAclObject(self.acl_objects.set_acl_object(request, params).await?)
             }
             Operation::SetToken(params) => {
-                Outcome::SetToken(self.tokens.set_token(request, params).await?)
+                Outcome::SetToken(tokens.set_token(request, params).await?)
             }
             Operation::BootstrapAcl(params) => {
-                Outcome::BootstrapAcl(self.tokens.bootstrap_acl(request, params).await?)
+                Outcome::BootstrapAcl(tokens.bootstrap_acl(request, params).await?)
             }
-            Operation::LogIn(params) => Outcome::LogIn(self.logins.log_in(request, params).await?),
+            Operation::LogIn(params) => Outcome::LogIn(logins.log_in(request, params).await?),
             Operation::AutoConfigure(params) => Outcome::AutoConfigure(
                 auto_configure(replica, logins, tokens, ca, request, params).await?,
             ),
             Operation::RotateHostTokens(params) => {
-                Outcome::RotateHostTokens(params.run(&self.replica, request).await?)
+                Outcome::RotateHostTokens(params.run(replica, request).await?)
             }
             Operation::CreateJoinToken(params) => {
-                Outcome::CreateJoinToken(params.run(&self.replica, request).await?)
+                Outcome::CreateJoinToken(params.run(replica, request).await?)
             }
             Operation::IssueHostTokens(params) => {
-                Outcome::IssueHostTokens(params.run(&self.replica, request).await?)
+                Outcome::IssueHostTokens(params.run(replica, request).await?)
             }
             Operation::RemoveHost(params) => {
-                Outcome::RemoveHost(params.run(&self.replica, &self.autopilot, request).await?)
+                Outcome::RemoveHost(params.run(replica, &self.autopilot, request).await?)
             }
             Operation::ChangeOwnHost(params) => {
-                Outcome::ChangeOwnHost(params.run(&self.replica, &self.autopilot, request).await?)
+                Outcome::ChangeOwnHost(params.run(replica, &self.autopilot, request).await?)
             }
             Operation::InspectRemoval(params) => {
-                Outcome::InspectRemoval(params.run(replica, proxies, &self.peerings).await?)
+                Outcome::InspectRemoval(params.run(replica, proxies, peerings).await?)
             }
             Operation::JoinRequest(params) => {
-                Outcome::JoinRequest(join::join(&self.replica, request, params).await?)
+                Outcome::JoinRequest(join::join(replica, request, params).await?)
             }
             Operation::BeginRollback(params) => {
                 Outcome::BeginRollback(self.standby.begin_rollback(request, params).await?)
@@ -476,10 +472,10 @@ impl OperationRouter {
             }
             Operation::BeginOidc(params) => Outcome::BeginOidc(logins.begin_oidc(params).await?),
             Operation::RemoveServer(params) => {
-                Outcome::RemoveServer(remove_server(&self.replica, &self.autopilot, &params).await?)
+                Outcome::RemoveServer(remove_server(replica, &self.autopilot, &params).await?)
             }
             Operation::TransferLeadership(params) => {
-                Outcome::TransferLeadership(transfer_leadership(&self.replica, &params).await?)
+                Outcome::TransferLeadership(transfer_leadership(replica, &params).await?)
             }
         })
     }
