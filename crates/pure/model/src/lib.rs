@@ -36,6 +36,7 @@ mod struct_hash;
 mod caller;
 
 pub mod byte_size;
+pub mod comparison;
 pub mod elapsed;
 pub mod error_phrase;
 pub mod name;

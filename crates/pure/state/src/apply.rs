@@ -71,6 +71,7 @@ use crate::{
     ApplyError, Command, Envelope, Reply, Store,
     apply_version::{REMOVALS_VERSION, VIRTUAL_IPS_VERSION},
     feed::record_changes,
+    feed_history::Histories,
     store::share_tables,
     tracker::Touched,
 };
@@ -256,6 +257,7 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         Command::PeeringOutages { ids } => Ok(peering_outages::replace(tx, ids)),
         Command::Freeze(step) => Ok(migration::freeze(tx, step)),
         Command::ReapTombstones { index } => Ok(tombstones::reap(tx, *index)),
+        Command::CompareState { raises_indexes } => Ok(mark_comparison(tx, *raises_indexes)),
         Command::Acl(command) => acl::apply(tx, command),
         Command::RestorePart { restore, number, bytes } => {
             Ok(restore::put_part(tx, restore, *number, bytes))
@@ -286,6 +288,16 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         Command::AutopilotPut { config, cas } => Ok(autopilot::put(tx, config, *cas)),
         Command::RaiseApplyVersion { version } => Ok(raise_apply_version(tx, *version)),
     }
+}
+
+/// Touches no rows, so a caller that passes `raises_indexes` must wake all blocking queries.
+fn mark_comparison(tx: &mut Transaction<'_>, raises_indexes: bool) -> Reply {
+    if raises_indexes {
+        let index = tx.index();
+        tx.store.each_table_mut().for_each(|table| table.raise_floor(index));
+        tx.store.feed = Histories::starting_at(index);
+    }
+    Reply::Done
 }
 
 fn raise_apply_version(tx: &mut Transaction<'_>, version: u32) -> Reply {

@@ -193,6 +193,7 @@ commands! {
     HostService since 9,
     GatewayTunnelsPut since 9,
     PeeringTunnel since 9,
+    CompareState since 9,
 }
 
 impl Command {

@@ -458,6 +458,11 @@ pub enum Command {
     PeeringOutages { ids: BTreeSet<Str> },
     /// Begins, seals or cancels the freeze of a rollback to Consul.
     Freeze(crate::migration_state::FreezeStep),
+    /// Marks the index at which the servers compare their state.
+    CompareState {
+        /// Raises the index of every query, because clients may hold results of a differing state.
+        raises_indexes: bool,
+    },
 }
 
 /// A change to the services of a host.

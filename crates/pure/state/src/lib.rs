@@ -58,6 +58,7 @@ pub mod feed;
 
 mod apply;
 mod backfill;
+mod digest;
 mod import_quota;
 mod snapshot;
 

@@ -57,6 +57,8 @@ impl<V> From<&Table<V>> for TableSnapshot<V> {
     }
 }
 
+type TableEncoder<'a> = dyn Fn(&mut dyn Write) -> io::Result<()> + 'a;
+
 macro_rules! document {
     ($($(#[$key:meta])* $table:ident: $id:ident of $row:ty,)*) => {
         /// The serialized form of a [`Store`]. Missing fields take their default values, so that
@@ -75,6 +77,20 @@ macro_rules! document {
             reply_cache: Vec<CachedReply>,
             #[serde(skip_serializing_if = "Option::is_none")]
             evicted_reply: Option<u64>,
+        }
+
+        impl Store {
+            /// Calls `visit` with each table's name and a function that encodes the table.
+            pub(crate) fn each_table_encoder(
+                &self,
+                visit: &mut dyn FnMut(&str, &TableEncoder<'_>) -> io::Result<()>,
+            ) -> io::Result<()> {
+                $(
+                    let table = TableSnapshot::from(&self.$table);
+                    visit(stringify!($table), &|to| msgpack::write_to(to, &table))?;
+                )*
+                Ok(())
+            }
         }
 
         impl Document {

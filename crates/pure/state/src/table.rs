@@ -346,6 +346,9 @@ impl<V> Contents<V> {
 
 /// Table operations that are independent of the row type.
 pub(crate) trait AnyTable {
+    /// Makes every read of the table report at least `index`.
+    fn raise_floor(&mut self, index: u64);
+
     /// Returns the number of tombstones.
     fn tombstone_count(&self) -> usize;
 
@@ -357,6 +360,10 @@ pub(crate) trait AnyTable {
 }
 
 impl<V> AnyTable for Table<V> {
+    fn raise_floor(&mut self, index: u64) {
+        self.floor = self.floor.max(index);
+    }
+
     fn tombstone_count(&self) -> usize {
         self.tombstones.len()
     }

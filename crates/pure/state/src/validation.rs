@@ -138,6 +138,7 @@ impl Command {
             | Self::PatchImported { .. }
             | Self::RetainImported { .. }
             | Self::ReapTombstones { .. }
+            | Self::CompareState { .. }
             | Self::RestorePart { .. }
             | Self::Restore { .. }
             | Self::NodesAwait { .. }

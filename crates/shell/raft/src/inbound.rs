@@ -12,6 +12,7 @@ use openraft::{
 
 use crate::{
     adoption::{Adoption, check_history},
+    comparison::Comparator,
     failure::HealthTracker,
     identity::ClusterId,
     leadership::ClusterView,
@@ -37,6 +38,7 @@ pub(crate) struct Inbound {
     view: Arc<ClusterView>,
     health: HealthTracker,
     snapshots: SnapshotReceiver,
+    comparator: Arc<Comparator>,
     /// Held while the cluster ID is being persisted.
     joining: Mutex<()>,
     /// Cluster whose message was last rejected, so that each is logged once.
@@ -51,6 +53,7 @@ impl Inbound {
         machine: &StateMachine,
         view: Arc<ClusterView>,
         health: HealthTracker,
+        comparator: Arc<Comparator>,
     ) -> Self {
         Self {
             raft,
@@ -58,6 +61,7 @@ impl Inbound {
             view,
             health,
             snapshots: SnapshotReceiver::new(machine.snapshots().clone()),
+            comparator,
             joining: Mutex::default(),
             foreign_cluster: parking_lot::Mutex::default(),
             skew: parking_lot::Mutex::default(),
@@ -71,6 +75,7 @@ impl Inbound {
             max_version: self.view.max_apply_version,
             age: self.view.applied_age(),
             is_stalled: self.log.stall().is_some(),
+            is_quarantined: self.view.is_quarantined(),
         };
         stored::encode(&Response { report, body })
     }
@@ -118,12 +123,20 @@ impl Inbound {
             }
             RequestBody::PreVote(candidacy) => self.vote(candidacy, true).await,
             RequestBody::Vote(candidacy) => self.vote(candidacy, false).await,
+            RequestBody::Transfer { to, .. }
+                if to == self.view.local.raft_id && self.view.is_quarantined() =>
+            {
+                Err("its state differs from the other servers, so it does not lead".into())
+            }
             RequestBody::Transfer { vote, to, last } => {
                 let request = TransferLeaderRequest::new(vote.into(), to, last.map(Into::into));
                 let handled = self.raft.handle_transfer_leader(request).await.map_err(stopped)?;
                 handled.map(|()| ResponseBody::Accepted).map_err(|error| error.to_string())
             }
             RequestBody::Snapshot(chunk) => Box::pin(self.receive_snapshot(chunk)).await,
+            RequestBody::Compare(request) => {
+                Box::pin(self.comparator.serve(*request)).await.map(ResponseBody::Compare)
+            }
         }
     }
 

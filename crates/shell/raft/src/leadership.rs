@@ -79,6 +79,7 @@ pub(crate) struct ClusterView {
     lease_until: AtomicU64,
     is_caught_up: AtomicBool,
     is_sole_voter: AtomicBool,
+    is_quarantined: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -147,6 +148,7 @@ impl ClusterView {
             lease_until: AtomicU64::new(0),
             is_caught_up: AtomicBool::new(false),
             is_sole_voter: AtomicBool::new(false),
+            is_quarantined: AtomicBool::new(false),
             state: Mutex::new(State { senders, ..State::default() }),
         }
     }
@@ -188,6 +190,15 @@ impl ClusterView {
 
     pub(crate) fn is_sole_voter(&self) -> bool {
         self.is_sole_voter.load(Ordering::SeqCst)
+    }
+
+    /// Returns `true` while this server's state is known to differ from the majority's.
+    pub(crate) fn is_quarantined(&self) -> bool {
+        self.is_quarantined.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_quarantined(&self, is_quarantined: bool) {
+        self.is_quarantined.store(is_quarantined, Ordering::SeqCst);
     }
 
     /// Returns the records of the servers that this server has contacted in its current term.

@@ -25,6 +25,7 @@
 //! | `log`, `stored` | segment files with group commit, and their record format |
 //! | `machine`, `published`, [`watch`] | the state machine and change notification |
 //! | `snapshot`, `compaction`, `reclaim` | snapshots, log truncation, freeing disk space |
+//! | `comparison` | comparing the servers' state, and repairing one that differs |
 //! | `failure` | read-only mode while the disk is full or failing |
 //! | [`rt`], [`clock`] | tasks, timers, clocks and randomness, replaceable by a simulator |
 //!
@@ -58,6 +59,7 @@ mod snapshot_file;
 mod adoption;
 mod agreement;
 mod compaction;
+mod comparison;
 mod freshness;
 mod inbound;
 mod leader_time;

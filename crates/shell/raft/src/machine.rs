@@ -7,6 +7,7 @@
 
 mod applier;
 mod builder;
+mod replacement;
 
 use std::{
     fmt, io,
@@ -53,8 +54,7 @@ pub(crate) struct StateMachine {
     publisher: Arc<Publisher>,
     builder: SnapshotWriter,
     health: HealthTracker,
-    /// Held by a test to make applying slow.
-    #[cfg(test)]
+    /// Held while the store changes, so that its replacement can wait for a stable index.
     pub(crate) gate: Arc<rt::channel::Mutex<()>>,
 }
 
@@ -84,7 +84,6 @@ impl StateMachine {
             publisher,
             builder,
             health,
-            #[cfg(test)]
             gate: Arc::default(),
         })
     }
@@ -172,8 +171,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        #[cfg(test)]
-        drop(self.gate.lock().await);
+        let _gate = self.gate.lock().await;
         let mut batch = Vec::new();
         let mut bytes = 0;
         while let Some((entry, responder)) = entries.try_next().await? {
@@ -198,7 +196,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotWriter {
-        self.builder.for_version(self.publisher.version())
+        self.builder.for_latest(&self.publisher)
     }
 
     async fn install_snapshot(
@@ -228,6 +226,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if has_failed {
             self.health.clear_degraded();
         }
+        let _gate = self.gate.lock().await;
         self.submit(|done| Job::Install { version, done }).await
     }
 

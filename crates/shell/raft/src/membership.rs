@@ -41,6 +41,8 @@ pub struct ReplicationStatus {
     pub max_apply_version: Option<u32>,
     /// `true` while the server lacks entries that it had acknowledged in this term.
     pub has_lost_entries: bool,
+    /// `true` while the server's state differs from the majority's.
+    pub is_quarantined: bool,
     /// Cause of the current replication failure.
     pub error: Option<Arc<str>>,
 }
@@ -90,6 +92,11 @@ impl Configurator {
                     (now.saturating_sub(at).saturating_add(report.age), report.max_version)
                 })
             };
+            let is_quarantined = if server.raft_id == self.view.local.raft_id {
+                self.view.is_quarantined()
+            } else {
+                follower.last_report.is_some_and(|(_, report)| report.is_quarantined)
+            };
             let last = matched.get(&server.raft_id).copied().flatten();
             ReplicationStatus {
                 server,
@@ -99,6 +106,7 @@ impl Configurator {
                 last_index: last.map_or(0, |id| id.index),
                 max_apply_version: contact.map(|(_, version)| version),
                 has_lost_entries: last < follower.lost_through,
+                is_quarantined,
                 error: follower.error,
             }
         });
@@ -262,7 +270,10 @@ impl Configurator {
         let Some(raft_id) = to else {
             let candidates = self.replication().into_iter().filter(|other| {
                 let raft_id = other.server.raft_id;
-                other.is_voter && raft_id != local && self.is_in_contact(raft_id)
+                other.is_voter
+                    && !other.is_quarantined
+                    && raft_id != local
+                    && self.is_in_contact(raft_id)
             });
             // A server that failed a moment ago has the same log, but an older last contact.
             let is_recent = |age: Duration| age < HEARTBEAT_INTERVAL * 2;
@@ -273,11 +284,16 @@ impl Configurator {
                 |best| Ok(best.server),
             );
         };
+        let is_quarantined =
+            self.replication().iter().any(|it| it.server.raft_id == raft_id && it.is_quarantined);
         match self.find(raft_id)? {
             _ if raft_id == local => rejected("cannot transfer leadership to itself".into()),
             (server, false) => {
                 rejected(format!("cannot transfer leadership: {server} is not a voter"))
             }
+            (server, true) if is_quarantined => rejected(format!(
+                "cannot transfer leadership: the state of {server} differs from the other servers; wait for its repair"
+            )),
             (server, true) => self.require_contact(&server).map(|()| server),
         }
     }

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use model::comparison::{Comparison, StateDigest};
 use openraft::{EntryPayload, LogIdOptionExt, raft::AppendEntriesRequest};
 use serde::{Deserialize, Serialize};
-use serde_bytes::Bytes;
+use serde_bytes::{ByteBuf, Bytes};
 
 use crate::{
     identity::ClusterId,
@@ -47,13 +48,15 @@ pub(crate) enum RequestBody<'a> {
         last: Option<StoredLogId>,
     },
     Snapshot(#[serde(borrow)] SnapshotChunk<'a>),
+    /// Sent only from apply version 9 on.
+    Compare(Box<CompareRequest>),
 }
 
 impl RequestBody<'_> {
     /// Returns the sender's vote.
     pub(crate) fn vote(&self) -> Option<Vote> {
         match self {
-            Self::Probe => None,
+            Self::Probe | Self::Compare(_) => None,
             Self::Heartbeat(Append { vote, .. })
             | Self::Append(Append { vote, .. })
             | Self::PreVote(Candidacy { vote, .. })
@@ -167,6 +170,45 @@ pub(crate) struct SnapshotChunk<'a> {
     pub(crate) data: &'a Bytes,
 }
 
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum CompareRequest {
+    /// Asks for the digest of the store at a Raft index.
+    Digest {
+        index: u64,
+    },
+    Result {
+        comparison: Comparison,
+        majority: Option<Majority>,
+    },
+    /// Asks for a chunk of a snapshot that covers `min_index`.
+    Snapshot {
+        min_index: u64,
+        /// Index of the snapshot and offset in it; `None` for the first chunk.
+        position: Option<(u64, u64)>,
+    },
+}
+
+/// The state that more than half of the voters have.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Majority {
+    pub(crate) digest: StateDigest,
+    /// Raft IDs of the servers with that state.
+    pub(crate) servers: Vec<u64>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum CompareResponse {
+    Accepted,
+    /// The digest or snapshot is not ready; the request should be repeated.
+    Pending,
+    Digest(StateDigest),
+    Chunk {
+        index: u64,
+        is_last: bool,
+        data: ByteBuf,
+    },
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Response {
     pub(crate) report: Report,
@@ -185,6 +227,9 @@ pub(crate) struct Report {
     /// Set while the responder's disk is stalled, which does not keep it from accepting heartbeats.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_stalled: bool,
+    /// Set while the responder's state differs from the majority's.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_quarantined: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -198,6 +243,7 @@ pub(crate) enum ResponseBody {
         is_granted: bool,
         last: Option<StoredLogId>,
     },
+    Compare(CompareResponse),
     /// The message did not reach Raft. Holds the cause and the fix.
     Rejected(String),
 }

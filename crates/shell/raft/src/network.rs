@@ -19,8 +19,8 @@ use crate::{
     identity::ServerInfo,
     leadership::ClusterView,
     message::{
-        Append, Candidacy, Recovery, Report, Request, RequestBody, Response, ResponseBody,
-        SnapshotChunk,
+        Append, Candidacy, CompareRequest, CompareResponse, Recovery, Report, Request, RequestBody,
+        Response, ResponseBody, SnapshotChunk,
     },
     rt,
     snapshot::{SnapshotData, transfer::SnapshotSource},
@@ -58,6 +58,19 @@ impl Network {
     ) -> Result<(), String> {
         let connection = Connection { recoveries, ..self.connect(target, Channel::Heartbeat) };
         connection.call(RequestBody::Probe, self.view.timers.append_timeout()).await.map(drop)
+    }
+
+    pub(crate) async fn compare(
+        &self,
+        target: &ServerInfo,
+        request: CompareRequest,
+        timeout: Duration,
+    ) -> Result<CompareResponse, String> {
+        let body = RequestBody::Compare(Box::new(request));
+        match self.connect(target, Channel::Heartbeat).call(body, timeout).await?.1 {
+            ResponseBody::Compare(response) => Ok(response),
+            _ => Err(UNEXPECTED_RESPONSE.into()),
+        }
     }
 
     fn connect(&self, target: &ServerInfo, channel: Channel) -> Connection {
@@ -103,8 +116,11 @@ impl Connection {
         timeout: Duration,
     ) -> Result<(Report, ResponseBody), String> {
         let Network { transport, view, .. } = &self.network;
-        let channel = match body {
+        let channel = match &body {
             RequestBody::Append(_) => Channel::Replication,
+            RequestBody::Compare(it) if matches!(**it, CompareRequest::Snapshot { .. }) => {
+                Channel::Snapshot
+            }
             RequestBody::Snapshot(_) => Channel::Snapshot,
             _ => Channel::Heartbeat,
         };

@@ -99,6 +99,9 @@ pub(crate) struct Publisher {
     /// store is new but cached results are not yet invalidated.
     announced: AtomicU64,
     advanced: Notify,
+    /// Raft index of the last comparison, with its store until that is taken for hashing.
+    marked: Mutex<(u64, Option<Store>)>,
+    has_marked: Notify,
 }
 
 impl Publisher {
@@ -110,6 +113,8 @@ impl Publisher {
             groups: Mutex::default(),
             applied_term: watch::channel(0).0,
             advanced: Notify::new(),
+            marked: Mutex::default(),
+            has_marked: Notify::new(),
         }
     }
 
@@ -129,6 +134,29 @@ impl Publisher {
                 return;
             }
             advanced.await;
+        }
+    }
+
+    /// Keeps the store at a comparison's index, which may lie in the middle of a batch.
+    pub(crate) fn mark(&self, index: u64, store: Store) {
+        *self.marked.lock() = (index, Some(store));
+        self.has_marked.notify_one();
+    }
+
+    pub(crate) fn marked_index(&self) -> u64 {
+        self.marked.lock().0
+    }
+
+    /// Waits for a marked store that has not been taken yet.
+    pub(crate) async fn take_marked(&self) -> (u64, Store) {
+        loop {
+            {
+                let mut marked = self.marked.lock();
+                if let Some(store) = marked.1.take() {
+                    return (marked.0, store);
+                }
+            }
+            self.has_marked.notified().await;
         }
     }
 

@@ -5,6 +5,7 @@
 //! snapshot can be removed without data loss. An in-memory server uses the version itself as its
 //! snapshot.
 
+mod diverged;
 pub(crate) mod transfer;
 
 use std::{

@@ -13,6 +13,7 @@ use openraft::{Raft, async_runtime::watch::WatchReceiver};
 
 use crate::{
     agreement, compaction,
+    comparison::Comparator,
     error::OpenError,
     failure::HealthTracker,
     identity::ServerInfo,
@@ -41,6 +42,7 @@ pub(crate) struct RaftNode {
     pub(crate) proposer: Proposer,
     pub(crate) view: Arc<ClusterView>,
     pub(crate) inbound: Inbound,
+    pub(crate) comparator: Arc<Comparator>,
     pub(crate) configurator: Arc<Configurator>,
     pub(crate) health: HealthTracker,
     pub(crate) tasks: Vec<AbortHandle>,
@@ -108,6 +110,13 @@ pub(crate) async fn start_with_storage(
 
     let proposer = Proposer::new(raft.clone(), view.clone(), health.clone(), &options);
     let configurator = Arc::new(Configurator::new(raft.clone(), network));
+    let comparator = Arc::new(Comparator::new(
+        raft.clone(),
+        log.clone(),
+        machine.clone(),
+        proposer.clone(),
+        configurator.clone(),
+    ));
     let supervisor = Supervisor {
         raft: raft.clone(),
         view: view.clone(),
@@ -132,8 +141,16 @@ pub(crate) async fn start_with_storage(
         rt::spawn(supervisor.maintain()).abort_handle(),
         rt::spawn(compaction_task).abort_handle(),
         rt::spawn(version_task).abort_handle(),
+        rt::spawn(comparator.clone().run()).abort_handle(),
     ];
-    let inbound = Inbound::new(raft.clone(), log.clone(), &machine, view.clone(), health.clone());
+    let inbound = Inbound::new(
+        raft.clone(),
+        log.clone(),
+        &machine,
+        view.clone(),
+        health.clone(),
+        comparator.clone(),
+    );
     let running = RaftNode {
         raft,
         log,
@@ -141,6 +158,7 @@ pub(crate) async fn start_with_storage(
         proposer,
         view,
         inbound,
+        comparator,
         configurator,
         health,
         tasks,

@@ -40,7 +40,7 @@ impl Supervisor {
             }
             if has_peers {
                 let can_write = health.rejection_reason().is_none() && self.log.stall().is_none();
-                raft.runtime_config().elect(view.may_vote() && can_write);
+                raft.runtime_config().elect(view.may_vote() && can_write && !view.is_quarantined());
                 if !is_raft_leader && !view.is_sole_voter() {
                     self.time.follow(view.publisher.version().store.now());
                 }
@@ -70,8 +70,9 @@ impl Supervisor {
         view.stop();
     }
 
-    /// While this server leads others, hands over leadership if its disk fails and repairs the
-    /// configuration. These steps wait for other servers, so they must not delay heartbeats.
+    /// While this server leads others, hands over leadership if its disk fails or its state
+    /// differs, and repairs the configuration. These steps wait for other servers, so they must not
+    /// delay heartbeats.
     pub(crate) async fn maintain(self) {
         let mut leadership = self.view.leadership.clone();
         let mut metrics = self.raft.server_metrics();
@@ -87,7 +88,11 @@ impl Supervisor {
             // reads too.
             let is_left_behind =
                 self.log.stall().is_some() && self.view.has_quorum_beyond(self.log.synced_index());
-            if is_left_behind || self.health.rejection_reason().is_some() {
+            if self.view.is_quarantined() {
+                if let Err(error) = self.configurator.transfer_leadership(None).await {
+                    tracing::warn!(%error, "failed to transfer leadership although the state differs");
+                }
+            } else if is_left_behind || self.health.rejection_reason().is_some() {
                 // Without a quorum of others no successor can be elected, and reads would stop too.
                 if self.view.has_quorum_of_others()
                     && let Err(error) = self.configurator.transfer_leadership(None).await

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod cluster;
+mod comparison;
 mod elections;
 mod full_disk;
 mod reconfiguration;

@@ -91,8 +91,8 @@ pub use operation::{
     RemoveHost, UpdateCoordinate,
 };
 pub use operation::{
-    ChangeIntention, InspectRemoval, Operate, Operation, Outcome, RemoveServer, RotateHostTokens,
-    RotationAction, SetPreparedQuery, TransferLeadership,
+    ChangeIntention, CompareState, InspectRemoval, Operate, Operation, Outcome, RemoveServer,
+    RotateHostTokens, RotationAction, SetPreparedQuery, TransferLeadership,
 };
 pub use options::{Bootstrap, ServerOptions};
 pub use peers::AcceptedStream;

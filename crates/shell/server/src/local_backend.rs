@@ -132,7 +132,7 @@ impl LocalBackend {
         caller: &Caller,
         query: &dyn ErasedQuery,
     ) -> Result<AnyResult, RpcError> {
-        self.barrier.check(Consistency::Stale).ok_or(RpcError::NoLeader)?;
+        self.barrier.pass_stale_now()?;
         let required = query.required_permissions(KeyListPolicy::Disabled);
         if !self.acls_enabled() {
             check_caller_kind(caller, &required)?;
@@ -148,7 +148,7 @@ impl LocalBackend {
         caller: &Caller,
         execution: &ExecuteRequest,
     ) -> Result<AnyResult, RpcError> {
-        self.barrier.check(Consistency::Stale).ok_or(RpcError::NoLeader)?;
+        self.barrier.pass_stale_now()?;
         let stored_token = self.token_override(execution);
         let identity = self.identify(stored_token.as_ref().unwrap_or(caller))?;
         Ok(self.queries.read_stale(execution, identity.authorizer()))

@@ -64,7 +64,7 @@ use crate::{
 use auto_config::auto_configure;
 use intention::change_intention;
 use prepared_query::set_prepared_query;
-use servers::{remove_server, transfer_leadership};
+use servers::{compare_state, remove_server, transfer_leadership};
 
 pub use auto_config::{AutoConfigure, AutoConfigured};
 pub(crate) use coordinates::CoordinateBatcher;
@@ -75,7 +75,7 @@ pub use join::{CreateJoinToken, IssueHostTokens};
 pub use own_host::{ChangeOwnHost, OwnHostChange};
 pub use prepared_query::SetPreparedQuery;
 pub use remove_host::RemoveHost;
-pub use servers::{RemoveServer, TransferLeadership};
+pub use servers::{CompareState, RemoveServer, TransferLeadership};
 pub use token_rotation::{RotateHostTokens, RotationAction};
 
 /// A request type that corresponds to one [`Operation`] variant.
@@ -203,6 +203,8 @@ operations! {
     RemoveServer => (),
     /// Transfers leadership to another server.
     TransferLeadership => (),
+    /// Compares the state of all servers.
+    CompareState => model::comparison::Comparison,
     /// Freezes the cluster for a rollback to Consul, and returns warnings.
     BeginRollback => Vec<String>,
     /// Lifts the freeze that `BeginRollback` has set.
@@ -227,6 +229,7 @@ impl Operation {
             | Self::ReportProxies(_)
             | Self::SignLeaf(_)
             | Self::ApproveServer(_)
+            | Self::CompareState(_)
             | Self::BeginOidc(_) => Effect::None,
             Self::GenerateToken(_)
             | Self::GrantPeerAccess(_)
@@ -305,7 +308,7 @@ impl Operation {
             Self::InspectAgentCa(_) => {
                 Permission::unnamed(Resource::Operator, Read, &Tenancy::default())
             }
-            Self::ApproveServer(_) | Self::RotateAgentCa(_) => {
+            Self::ApproveServer(_) | Self::RotateAgentCa(_) | Self::CompareState(_) => {
                 Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
             }
             // No ACL permission is needed: bootstrap succeeds only once, and the others carry
@@ -470,6 +473,7 @@ impl OperationRouter {
             Operation::ApproveServer(params) => {
                 Outcome::ApproveServer(self.admission.approve(params).await?)
             }
+            Operation::CompareState(_) => Outcome::CompareState(compare_state(replica).await?),
             Operation::BeginOidc(params) => Outcome::BeginOidc(logins.begin_oidc(params).await?),
             Operation::RemoveServer(params) => {
                 Outcome::RemoveServer(remove_server(replica, &self.autopilot, &params).await?)

@@ -263,6 +263,18 @@ impl Replica {
         self.consensus().is_sole_voter()
     }
 
+    /// Fails while this server's state differs from the majority's.
+    pub(crate) fn check_not_quarantined(&self) -> Result<(), RpcError> {
+        if !self.consensus().is_quarantined() {
+            return Ok(());
+        }
+        Err(RpcError::Unavailable(format!(
+            "the state of server {} differs from the other servers, so it serves no reads until it \
+             has repaired itself; use another agent",
+            self.options().node_name
+        )))
+    }
+
     pub(crate) fn gate(&self) -> &Gate {
         &self.shared.gate
     }

@@ -321,6 +321,11 @@ impl Server {
         self.status.local_status()
     }
 
+    /// Returns the last comparison of the servers' state, and this server's own divergence.
+    pub fn comparison_state(&self) -> model::comparison::ComparisonState {
+        self.replica.consensus().comparison_state()
+    }
+
     /// Returns the reason why this server rejects writes, such as a full disk.
     pub fn write_failure(&self) -> Option<String> {
         self.replica.write_failure()

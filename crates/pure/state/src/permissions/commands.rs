@@ -130,6 +130,7 @@ impl Command {
             | Self::PatchImported { .. }
             | Self::RetainImported { .. }
             | Self::ReapTombstones { .. }
+            | Self::CompareState { .. }
             | Self::RestorePart { .. }
             | Self::Restore { .. }
             | Self::NodesAwait { .. }

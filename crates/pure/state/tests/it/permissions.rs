@@ -40,7 +40,7 @@ const ALLOWED_CALLERS: &[(&str, AllowedCallers)] = &[
     ("VirtualAddressesPut", WithRules(r#"mesh = "write""#)),
     ("GatewayVerify", WithRules(r#"mesh = "read" service "edge" { policy = "write" }"#)),
     ("GatewayTunnelsPut", WithRules(r#"mesh = "write" service "edge" { policy = "write" }"#)),
-    ("PeeringTunnel", Servers),
+    ("PeeringTunnel CompareState", Servers),
     ("JoinTokenPut HostJoin HostRemove HostService Removal", Servers),
     ("JoinTokenRevoke", WithRules(r#"acl = "write""#)),
     ("GatewayRegister RouteVerdictPut", Servers),

@@ -379,6 +379,7 @@ fn version_8_samples() -> Vec<Value> {
             "peerings": [ID],
         }}),
         json!({"PeeringTunnel": {"id": ID, "is_site": true}}),
+        json!({"CompareState": {"raises_indexes": false}}),
     ]
 }
 

@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use metrics::Metrics;
 use openraft::{EntryPayload, storage::ApplyResponder};
-use state::{Envelope, EnvelopeError, Store, Touched};
+use state::{Command, Envelope, EnvelopeError, Store, Touched};
 
 use crate::{
     failure::HealthTracker,
@@ -37,6 +37,8 @@ pub(super) struct Applier {
     /// Highest apply version that this release supports.
     apply_version: u32,
     metrics: Arc<Metrics>,
+    /// Set if a command of the current batch has changed results without touching their rows.
+    must_rescan: bool,
 }
 
 /// Rejects a store whose apply version is newer than this release supports.
@@ -60,7 +62,7 @@ impl Applier {
     ) -> Self {
         let store = (*latest.store).clone();
         let metrics = Arc::default();
-        Self { store, latest, publisher, health, apply_version, metrics }
+        Self { store, latest, publisher, health, apply_version, metrics, must_rescan: false }
     }
 
     pub(super) fn set_metrics(&mut self, metrics: Arc<Metrics>) {
@@ -124,7 +126,7 @@ impl Applier {
         if has_commands {
             self.latest.store = Arc::new(self.store.clone());
         }
-        if self.store.restored_at() == restored_at {
+        if !std::mem::take(&mut self.must_rescan) && self.store.restored_at() == restored_at {
             self.publisher.publish(self.latest.clone(), touched);
         } else {
             self.publisher.replace(self.latest.clone());
@@ -185,6 +187,10 @@ impl Applier {
         check_apply_version(&self.store, self.apply_version).map_err(|text| {
             self.health.record_fatal(io::Error::new(io::ErrorKind::InvalidData, text))
         })?;
+        if let Command::CompareState { raises_indexes } = envelope.command {
+            self.publisher.mark(id.index, self.store.clone());
+            self.must_rescan |= raises_indexes;
+        }
         touched.extend(applied.touched);
         Ok(Outcome::Reply(applied.reply))
     }

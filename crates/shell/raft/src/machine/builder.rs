@@ -12,6 +12,7 @@ use failures::Failure;
 use openraft::{RaftSnapshotBuilder, alias::SnapshotOf};
 
 use crate::{
+    published::Publisher,
     rt::{
         self,
         channel::{Mutex, watch},
@@ -24,7 +25,10 @@ use crate::{
 /// Writes a snapshot of one store version in the background while later entries are applied.
 #[derive(Clone)]
 pub(crate) struct SnapshotWriter {
-    version: Option<Arc<StoreVersion>>,
+    /// The version to write, and the value of `replacements` before it was loaded.
+    version: Option<(Arc<StoreVersion>, u64)>,
+    /// Number of times that the store was replaced by a repair.
+    replacements: Arc<AtomicU64>,
     snapshots: Snapshots,
     attempts: Arc<watch::Sender<u64>>,
     written_count: Arc<AtomicU64>,
@@ -37,6 +41,7 @@ impl SnapshotWriter {
         let attempts = Arc::new(watch::channel(0).0);
         Self {
             version: None,
+            replacements: Arc::default(),
             snapshots,
             attempts,
             written_count: Arc::default(),
@@ -44,9 +49,24 @@ impl SnapshotWriter {
         }
     }
 
-    /// Returns a builder that snapshots `version`.
-    pub(super) fn for_version(&self, version: Arc<StoreVersion>) -> Self {
-        Self { version: Some(version), ..self.clone() }
+    /// Returns a builder that snapshots the published version.
+    pub(super) fn for_latest(&self, publisher: &Publisher) -> Self {
+        let replacements = self.replacements.load(Ordering::SeqCst);
+        Self { version: Some((publisher.version(), replacements)), ..self.clone() }
+    }
+
+    /// Makes the published version the only snapshot, and cancels the builds of earlier versions.
+    pub(super) async fn replace_snapshots(&self, publisher: &Publisher) -> io::Result<()> {
+        self.replacements.fetch_add(1, Ordering::SeqCst);
+        let write_lock = self.write_lock.clone().lock_owned().await;
+        let version = publisher.version();
+        let snapshots = self.snapshots.clone();
+        let written = rt::run_blocking(move || {
+            let result = snapshots.save_as_only(&version);
+            drop(write_lock);
+            result
+        });
+        written.await.map_err(io::Error::other)?
     }
 
     pub(super) const fn snapshots(&self) -> &Snapshots {
@@ -76,10 +96,11 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
     /// case the previous snapshot is returned to Raft, and compaction retries later.
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotData>> {
         let write_lock = self.write_lock.clone().lock_owned().await;
-        let version = self.version.take().unwrap_or_default();
+        let (version, replacements) = self.version.take().unwrap_or_default();
+        let is_replaced = replacements != self.replacements.load(Ordering::SeqCst);
         let snapshots = self.snapshots.clone();
         let written = rt::run_blocking(move || {
-            let result = snapshots.save(&version);
+            let result = if is_replaced { Ok(()) } else { snapshots.save(&version) };
             drop(write_lock);
             result
         });

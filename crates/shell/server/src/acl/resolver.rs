@@ -73,6 +73,8 @@ impl AclResolver {
         if secret.is_some_and(|secret| LEGACY_ROOT_ACLS.contains(&secret)) {
             return Err(RpcError::InvalidRequest("Cannot resolve root ACL".into()));
         }
+        // The difference could be a token or a policy.
+        self.replica.check_not_quarantined()?;
         let key = fingerprint(secret.unwrap_or(ANONYMOUS_SECRET));
         if !self.replica.gate().is_readable() {
             // A standby has no ACL data, not even the anonymous token's rules, so it accepts only

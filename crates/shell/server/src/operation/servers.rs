@@ -1,6 +1,6 @@
-//! An operator's changes to the Raft configuration, and leadership transfer.
+//! An operator's changes to the Raft configuration, leadership transfer and state comparison.
 
-use model::Str;
+use model::{Str, comparison::Comparison};
 use raft::ServerInfo;
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +20,15 @@ pub enum RemoveServer {
 pub struct TransferLeadership {
     /// ID of the target server; any server if `None`.
     pub to: Option<Str>,
+}
+
+/// A request to compare the state of all servers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CompareState {}
+
+pub(super) async fn compare_state(replica: &Replica) -> Result<Comparison, RpcError> {
+    replica.wait_ready().await?;
+    Ok(replica.consensus().compare_state().await?)
 }
 
 pub(super) async fn remove_server(

@@ -5,7 +5,7 @@
 //! gives one within its lease (`default`) or after a majority has confirmed it (`consistent`). A
 //! `stale` read passes at once, unless the server has not caught up with any leader since it
 //! started: its store could then be empty. A restarted server that finds no leader within the hold
-//! time serves what it has stored.
+//! time serves what it has stored. A server whose state differs from the majority's passes no read.
 
 mod batch;
 
@@ -64,6 +64,7 @@ impl ReadBarrier {
     /// [`RpcError::NoLeader`] after `rpc_hold_timeout`, or [`RpcError::Unavailable`] if this server
     /// does not catch up with the leader in that time.
     pub(crate) async fn pass(&self, consistency: Consistency) -> Result<Passed, RpcError> {
+        self.replica.check_not_quarantined()?;
         match self.check(consistency) {
             Some(passed) => Ok(passed),
             // Never hold a stale read at the gate, because another server may answer it at once.
@@ -75,14 +76,23 @@ impl ReadBarrier {
                 Err(error) if consistency == Consistency::Stale => {
                     self.check(consistency).ok_or(error)
                 }
-                confirmed => confirmed,
+                confirmed => self.replica.check_not_quarantined().and(confirmed),
             },
         }
+    }
+
+    /// Passes the barrier for a stale read that cannot wait.
+    pub(crate) fn pass_stale_now(&self) -> Result<(), RpcError> {
+        self.replica.check_not_quarantined()?;
+        self.check(Consistency::Stale).map(drop).ok_or(RpcError::NoLeader)
     }
 
     /// Passes the barrier if that needs no waiting.
     pub(crate) fn check(&self, consistency: Consistency) -> Option<Passed> {
         let replica = &self.replica;
+        if replica.consensus().is_quarantined() {
+            return None;
+        }
         if !replica.gate().is_open() {
             let is_served = consistency == Consistency::Stale && replica.gate().is_readable();
             return is_served.then_some(Passed::Stale);

@@ -297,6 +297,7 @@ impl QueryEngine {
             has_waited = true;
             let gate = self.replica.gate();
             if !(gate.is_open() || options.consistency == Consistency::Stale && gate.is_readable())
+                || self.replica.consensus().is_quarantined()
             {
                 return true;
             }

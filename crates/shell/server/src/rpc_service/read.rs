@@ -80,7 +80,9 @@ pub(crate) fn serve_read(
             Subject::Ping => Box::new(PingSource),
         };
         let request = ReadRequest { target: (&*source, &caller), consistency, floor, known, wait };
-        reply(&backend, request).await
+        let replied = reply(&backend, request).await;
+        // Of all errors, only `NoLeader` makes a client agent of any release try another server.
+        backend.replica.check_not_quarantined().map_err(|_| RpcError::NoLeader).and(replied)
     };
     unary_up_to(body, MAX_READ_BYTES, serve).boxed()
 }

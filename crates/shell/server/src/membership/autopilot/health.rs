@@ -18,6 +18,7 @@ pub(super) struct Observation<'a> {
     pub(super) trailing_logs: u64,
     pub(super) is_superseded: bool,
     pub(super) has_lost_entries: bool,
+    pub(super) is_quarantined: bool,
     /// Cause of the current replication failure.
     pub(super) error: Option<&'a str>,
 }
@@ -37,6 +38,9 @@ pub(super) fn problem(seen: Observation<'_>, config: &AutopilotConfig) -> Option
     }
     if let Some(error) = seen.error {
         return Some(format!("replication to it fails: {error}"));
+    }
+    if seen.is_quarantined {
+        return Some("its state differs from the other servers, and is being repaired".into());
     }
     if seen.has_lost_entries {
         return Some("it has lost log entries, which are being replicated again".into());
@@ -71,6 +75,7 @@ mod tests {
             trailing_logs: 250,
             is_superseded: false,
             has_lost_entries: false,
+            is_quarantined: false,
             error: None,
         };
         let config = AutopilotConfig::default();
@@ -86,6 +91,7 @@ mod tests {
             (Observation { trailing_logs: 251, ..good }, "trails by 251"),
             (Observation { is_superseded: true, ..good }, "without its data"),
             (Observation { has_lost_entries: true, ..good }, "lost log entries"),
+            (Observation { is_quarantined: true, ..good }, "state differs"),
         ] {
             assert!(problem(seen, &config).unwrap().contains(reason), "{seen:?}");
         }

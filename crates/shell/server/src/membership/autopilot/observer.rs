@@ -137,6 +137,7 @@ impl Observer {
             trailing_logs: self.expected_index.saturating_sub(progress.last_index),
             is_superseded: successor.is_some(),
             has_lost_entries: progress.has_lost_entries,
+            is_quarantined: progress.is_quarantined,
             error: progress.error.as_deref(),
         };
         let problem = problem(seen, &config);

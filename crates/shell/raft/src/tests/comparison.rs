@@ -1,0 +1,169 @@
+//! Comparing the servers' state, quarantine and repair.
+
+use std::{fs, time::Duration};
+
+use model::comparison::{Comparison, ComparisonStatus, StateStatus};
+use state::{Reader, query::Query};
+
+use super::cluster::{Cluster, keys, put, put_command};
+use crate::{Channel, rt};
+
+async fn compare(cluster: &Cluster) -> Comparison {
+    cluster.server(cluster.leader().await).compare_state().await.unwrap()
+}
+
+async fn plant(cluster: &Cluster, number: usize) {
+    let command = put_command(&format!("planted-{number}"), 1);
+    cluster.server(number).plant_difference(command).await.unwrap();
+}
+
+fn differing(comparison: &Comparison) -> Vec<String> {
+    let servers = comparison.servers.iter().filter(|it| it.status == StateStatus::Different);
+    servers.map(|it| format!("{} {}", it.name, it.tables.join(","))).collect()
+}
+
+/// Slows the transfer of a snapshot, so that a test can observe the quarantine.
+fn delay_snapshots(cluster: &Cluster, seconds: u64) {
+    cluster.network.lock().delays.insert(Channel::Snapshot, Duration::from_secs(seconds));
+}
+
+async fn wait_for_repair(cluster: &Cluster, number: usize) {
+    cluster.until("it is repaired", || !cluster.server(number).is_quarantined()).await;
+    cluster.converge().await;
+    assert_eq!(compare(cluster).await.status, ComparisonStatus::Equal);
+}
+
+#[tokio::test(start_paused = true)]
+async fn follower_that_differs_is_named_and_repaired_under_writes() {
+    let cluster = Cluster::of_three().await;
+    let [leader, follower, _] = cluster.roles().await;
+    assert_eq!(compare(&cluster).await.status, ComparisonStatus::Equal);
+    plant(&cluster, follower).await;
+    delay_snapshots(&cluster, 2);
+    assert_eq!(differing(&compare(&cluster).await), [format!("s{follower} kv")]);
+    assert!(cluster.server(follower).is_quarantined());
+    cluster.put("heard").await;
+    cluster.run_for(200).await;
+    let target = Some(cluster.raft_id(follower));
+    let refused = cluster.server(leader).transfer_leadership(target).await.unwrap_err();
+    assert!(refused.to_string().contains("differs"), "{refused}");
+    let mut written = 0;
+    while cluster.server(follower).is_quarantined() {
+        written += 1;
+        put(&cluster.server(leader), &format!("key-{written}"), 1).await.unwrap();
+        assert!(written < 5_000);
+    }
+    wait_for_repair(&cluster, follower).await;
+    assert_eq!(keys(&cluster.server(follower)).len(), written + 2);
+    let divergence = cluster.server(follower).comparison_state().divergence.unwrap();
+    assert!(divergence.is_repaired && divergence.tables == ["kv".into()], "{divergence:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_that_differs_gives_up_leadership() {
+    let cluster = Cluster::of_three().await;
+    let [leader, ..] = cluster.roles().await;
+    plant(&cluster, leader).await;
+    delay_snapshots(&cluster, 5);
+    assert_eq!(differing(&compare(&cluster).await), [format!("s{leader} kv")]);
+    cluster.until("another leads", || cluster.lease_holder().is_some_and(|it| it != leader)).await;
+    assert!(cluster.server(leader).is_quarantined());
+    wait_for_repair(&cluster, leader).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_majority_differences_are_only_reported() {
+    let cluster = Cluster::of_three().await;
+    plant(&cluster, 0).await;
+    plant(&cluster, 1).await;
+    let comparison = compare(&cluster).await;
+    assert_eq!((comparison.has_majority, differing(&comparison).len()), (false, 3));
+    for (_, server) in cluster.running() {
+        assert!(!server.is_quarantined());
+        assert_eq!(server.comparison_state().last.as_ref(), Some(&comparison));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stopped_server_and_old_apply_version_make_the_result_incomplete() {
+    let cluster = Cluster::of_three().await;
+    cluster.kill(cluster.roles().await[1]).await;
+    assert_eq!(compare(&cluster).await.status, ComparisonStatus::Incomplete);
+    drop(cluster);
+    let mut cluster = Cluster::new(1);
+    cluster.configure = |number, options| options.apply_version -= u32::from(number == 2);
+    let comparison = compare(&cluster.bootstrap(3).await).await;
+    assert_eq!((comparison.status, comparison.index), (ComparisonStatus::Incomplete, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn schedule_finds_a_difference_and_then_raises_every_index() {
+    let cluster = Cluster::of_three().await;
+    let [leader, follower, _] = cluster.roles().await;
+    let index_of_key = || {
+        let store = cluster.server(leader).store();
+        let reader = Reader::new(&store);
+        let tenancy = model::Tenancy::default();
+        drop(
+            state::query::KvList { tenancy, prefix: "".into() }
+                .run(&reader, &state::query::NoStreams),
+        );
+        reader.finish().0
+    };
+    let before = index_of_key();
+    plant(&cluster, follower).await;
+    rt::sleep(Duration::from_secs(65)).await;
+    let state = cluster.server(follower).comparison_state();
+    assert!(state.divergence.unwrap().is_repaired);
+    assert_eq!((state.last.unwrap().status, index_of_key()), (ComparisonStatus::Different, before));
+    rt::sleep(Duration::from_secs(10)).await;
+    let last = cluster.server(follower).comparison_state().last.unwrap();
+    assert_eq!((last.status, index_of_key()), (ComparisonStatus::Equal, last.index));
+}
+
+#[tokio::test(start_paused = true)]
+async fn server_with_the_longest_log_is_repaired_from_a_follower() {
+    let cluster = Cluster::of_three().await;
+    let [leader, follower, other] = cluster.roles().await;
+    plant(&cluster, follower).await;
+    delay_snapshots(&cluster, 5);
+    compare(&cluster).await;
+    cluster.network.lock().cuts.insert((leader, other));
+    put(&cluster.server(leader), "last", 1).await.unwrap();
+    cluster.kill(leader).await;
+    cluster.until("it is repaired", || cluster.lease_holder().is_some()).await;
+    cluster.converge().await;
+    assert!(!cluster.server(follower).is_quarantined());
+    assert_eq!(Vec::from_iter(keys(&cluster.server(other)).into_keys()), ["bootstrapped", "last"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn quarantine_and_repair_survive_a_restart() {
+    let mut cluster = Cluster::new(1);
+    cluster.uses_files = true;
+    let mut cluster = cluster.bootstrap(3).await;
+    let [_, follower, _] = cluster.roles().await;
+    let directory = cluster.data_dir(follower).join("raft");
+    plant(&cluster, follower).await;
+    delay_snapshots(&cluster, 5);
+    compare(&cluster).await;
+    for is_record_damaged in [false, true] {
+        cluster.kill(follower).await;
+        if is_record_damaged {
+            fs::write(directory.join("snapshot-diverged.json"), "{").unwrap();
+        }
+        assert!(cluster.start(follower).await.is_quarantined());
+    }
+    wait_for_repair(&cluster, follower).await;
+    let has_planted = |path: &std::path::Path| {
+        fs::read(path).unwrap().windows(7).any(|window| window == b"planted")
+    };
+    let files = fs::read_dir(&directory).unwrap().map(|file| file.unwrap().path());
+    let copy = directory.join("snapshot-diverged");
+    assert_eq!(Vec::from_iter(files.filter(|path| has_planted(path))), std::slice::from_ref(&copy));
+    cluster.kill(follower).await;
+    let server = cluster.start(follower).await;
+    assert!(!server.is_quarantined() && server.comparison_state().divergence.is_some());
+    fs::remove_file(copy).unwrap();
+    assert_eq!(server.comparison_state().divergence, None);
+}
