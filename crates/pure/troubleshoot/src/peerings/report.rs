@@ -150,7 +150,11 @@ pub(super) fn render(verdict: Verdict, found: Findings<'_>) -> (Report, Vec<Find
         if let Some(millis) = context.broken_for_ms.filter(|millis| *millis >= 1_000) {
             report.summary += &format!(", for {}", Elapsed(millis));
         }
-        report.details.extend(connection::stale_data_notice(context));
+        let is_gateway_cut_off = findings.iter().any(|finding| {
+            is_at_gateway_proxy(finding)
+                || super::status::code(finding) == report::Code::TunnelHubUnreachable
+        });
+        report.details.extend(connection::imports_notice(context, is_gateway_cut_off));
         if context.is_dialer && !findings.iter().any(is_at_gateway_proxy) {
             report.details.extend(connection::new_token_notice(&findings, context));
             let command = context.local_command("retry");

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use model::{
     CheckServiceNode, Elapsed, Scope, ServiceKind, Timestamp, peering::Finding, tenancy::DEFAULT,
 };
-use state::{Reader, query::InstancesOfKind};
+use state::{Reader, query::InstancesOfKind, tunnels::lacks_tunnel};
 use syntax::shell::quoted;
 
 use super::{Report, ReportContext, join_names, pluralize};
@@ -14,24 +14,35 @@ use crate::health::is_critical;
 /// Warning for servers that should peer through mesh gateways, but have none.
 pub const NO_GATEWAY_WARNING: &str = "PeerThroughMeshGateways has no effect, because no mesh gateway is registered, so the servers peer directly; start one with `consul connect proxy -gateway=mesh -register`, or remove the setting from the mesh config entry";
 
-/// Returns a notice that stale imported services are being served while the peer is disconnected,
-/// or `None` if nothing is imported.
-pub(super) fn stale_data_notice(context: &ReportContext<'_>) -> Option<String> {
+/// Returns a notice about the imported services while the peer is disconnected, or `None` if
+/// nothing is imported. `is_gateway_cut_off` is `true` at a site whose gateway cannot dial the hub.
+pub(super) fn imports_notice(
+    context: &ReportContext<'_>,
+    is_gateway_cut_off: bool,
+) -> Option<String> {
     let names = context.imported.iter().map(|service| &*service.name);
     let count = names.len();
     if count == 0 {
         return None;
+    }
+    let peer = context.peer;
+    let services = pluralize(count, "service");
+    let names = join_names(names);
+    let scope = Scope { partition: context.partition.into(), peer: peer.into() };
+    if lacks_tunnel(&Reader::new(context.store), &scope) {
+        return Some(format!("Until {peer} has a tunnel, calls to {services} fail: {names}."));
+    }
+    if is_gateway_cut_off {
+        return Some(format!(
+            "Until the mesh gateway reaches {peer}, its calls to {services} fail: {names}."
+        ));
     }
     let verb = if count == 1 { "is" } else { "are" };
     let subject = if count == 1 { "it was" } else { "they were" };
     let age = context.freshness.map(|fresh| fresh.age_millis(context.now).cast_unsigned());
     let as_of =
         age.map_or_else(|| "at the last contact".to_owned(), |age| format!("{} ago", Elapsed(age)));
-    Some(format!(
-        "Until it reconnects, {} {verb} served as {subject} {as_of}: {}.",
-        pluralize(count, "service"),
-        join_names(names)
-    ))
+    Some(format!("Until it reconnects, {services} {verb} served as {subject} {as_of}: {names}."))
 }
 
 pub(in crate::peerings) fn render_finding(

@@ -160,6 +160,36 @@ fn hub_names_an_incapable_gateway_and_the_callers_on_consul() {
 }
 
 #[test]
+fn hub_does_not_claim_to_serve_the_imports_of_a_site_without_a_tunnel() {
+    let mut hub = Fixture::upgraded();
+    let Reply::Index(epoch) = hub.apply(&json!({"ImportBegin": {"id": "b"}})) else { panic!() };
+    let instance = json!({"Node": node(), "Service": service("web"), "Checks": []});
+    let web = json!({"namespace": "default", "name": "web", "instances": [instance]});
+    hub.apply(&json!({"ReplaceImported": {"id": "b", "epoch": epoch, "services": [web]}}));
+    let details = |hub: &Fixture| {
+        let probe = ConnectionProbe::AwaitingDialer;
+        hub.diagnose("cluster-b", PeeringState::Failing, probe).details.concat()
+    };
+    assert!(details(&hub).contains("1 service is served as it was"));
+    hub.apply(&json!({"PeeringTunnel": {"id": "b", "is_site": true}}));
+    let text = details(&hub);
+    assert!(text.contains("Until cluster-b has a tunnel, calls to 1 service fail: web."), "{text}");
+    assert!(!text.contains("is served"), "{text}");
+}
+
+#[test]
+fn site_does_not_claim_to_serve_the_imports_that_its_gateway_cannot_reach() {
+    for cause in [TunnelFailure::ProxyUnreachable, TunnelFailure::HubUnreachable] {
+        let mut site = Fixture::site(0, Some(TunnelError { cause, ..TunnelError::default() }));
+        site.import("web", "passing");
+        let symptom = Finding::LocalGatewayFailed { address: ADDRESS.into(), reason: "eof".into() };
+        let text = site.diagnose_dial_failure(symptom).details.concat();
+        assert!(text.contains("reaches cluster-a, its calls to 1 service fail: web."), "{text}");
+        assert!(!text.contains("is served"), "{text}");
+    }
+}
+
+#[test]
 fn exports_to_a_one_way_peer_are_a_warning() {
     let mut fixture = Fixture::upgraded();
     let dialer = json!({
