@@ -135,6 +135,8 @@ impl Call {
         let now = self.now();
         self.received = bytes;
         self.close_timer = None;
+        // A busy connection may never need another timer, and would poll this one for each read.
+        self.stall_timer = None;
         self.sampled_at = now;
         self.dialogue.received(now);
         self.set_stalled(false);
@@ -230,8 +232,9 @@ impl TcpCall {
     ) -> Self {
         let meter = Meter::of(flow.as_ref().and_then(|flow| flow.usage.clone()));
         let call = flow.map(|flow| {
-            let now = flow.connection_time(Instant::now());
-            let latency = Instant::now().duration_since(started_at);
+            let connected_at = Instant::now();
+            let now = flow.connection_time(connected_at);
+            let latency = connected_at.duration_since(started_at);
             Box::new(Call {
                 endpoint: endpoint.clone(),
                 started_at: now.saturating_sub(latency),
@@ -379,7 +382,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn closing_alert_is_neither_a_stall_nor_a_failure_if_tls_is_passed_through() {
-        const ROUNDS: u64 = 9;
+        const ROUNDS: u64 = 10;
         const ALERT_BYTES: u64 = 24;
         for passes_tls_through in [true, false] {
             let flows = Flows::default();
@@ -396,7 +399,7 @@ mod tests {
                 advance(Duration::from_secs(1)).await;
             }
 
-            // Envoy closes a second after its alert. The first request's timer fires in between.
+            // Envoy closes a second after its alert. The second request's timer fires in between.
             observe(&mut call, ROUNDS + ALERT_BYTES, ROUNDS, false);
             advance(Duration::from_millis(1_100)).await;
             observe(&mut call, ROUNDS + ALERT_BYTES, ROUNDS, false);
@@ -407,6 +410,30 @@ mod tests {
             observe(&mut call, ROUNDS + ALERT_BYTES, ROUNDS, true);
             let reason = flows.take().batches.pop().and_then(|it| it.counts.main_reason());
             assert_eq!(reason, (!passes_tls_through).then_some(Reason::Unanswered));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn busy_connection_has_no_timer_and_its_stall_still_shows() {
+        const ROUNDS: u64 = 100;
+        let flows = Flows::default();
+        let key = FlowKey { direction: Direction::Inbound, source: None, destination: None };
+        let flow = flows.get(FlowSpec { key, is_http: false, reaches_application: false });
+        let endpoint = ApplicationAddress::Tcp(HostPort { address: "db".into(), port: 1 });
+        let mut call = TcpCall::connected(flow, &endpoint, Instant::now());
+        for round in 1..=ROUNDS {
+            observe(&mut call, round, round - 1, false);
+            observe(&mut call, round, round, false);
+            advance(Duration::from_millis(10)).await;
+        }
+        assert!(call.0.as_ref().unwrap().stall_timer.is_none());
+
+        advance(PROMPT_TIME).await;
+        observe(&mut call, ROUNDS + 1, ROUNDS, false);
+        for (elapsed, is_stalled) in [(STALL_TIME - MIN_WAIT, false), (2 * MIN_WAIT, true)] {
+            advance(elapsed).await;
+            observe(&mut call, ROUNDS + 1, ROUNDS, false);
+            assert_eq!(call.0.as_ref().unwrap().is_stalled, is_stalled);
         }
     }
 }
