@@ -27,7 +27,7 @@ use failures::Failure;
 use futures_util::{
     FutureExt, StreamExt,
     future::BoxFuture,
-    stream::{self, BoxStream, poll_fn},
+    stream::{self, poll_fn},
 };
 use mesh::planner::Implementation;
 use metrics::Metrics;
@@ -45,18 +45,12 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use tonic::{
-    Request, Response, Status, Streaming, body::Body, server::NamedService, service::Routes,
-};
-use xds::{
-    bootstrap::CREDENTIAL_KEY,
-    proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},
-    traffic::AGENT_CLUSTER,
-};
+use tonic::{Request, Status, Streaming, body::Body, server::NamedService, service::Routes};
+use xds::{bootstrap::CREDENTIAL_KEY, proto::DeltaDiscoveryRequest, traffic::AGENT_CLUSTER};
 
 use self::{
     balancer::{BalancedStream, Balancer, DRAIN_INTERVAL},
-    codec::AdsCodec,
+    codec::Responses,
     node::ConnectedProxy,
     reports::ReportService,
 };
@@ -71,9 +65,6 @@ use crate::{
 
 const DELTA_PATH: &str =
     "/envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources";
-/// Maximum size of a request, in bytes. After a reconnection, a request lists every resource of
-/// its type.
-const MAX_REQUEST_BYTES: usize = 4 << 20;
 /// Approximate memory that decoding adds to each resource name of a request, in bytes.
 const DECODED_NAME_BYTES: usize = 96;
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -83,8 +74,6 @@ const MAX_OPENING_STREAMS: usize = 256;
 /// Maximum time for which a stream waits for the registration of its proxy. Envoy is often started
 /// at the same moment, and backs off after a failure.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
-
-type Responses = BoxStream<'static, Result<DeltaDiscoveryResponse, Status>>;
 
 /// The gRPC service. Clones share it.
 #[derive(Clone, Debug)]
@@ -126,6 +115,7 @@ pub(crate) struct StreamCounts {
 
 impl AdsService {
     pub(crate) fn new(context: AdsContext) -> Self {
+        context.report_keys.register_caches(&context.metrics);
         Self(Arc::new(context))
     }
 
@@ -164,12 +154,11 @@ impl tower::Service<http::Request<Body>> for AdsService {
                 return Ok(Status::unimplemented(text).into_http());
             }
             let has_agent_cluster = request.uri().host() == Some(AGENT_CLUSTER);
-            let open = tower::service_fn(move |request| {
-                Arc::clone(&context).open(request, has_agent_cluster).boxed()
-            });
-            let mut grpc =
-                tonic::server::Grpc::new(AdsCodec).max_decoding_message_size(MAX_REQUEST_BYTES);
-            Ok(grpc.streaming(open, request).await)
+            let open = match codec::requests(request) {
+                Ok(request) => context.open(request, has_agent_cluster).boxed(),
+                Err(status) => return Ok(status.into_http()),
+            };
+            Ok(open.await.map_or_else(Status::into_http, codec::respond))
         })
     }
 }
@@ -179,7 +168,7 @@ impl AdsContext {
         self: Arc<Self>,
         request: Request<Streaming<DeltaDiscoveryRequest>>,
         has_agent_cluster: bool,
-    ) -> Result<Response<Responses>, Status> {
+    ) -> Result<Responses, Status> {
         let opened_at = Instant::now();
         if !self.is_connect_enabled {
             return Err(Status::failed_precondition(
@@ -219,7 +208,7 @@ impl AdsContext {
                 }
                 let removal = Box::pin(close_listeners(first, &mut requests)).await;
                 let responses = removal.map(Ok).into_iter().chain([Err(status)]);
-                return Ok(Response::new(stream::iter(responses).boxed()));
+                return Ok(stream::iter(responses).boxed());
             }
         }
         if let ProxySource::Local(id) = &proxy.source {
@@ -288,7 +277,7 @@ impl AdsContext {
         });
         let responses = poll_fn(move |cx| responses.poll_recv(cx)).map(|response| Ok(*response));
         let status = status.into_stream().filter_map(|status| async { status.ok()?.map(Err) });
-        Ok(Response::new(responses.chain(status).boxed()))
+        Ok(responses.chain(status).boxed())
     }
 
     /// Admits the stream of a proxy without an agent, which any server could serve: waits until

@@ -4,6 +4,7 @@
 //! first replaces every authorization filter with one that denies all callers. If the filters are
 //! part of listeners that the stream cannot render, it removes the listeners instead.
 
+mod listener_pool;
 mod rejections;
 pub(crate) mod report_keys;
 pub(crate) mod reports;
@@ -27,7 +28,8 @@ use tokio::{
 };
 use tonic::{Code, Status, Streaming};
 use xds::{
-    Feature, Progress, Receipt, Rejection, Release, Renderer, ResourceType, Session, Version,
+    Changes, Feature, Progress, Receipt, Rejection, Release, Renderer, ResourceType, Session,
+    Version,
     proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},
 };
 
@@ -265,7 +267,7 @@ impl AdsStream {
             first => first,
         };
         let changes = self.renderer.deny_all();
-        self.session.invalidate(&changes, self.renderer.resources());
+        self.invalidate(&changes);
         let mut next = first;
         let mut has_filters = !is_unauthorized;
         let deliver = async {
@@ -314,6 +316,14 @@ impl AdsStream {
         }
     }
 
+    /// Passes the renderer's changes on to the session.
+    fn invalidate(&mut self, changes: &Changes) {
+        if let Some(pool) = self.calls.as_deref().map(Reports::listener_pool) {
+            self.renderer.share_listeners(changes, &|listener| pool.share(listener));
+        }
+        self.session.invalidate(changes, self.renderer.resources());
+    }
+
     fn record_calls(&mut self, report: Option<&[u8]>) {
         let Some(calls) = &mut self.calls else { return };
         let batches = calls.handle(report, self.watch.source());
@@ -329,8 +339,8 @@ impl AdsStream {
         let mut reporting = (false, Some(ReportGap::Unsupported));
         if let Some(calls) = &self.calls {
             let changes = self.renderer.set_reporting(calls.settings());
-            self.session.invalidate(&changes, self.renderer.resources());
             reporting = (calls.is_reporting(), calls.gap());
+            self.invalidate(&changes);
         }
         if std::mem::replace(&mut self.reporting, reporting) != reporting {
             self.watch.set_reporting(reporting.0, reporting.1);
@@ -344,7 +354,7 @@ impl AdsStream {
             self.update_reporting();
         }
         let changes = self.renderer.apply(update);
-        self.session.invalidate(&changes, self.renderer.resources());
+        self.invalidate(&changes);
         if let Some(plan) = &update.plan {
             self.plan_warnings.clone_from(&plan.warnings);
             self.inbound = InboundResources::of(plan);
@@ -362,7 +372,7 @@ impl AdsStream {
         let kinds = [ResourceType::Extension, ResourceType::Listener];
         if !kinds.into_iter().all(|kind| self.session.is_subscribed(kind)) {
             let changes = self.renderer.resume(&request);
-            self.session.invalidate(&changes, self.renderer.resources());
+            self.invalidate(&changes);
         }
         if let Some(calls) = &mut self.calls
             && request.type_url == ResourceType::Cluster.type_url()

@@ -1,6 +1,7 @@
 //! The source of proxy configurations, and of the status of the proxies.
 
 mod assembly;
+mod catalog_statuses;
 mod feed;
 mod follow;
 mod progress;
@@ -176,24 +177,5 @@ impl ProxyConfigs {
     /// Waits until a status may have changed since the previous call. Only one task may wait.
     pub async fn status_changed(&self) {
         self.shared.statuses.changed.notified().await;
-    }
-
-    /// Returns the status of each proxy of another node that has had a stream here, ordered by
-    /// node. Forgets those that have neither a stream nor a registration.
-    pub fn catalog_statuses(
-        &self,
-        is_registered: &dyn Fn(&CatalogProxy) -> bool,
-    ) -> Vec<(CatalogProxy, ProxyStatus)> {
-        self.shared.catalog_statuses.list_catalog_proxies(is_registered)
-    }
-
-    /// Like [`Self::status_deadline`], for [`Self::catalog_statuses`].
-    pub fn catalog_status_deadline(&self) -> Option<Instant> {
-        self.shared.catalog_statuses.deadline(Instant::now())
-    }
-
-    /// Like [`Self::status_changed`], for [`Self::catalog_statuses`].
-    pub async fn catalog_status_changed(&self) {
-        self.shared.catalog_statuses.changed.notified().await;
     }
 }

@@ -7,8 +7,9 @@
 //! A status changes with every acknowledgement, so it is not written to the log. An agent reports a
 //! change at once, and repeats every status periodically. That repairs whatever an election or a
 //! restart lost, and lets a status expire when its agent falls silent. No row is ever retracted:
-//! readers start from the catalog, so they never see the row of a deregistered proxy. The exception
-//! is a row that its agent has marked as withdrawn from the catalog.
+//! readers start from the catalog, so they never see the row of a deregistered proxy, and each
+//! server drops it once it has expired. Until then, readers do see a row that its agent has marked
+//! as withdrawn from the catalog.
 //!
 //! A proxy without an agent is reported by each server that has held its stream. The leader keeps
 //! the report of the newest stream.
@@ -114,7 +115,7 @@ pub(crate) struct ProxyStatuses {
     /// Proxy status shares the watch of stream status, because the same pages show both.
     readers: StreamOverlay,
     changed: Notify,
-    table: Mutex<Table>,
+    table: Arc<Mutex<Table>>,
     /// The table's last sequence number.
     sequence: watch::Sender<u64>,
     pub(crate) history: History,
@@ -122,8 +123,11 @@ pub(crate) struct ProxyStatuses {
 
 impl ProxyStatuses {
     pub(crate) fn new(replica: Replica, readers: StreamOverlay) -> Self {
-        let (table, sequence) = Default::default();
-        Self { replica, readers, changed: Notify::new(), table, sequence, history: History::new() }
+        let table = Arc::new(Mutex::new(Table::default()));
+        replica.metrics().register_cache("proxy_statuses", &table, |table| table.lock().size());
+        let history = History::new(replica.metrics());
+        let sequence = Default::default();
+        Self { replica, readers, changed: Notify::new(), table, sequence, history }
     }
 
     pub(crate) fn get(&self, proxy: &CheckServiceNode) -> Option<ReportedStatus> {
@@ -263,8 +267,13 @@ impl ProxyStatuses {
         Ok(Changes { next: Cursor { term, sequence }, rows })
     }
 
-    /// Notifies readers of changes, samples the history, and copies the leader's table while this
-    /// server is a follower and proxies exist. Returns when the server stops.
+    fn prune(&self) {
+        let store = self.replica.store();
+        self.table.lock().prune(|key| key.is_registered(&store), rt::now());
+    }
+
+    /// Notifies readers of changes, prunes the table, samples the history, and copies the leader's
+    /// table while this server is a follower and proxies exist. Returns when the server stops.
     pub(crate) async fn run(&self, forwarder: &Forwarder, tasks: &Tasks) {
         let mut proxies = self.replica.consensus().subscribe_to(&[TableId::ServicesByKind]);
         let mut leadership = self.replica.consensus().leadership();
@@ -295,11 +304,18 @@ impl ProxyStatuses {
                 rt::sleep(NOTIFY_INTERVAL).await;
             }
         };
+        let sampling = async {
+            loop {
+                rt::sleep(history::INTERVAL).await;
+                self.prune();
+                history::sample(self);
+            }
+        };
         tokio::select! {
             biased;
             () = following => {}
             () = notifying => {}
-            () = history::run(self) => {}
+            () = sampling => {}
             () = tasks.stopping() => {}
         }
     }

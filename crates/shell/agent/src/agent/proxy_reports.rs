@@ -4,10 +4,10 @@
 
 mod sent;
 
-use std::time::Duration;
+use std::{future::pending, time::Duration};
 
 use model::{Scope, agent::ScopedId};
-use proxy_config::CatalogProxy;
+use proxy_config::{CatalogProxy, ProxyConfigs};
 use server::{ReportProxies, RpcError, Server};
 use state::{Reader, Store};
 use throttle::jitter;
@@ -31,6 +31,7 @@ const TYPICAL_SERVERS: usize = 3;
 
 /// Never returns.
 pub(super) async fn run(agent: &Agent) {
+    agent.proxy_configs().register_status_caches(agent.metrics());
     tokio::join!(
         report_local_proxies(agent),
         report_catalog_proxies(agent),
@@ -54,6 +55,7 @@ async fn report_local_proxies(agent: &Agent) {
             repeat_at = Instant::now() + jittered(interval);
             sent = Sent::default();
         }
+        configs.prune_statuses();
         let deadline = configs.status_deadline();
         let ids = agent.local().proxies().ids().into_iter();
         let all = ids.map(|id| (id.clone(), configs.status_for_leader(&id).truncated())).collect();
@@ -105,34 +107,59 @@ async fn send(
     Ok(())
 }
 
+/// Reads only the proxies that have changed or whose figures are due, because among thousands some
+/// proxy is always changing.
 async fn report_catalog_proxies(agent: &Agent) {
     let Some(server) = agent.server() else { return };
     let configs = agent.proxy_configs();
-    let mut sent = Sent::default();
+    let mut sent = Sent::<CatalogProxy>::default();
     let mut repeat_at = Instant::now();
     loop {
+        let mut proxies = configs.take_changed_catalog_proxies();
         if Instant::now() >= repeat_at {
             repeat_at = Instant::now() + jittered(MIN_INTERVAL);
             sent = Sent::default();
+            proxies.extend(configs.catalog_proxies());
         }
-        let deadline = configs.catalog_status_deadline();
-        let all = configs.catalog_statuses(&|proxy| is_registered(&server.store(), proxy));
-        let due = sent.replace(all, TYPICAL_SERVERS, |proxy| configs.catalog_traffic(proxy));
-        if let Err(error) = send_streams(server, due).await {
+        proxies.extend(sent.stale().cloned());
+        let proxies = Vec::from_iter(proxies);
+        if let Err(error) = send_changes(server, configs, &proxies, &mut sent).await {
             tracing::debug!(%error, "failed to report the status of proxies without an agent; will retry");
-            sent = Sent::default();
+            repeat_at = Instant::now();
             sleep(jittered(MIN_INTERVAL / RETRIES)).await;
             continue;
         }
-        let wake_at = deadline.map_or(repeat_at, |at| at.min(repeat_at));
+        let deadline = configs.catalog_status_deadline();
         let has_proxies = !sent.is_empty();
         tokio::select! {
             () = configs.catalog_status_changed() => {}
-            () = sent.traffic_due(configs.catalog_traffic_changed()) => {}
-            () = sleep_until(wake_at), if has_proxies => {}
+            () = sent.traffic_due(pending()) => {}
+            () = sleep_until(repeat_at), if has_proxies => {}
+            () = sleep_until(deadline.unwrap_or(repeat_at)), if deadline.is_some() => {}
         }
         sleep(BATCH_DELAY).await;
     }
+}
+
+/// Reports those of `proxies` that differ from `sent`. It reads them in chunks, so that a
+/// repetition does not copy the flows of all proxies at once.
+async fn send_changes(
+    server: &Server,
+    configs: &ProxyConfigs,
+    proxies: &[CatalogProxy],
+    sent: &mut Sent<CatalogProxy>,
+) -> Result<(), RpcError> {
+    let in_cluster = TYPICAL_SERVERS * sent.len().max(proxies.len());
+    for chunk in proxies.chunks(ReportProxies::MAX_PROXIES) {
+        let mut due = Vec::new();
+        for proxy in chunk {
+            let status = configs.catalog_status(proxy, &|| is_registered(&server.store(), proxy));
+            let read = |proxy: &CatalogProxy| configs.catalog_traffic(proxy);
+            due.extend(sent.update(proxy.clone(), status, in_cluster, read));
+        }
+        send_streams(server, due).await?;
+    }
+    Ok(())
 }
 
 /// Returns `true` if the catalog has the proxy. The ID is compared exactly, as readers of the

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{
-    StreamExt,
+    StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
 use http::{HeaderMap, HeaderValue, header::CONTENT_TYPE};
@@ -19,6 +19,7 @@ use crate::net::grpc::limits::CallPermit;
 
 /// Maximum size of a request, in bytes. It is twice the size of the largest DNS packet.
 const MAX_REQUEST_BYTES: usize = 128 << 10;
+const PREFIX_BYTES: usize = 5;
 
 /// Encoded response messages. An error ends the call.
 pub(crate) type Messages = BoxStream<'static, Result<Vec<u8>, Status>>;
@@ -43,13 +44,21 @@ pub(super) fn decode<M: Message + Default>(message: &[u8]) -> Result<M, Status> 
 
 /// Builds a response that holds `permit` until its last message has been sent.
 pub(crate) fn respond(messages: Messages, permit: Arc<CallPermit>) -> http::Response<Body> {
-    let frames = stream::unfold(Some((messages, permit)), |open| async move {
-        let (mut messages, permit) = open?;
+    let frames = messages.map_ok(move |message| {
+        permit.charge(message.len());
+        add_prefix(&message)
+    });
+    respond_with_frames(frames.boxed())
+}
+
+/// Builds a response from messages that have their prefix. An error ends the call.
+pub(crate) fn respond_with_frames(
+    messages: BoxStream<'static, Result<Bytes, Status>>,
+) -> http::Response<Body> {
+    let frames = stream::unfold(Some(messages), |open| async move {
+        let mut messages = open?;
         let status = match messages.next().await {
-            Some(Ok(message)) => {
-                permit.charge(message.len());
-                return Some((Ok(Frame::data(add_prefix(&message))), Some((messages, permit))));
-            }
+            Some(Ok(message)) => return Some((Ok(Frame::data(message)), Some(messages))),
             Some(Err(status)) => status,
             None => Status::ok(""),
         };
@@ -61,17 +70,23 @@ pub(crate) fn respond(messages: Messages, permit: Arc<CallPermit>) -> http::Resp
     response
 }
 
-/// Frames a gRPC message by prepending the compression flag and the length.
+/// Returns the compression flag and the length of a message, with the capacity for the message.
+pub(crate) fn begin_frame(length: usize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
+    bytes.push(0);
+    bytes.extend(u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes());
+    bytes
+}
+
 fn add_prefix(message: &[u8]) -> Bytes {
-    let mut bytes = vec![0];
-    bytes.extend(u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes());
+    let mut bytes = begin_frame(message.len());
     bytes.extend_from_slice(message);
     bytes.into()
 }
 
 /// Returns the only message of a gRPC request body.
 pub fn strip_prefix(bytes: &[u8]) -> Result<&[u8], Status> {
-    match bytes.split_first_chunk::<5>() {
+    match bytes.split_first_chunk::<PREFIX_BYTES>() {
         Some(([0, length @ ..], message))
             if u32::try_from(message.len()) == Ok(u32::from_be_bytes(*length)) =>
         {

@@ -2,8 +2,16 @@
 //!
 //! Envoy receives the key only after its token was accepted, and the key ends with the stream.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
+use metrics::{CacheSize, Metrics};
 use model::Secret;
 use parking_lot::Mutex;
 use throttle::TokenBucket;
@@ -14,7 +22,7 @@ use tokio::{
 use tonic::Status;
 use xds::traffic::Reporting;
 
-use super::turns::Schedule;
+use super::{listener_pool::ListenerPool, turns::Schedule};
 
 /// Maximum number of reports per second from one Envoy. Each worker sends a few.
 const MAX_STREAM_RATE: f64 = 256.0;
@@ -28,8 +36,10 @@ const MAX_CONNECTIONS: usize = 256;
 /// Health checks per second at which their interval starts to grow. Each may need a TLS handshake.
 const CHECK_RATE: u64 = 16;
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(300);
+/// Approximate memory of a stream's key, queue and settings for reports, in bytes.
+const STREAM_BYTES: usize = 2_500;
 
-/// The keys of an agent's xDS streams.
+/// The keys of an agent's xDS streams, and the other state that reporting streams share.
 #[derive(Debug)]
 pub struct ReportKeys {
     /// The streams by report key. The map hashes with a random seed, so the duration of a lookup
@@ -37,12 +47,21 @@ pub struct ReportKeys {
     streams: Secret<Mutex<Streams>>,
     total: Mutex<TokenBucket>,
     pub(super) schedule: Schedule,
+    pub(super) listeners: Arc<ListenerPool>,
+    /// The sum of the streams' [`IssuedKey::decoder_bytes`].
+    decoder_bytes: AtomicUsize,
 }
 
 impl Default for ReportKeys {
     fn default() -> Self {
         let total = Mutex::new(TokenBucket::full(MAX_TOTAL_RATE, MAX_TOTAL_RATE, Instant::now()));
-        Self { streams: Default::default(), total, schedule: Schedule::default() }
+        Self {
+            streams: Default::default(),
+            total,
+            schedule: Schedule::default(),
+            listeners: Arc::default(),
+            decoder_bytes: AtomicUsize::new(0),
+        }
     }
 }
 
@@ -59,6 +78,16 @@ pub struct ReportSink {
 }
 
 impl ReportKeys {
+    pub fn register_caches(self: &Arc<Self>, metrics: &Metrics) {
+        metrics.register_cache("report_streams", self, Self::size);
+        metrics.register_cache("envoy_listeners", &self.listeners, ListenerPool::size);
+    }
+
+    fn size(&self) -> CacheSize {
+        let entries = self.streams.expose().lock().len();
+        CacheSize { entries, bytes: entries * STREAM_BYTES + self.decoder_bytes.load(Relaxed) }
+    }
+
     /// Admits one report.
     ///
     /// # Errors
@@ -91,7 +120,7 @@ impl ReportKeys {
         let rates = [MAX_STREAM_RATE, RESERVED_RATE]
             .map(|rate| TokenBucket::full(rate, rate, Instant::now()));
         self.streams.expose().lock().insert(key.clone(), (sink, rates));
-        IssuedKey { keys: Arc::clone(self), key: Secret::new(key), reports }
+        IssuedKey { keys: Arc::clone(self), key: Secret::new(key), reports, decoder_bytes: 0 }
     }
 }
 
@@ -101,10 +130,21 @@ pub(super) struct IssuedKey {
     pub(super) keys: Arc<ReportKeys>,
     pub(super) key: Secret<String>,
     pub(super) reports: mpsc::Receiver<Vec<u8>>,
+    /// The memory of the stream's flows and open calls, in bytes.
+    decoder_bytes: usize,
+}
+
+impl IssuedKey {
+    pub(super) fn set_decoder_bytes(&mut self, bytes: usize) {
+        let previous = std::mem::replace(&mut self.decoder_bytes, bytes);
+        // The addition wraps too, so it also subtracts.
+        self.keys.decoder_bytes.fetch_add(bytes.wrapping_sub(previous), Relaxed);
+    }
 }
 
 impl Drop for IssuedKey {
     fn drop(&mut self) {
+        self.set_decoder_bytes(0);
         if let Some((sink, _)) = self.keys.streams.expose().lock().remove(self.key.expose()) {
             sink.connections.close();
         }
@@ -151,5 +191,16 @@ mod tests {
         for key in [&*key, ""] {
             assert_eq!(keys.admit(key).unwrap_err().code(), Code::Unauthenticated);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn size_follows_the_open_streams() {
+        let keys = Arc::new(ReportKeys::default());
+        let mut issued = keys.issue();
+        issued.set_decoder_bytes(900);
+        issued.set_decoder_bytes(400);
+        assert_eq!(keys.size(), CacheSize { entries: 1, bytes: STREAM_BYTES + 400 });
+        drop(issued);
+        assert_eq!(keys.size(), CacheSize::default());
     }
 }

@@ -16,6 +16,7 @@ use xds::{
 };
 
 use super::{
+    listener_pool::ListenerPool,
     report_keys::{IssuedKey, ReportKeys},
     turns::Phase,
 };
@@ -116,6 +117,10 @@ impl Reports {
         (!self.is_withheld).then_some(&self.settings)
     }
 
+    pub(super) fn listener_pool(&self) -> &Arc<ListenerPool> {
+        &self.issued.keys.listeners
+    }
+
     pub(super) fn is_reporting(&self) -> bool {
         self.plan.is_some() && !self.is_withheld && self.has_accepted && self.is_reachable()
     }
@@ -209,6 +214,7 @@ impl Reports {
             self.heard_at = Some(now);
         }
         self.settings.pauses_failures = self.phase.pauses_failures();
+        self.issued.set_decoder_bytes(self.decoder.bytes());
         batches
     }
 

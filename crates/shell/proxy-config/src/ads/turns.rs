@@ -23,6 +23,9 @@ const TURN: Duration = Duration::from_secs(1);
 /// Time between the starts of two turns. At this rate, each of 5,000 proxies gets a turn within the
 /// 60 s window of recent calls.
 const TURN_SPACING: Duration = Duration::from_millis(9);
+/// Interval at which turns begin. Those of one interval begin and end together, so that the server
+/// wakes once for all of them. It must divide a second.
+const GROUP_INTERVAL: Duration = Duration::from_millis(100);
 /// Time for which a proxy keeps its permit without using it.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -33,6 +36,7 @@ pub(super) struct Schedule {
     failing: Arc<Semaphore>,
     open_calls: Arc<Semaphore>,
     last_turn: Mutex<Instant>,
+    origin: Instant,
 }
 
 impl Default for Schedule {
@@ -42,6 +46,7 @@ impl Default for Schedule {
             failing: Arc::new(Semaphore::new(MAX_FAILING)),
             open_calls: Arc::new(Semaphore::new(MAX_WITH_OPEN_CALLS)),
             last_turn: Mutex::new(Instant::now()),
+            origin: Instant::now(),
         }
     }
 }
@@ -62,7 +67,9 @@ impl Schedule {
     fn wait(&self, now: Instant) -> Phase {
         let mut last = self.last_turn.lock();
         *last = (*last + TURN_SPACING).max(now + TURN);
-        Phase::Waiting { since: now, until: *last, pauses_failures: false }
+        let offset = (*last - self.origin).subsec_nanos() % GROUP_INTERVAL.subsec_nanos();
+        let until = *last + GROUP_INTERVAL - Duration::from_nanos(offset.into());
+        Phase::Waiting { since: now, until, pauses_failures: false }
     }
 }
 
@@ -181,5 +188,15 @@ mod tests {
             waiting.on_report(&schedule, true, start + Duration::from_secs(200));
             assert_eq!(waiting.pauses_calls(), all_fail);
         }
+    }
+
+    #[test]
+    fn turns_begin_in_groups() {
+        let schedule = Schedule::default();
+        let now = schedule.origin;
+        let mut starts: Vec<_> = (0..100).filter_map(|_| schedule.wait(now).deadline()).collect();
+        starts.dedup();
+        let expected: Vec<_> = (1..=9_u32).map(|it| now + TURN + GROUP_INTERVAL * it).collect();
+        assert_eq!(starts, expected);
     }
 }

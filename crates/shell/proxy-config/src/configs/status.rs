@@ -9,7 +9,9 @@
 //! A proxy of another node gets no check, because a controller owns its rows in the catalog. Its
 //! problem is only a part of its status.
 
+mod changes;
 mod lost_listeners;
+mod retention;
 mod traffic;
 mod tunnels;
 pub(super) mod usage;
@@ -67,8 +69,11 @@ pub(super) struct StatusBoard {
     stopping: CancellationToken,
     /// Has a single waiter, which reports to the servers.
     pub(super) changed: Notify,
-    /// Notified when the state of a flow changes. Like `changed`, it has a single waiter.
+    /// Notified when the state of a local proxy's flow changes. It also has a single waiter.
     pub(super) traffic_changed: Notify,
+    /// The time from which the status of a proxy of another node must be read again. This lock is
+    /// taken after that of `records`.
+    outdated_at: Mutex<BTreeMap<CatalogProxy, Instant>>,
     /// The origin of the times in the windows of calls.
     started_at: Instant,
 }
@@ -113,6 +118,8 @@ struct Record {
     calls: mesh::traffic::Window,
     listeners: lost_listeners::Listeners,
     usage: usage::Counters,
+    /// Time at which the record is dropped, once its local proxy is deregistered and disconnected.
+    expires_at: Option<Instant>,
 }
 
 /// A rejection of the proxy's token that is not published yet, because the proxy may reconnect with
@@ -179,6 +186,7 @@ impl StatusBoard {
             stopping,
             changed: Notify::new(),
             traffic_changed: Notify::new(),
+            outdated_at: Mutex::default(),
             started_at: Instant::now(),
         }
     }
@@ -194,31 +202,9 @@ impl StatusBoard {
         }
     }
 
-    pub(super) fn list_catalog_proxies(
-        &self,
-        is_registered: &dyn Fn(&CatalogProxy) -> bool,
-    ) -> Vec<(CatalogProxy, ProxyStatus)> {
-        let mut list = Vec::new();
-        self.records.lock().by_proxy.retain(|key, record| {
-            let ProxyKey::Catalog(proxy) = key else { return true };
-            let exists = !record.streams.is_empty() || is_registered(proxy);
-            list.extend(exists.then(|| (proxy.clone(), record.describe().truncated())));
-            exists
-        });
-        list
-    }
-
     pub(super) fn upstreams(&self, proxy: &ScopedId) -> Option<Vec<Upstream>> {
         let key = ProxyKey::Local(proxy.clone());
         self.records.lock().by_proxy.get(&key)?.streams.last_key_value()?.1.upstreams()
-    }
-
-    pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
-        let records = self.records.lock();
-        let streams = records.by_proxy.values().flat_map(|record| record.streams.values());
-        let denials = records.by_proxy.values().filter_map(|record| Some(record.denial?.1));
-        let denials = denials.filter(|until| *until > now);
-        streams.filter_map(|progress| progress.deadline(now)).chain(denials).min()
     }
 
     /// Returns `false` if the acknowledgement belongs to no connected stream of the proxy.
@@ -430,7 +416,7 @@ impl Reporter {
                 Some(rotation) if !rotation.has_retried => rotation.has_retried = true,
                 _ => self.board.set_problem(&self.proxy, &mut record.status, Some(problem)),
             }
-            self.board.changed.notify_one();
+            self.board.notify(&self.proxy);
         }
         self.note_denial(&mut records, error);
         self.is_authorized = false;
@@ -451,7 +437,7 @@ impl Reporter {
             && record.streams.is_empty()
         {
             record.denial = Some((reason, Instant::now() + DENIAL_LIFETIME));
-            self.board.changed.notify_one();
+            self.board.notify(&self.proxy);
         }
     }
 
@@ -488,7 +474,7 @@ impl Reporter {
             let awaited = &mut self.board.record(&mut records, &self.proxy).awaited_leaves;
             awaited.remove(&self.stream);
             awaited.extend(error.map(|error| (self.stream, error)));
-            self.board.changed.notify_one();
+            self.board.notify(&self.proxy);
         }
     }
 
@@ -497,7 +483,7 @@ impl Reporter {
         let record = records.by_proxy.get_mut(&self.proxy);
         if let Some(progress) = record.and_then(|record| record.streams.get_mut(&self.stream)) {
             change(progress);
-            self.board.changed.notify_one();
+            self.board.notify(&self.proxy);
         }
     }
 
@@ -521,7 +507,7 @@ impl Reporter {
                 && board.is_proxy_token(&proxy, Some(&*record), &token)
             {
                 board.set_problem(&proxy, &mut record.status, Some(problem));
-                board.changed.notify_one();
+                board.notify(&proxy);
             }
         });
     }
@@ -538,7 +524,7 @@ impl Reporter {
         }
         if record.stream == self.stream {
             change(&mut record.status);
-            self.board.changed.notify_one();
+            self.board.notify(&self.proxy);
         }
     }
 
@@ -564,7 +550,7 @@ impl Drop for Reporter {
         record.streams.remove(&self.stream);
         record.awaited_leaves.remove(&self.stream);
         record.status.connected &= record.stream != self.stream;
-        self.board.changed.notify_one();
+        self.board.notify(&self.proxy);
     }
 }
 

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use mesh::traffic::{Batch, Report};
+use metrics::Metrics;
 use model::{PeerName, agent::ScopedId, intention::Service, mesh::traffic::Traffic};
+use tokio::time::Instant;
 use troubleshoot::report::Finding;
 
 use super::{
@@ -49,9 +51,16 @@ impl ProxyConfigs {
         self.shared.catalog_statuses.traffic(&ProxyKey::Catalog(proxy.clone()))
     }
 
-    /// Like [`Self::traffic_changed`], for [`Self::catalog_traffic`].
-    pub async fn catalog_traffic_changed(&self) {
-        self.shared.catalog_statuses.traffic_changed.notified().await;
+    /// Drops the status and the calls of the local proxies that were deregistered long ago.
+    /// [`Self::status_deadline`] includes the time at which the next is due.
+    pub fn prune_statuses(&self) {
+        self.shared.statuses.prune(Instant::now());
+    }
+
+    pub fn register_status_caches(&self, metrics: &Metrics) {
+        for board in [&self.shared.statuses, &self.shared.catalog_statuses] {
+            metrics.register_cache("proxy_records", board, StatusBoard::size);
+        }
     }
 
     /// Returns each peer's use of the services whose proxies have their streams here.

@@ -6,6 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use mesh::traffic::{Histories, Observation, Survey};
+use metrics::{CacheSize, Metrics};
 use model::{
     CheckServiceNode, Timestamp,
     mesh::{
@@ -27,19 +28,24 @@ use super::ProxyStatuses;
 
 /// Time between two samples. With the delay of a report it is less than the time for which a call
 /// is recent, so that no call is missed.
-const INTERVAL: Duration = Duration::from_secs(20);
+pub(super) const INTERVAL: Duration = Duration::from_secs(20);
 /// Time for which a sample of only failed calls keeps the pair's earlier success from expiring.
 const RENEWAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(crate) struct History {
     origin: rt::Instant,
-    pairs: Mutex<Histories>,
+    pairs: Arc<Mutex<Histories>>,
 }
 
 impl History {
-    pub(super) fn new() -> Self {
-        Self { origin: rt::now(), pairs: Mutex::default() }
+    pub(super) fn new(metrics: &Metrics) -> Self {
+        let pairs = Arc::new(Mutex::new(Histories::default()));
+        metrics.register_cache("call_histories", &pairs, |pairs| {
+            let pairs = pairs.lock();
+            CacheSize { entries: pairs.len(), bytes: pairs.bytes() }
+        });
+        Self { origin: rt::now(), pairs }
     }
 
     fn now(&self) -> Duration {
@@ -80,15 +86,7 @@ impl LeaderView for Reports<'_> {
     }
 }
 
-/// Never returns.
-pub(super) async fn run(statuses: &ProxyStatuses) {
-    loop {
-        rt::sleep(INTERVAL).await;
-        sample(statuses);
-    }
-}
-
-fn sample(statuses: &ProxyStatuses) {
+pub(super) fn sample(statuses: &ProxyStatuses) {
     let history = &statuses.history;
     let store = statuses.replica.store();
     if !has_proxies(&store) && history.pairs.lock().is_empty() {

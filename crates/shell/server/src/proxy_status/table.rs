@@ -7,8 +7,9 @@ use std::{
     time::Duration,
 };
 
+use metrics::CacheSize;
 use model::{
-    NodeName, Str, Timestamp,
+    NodeName, Scope, Str, Timestamp,
     agent::ScopedId,
     mesh::{
         proxy_status::{ProxyStatus, ReportedStatus},
@@ -17,6 +18,7 @@ use model::{
 };
 use raft::rt::Instant;
 use serde::{Deserialize, Serialize};
+use state::{Reader, Store};
 
 /// Maximum size of the table, in bytes. The rows that arrived first are evicted.
 const MAX_BYTES: usize = 64 << 20;
@@ -33,7 +35,7 @@ const FAILURES_BYTES: usize = 128;
 const PAGE_BYTES: usize = 1 << 20;
 /// Memory that a row takes besides its texts, in bytes.
 const ROW_BYTES: usize = 600;
-/// Time for which the last report of a silent agent is kept.
+/// Time for which the last report of a silent agent is kept, if its proxy is registered.
 const RETENTION: Duration = Duration::from_secs(3_600);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -49,6 +51,13 @@ impl ProxyKey {
     pub(super) fn new(partition: &Str, node: &str, namespace: &Str, id: &Str) -> Self {
         let (partition, namespace, id) = (partition.clone(), namespace.clone(), id.clone());
         Self { partition, node: NodeName::of(node).folded(), namespace, id }
+    }
+
+    pub(super) fn is_registered(&self, store: &Store) -> bool {
+        let scope = Scope::local(&self.partition);
+        let found =
+            Reader::new(store).node_with_service(&scope, &self.node, &self.namespace, &self.id);
+        found.is_some_and(|(_, service)| *service.effective_id() == self.id)
     }
 }
 
@@ -141,6 +150,10 @@ impl Table {
         self.sequence
     }
 
+    pub(super) fn size(&self) -> CacheSize {
+        CacheSize { entries: self.entries.len(), bytes: self.bytes + self.traffic_bytes }
+    }
+
     pub(super) const fn is_half_full(&self) -> bool {
         self.bytes > MAX_BYTES / 2 || self.traffic_bytes > SHARED_TRAFFIC_BYTES
     }
@@ -167,6 +180,27 @@ impl Table {
             entry.row.traffic = entry.row.traffic.as_ref().map(|_| Arc::default());
             self.swept = *sequence;
         }
+    }
+
+    /// Drops the rows that no reader can use: the expired ones of proxies that are not registered,
+    /// and those older than [`RETENTION`].
+    pub(super) fn prune(&mut self, is_registered: impl Fn(&ProxyKey) -> bool, now: Instant) {
+        self.sweep(now);
+        let obsolete = self.entries.iter().filter(|(_, entry)| {
+            entry.age(now) > RETENTION || (entry.is_expired(now) && !is_registered(&entry.row.key))
+        });
+        let obsolete: Vec<u64> = obsolete.map(|(sequence, _)| *sequence).collect();
+        for sequence in obsolete {
+            self.remove(sequence);
+        }
+    }
+
+    fn remove(&mut self, sequence: u64) {
+        let Some(Entry { row, .. }) = self.entries.remove(&sequence) else { return };
+        self.bytes -= row.bytes();
+        self.traffic_bytes -= row.traffic_bytes();
+        self.sequences.remove(&row.key);
+        self.withdrawn.remove(&row.key);
     }
 
     /// Returns the node, ID and status of the withdrawn proxies whose report is valid.
@@ -224,14 +258,10 @@ impl Table {
             None => self.withdrawn.remove(&row.key),
         };
         self.entries.insert(self.sequence, Entry { row, arrived_at: now });
-        while let Some(oldest) = self.entries.first_entry()
-            && (self.bytes > MAX_BYTES || oldest.get().age(now) > RETENTION)
+        while let Some((&sequence, oldest)) = self.entries.first_key_value()
+            && (self.bytes > MAX_BYTES || oldest.age(now) > RETENTION)
         {
-            let Entry { row, .. } = oldest.remove();
-            self.bytes -= row.bytes();
-            self.traffic_bytes -= row.traffic_bytes();
-            self.sequences.remove(&row.key);
-            self.withdrawn.remove(&row.key);
+            self.remove(sequence);
         }
         !is_repetition
     }
@@ -386,5 +416,20 @@ mod tests {
         assert_eq!(table.sequences.len(), table.entries.len());
         assert_eq!(table.get(&key("node", 0), rt::now()), None);
         assert!(table.get(&key("node", 69), rt::now()).is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rows_are_dropped_without_further_reports() {
+        let mut table = Table::default();
+        let start = rt::now();
+        for id in 0..3 {
+            table.insert(busy(id, 2, 0), start);
+        }
+        let entries = [30 * SECOND, 31 * SECOND, RETENTION, RETENTION + SECOND].map(|elapsed| {
+            table.prune(|it| *it == key("node", 1), start + elapsed);
+            table.size().entries
+        });
+        assert_eq!(entries, [3, 1, 1, 0]);
+        assert!(table.sequences.is_empty() && table.size().bytes == 0);
     }
 }

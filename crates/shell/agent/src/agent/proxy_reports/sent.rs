@@ -57,6 +57,10 @@ impl<K: Clone + Ord> Sent<K> {
         self.entries.is_empty()
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
     /// Returns the reports that are due, and records them as sent. The cluster is assumed to have
     /// `reporters` agents with as many proxies as this one.
     pub(super) fn replace(
@@ -65,37 +69,13 @@ impl<K: Clone + Ord> Sent<K> {
         reporters: usize,
         read: impl Fn(&K) -> Option<Traffic>,
     ) -> Vec<Report<K>> {
-        let now = Instant::now();
-        let interval = times(REFRESH_PER_PROXY, reporters.saturating_mul(all.len()))
-            .clamp(MIN_REFRESH, MAX_REFRESH);
+        let proxies = reporters.saturating_mul(all.len());
         let has_new_states = std::mem::take(&mut self.has_new_states);
         let mut previous = std::mem::take(&mut self.entries);
         let mut due = Vec::new();
-        for (id, mut status) in all {
-            let last_acknowledged_at = status.last_acknowledged_at.take();
-            let current = previous
-                .remove(&id)
-                .filter(|it| it.status == status && it.refresh_at.is_none_or(|at| now < at));
-            let traffic = (current.is_none() || has_new_states)
-                .then(|| read(&id))
-                .flatten()
-                .map(Traffic::truncated);
-            let states: Option<Vec<_>> = traffic.as_ref().map(|it| {
-                it.flows.iter().map(|flow| (flow.state(), flow.latest.main_reason())).collect()
-            });
-            let current = current.filter(|it| !has_new_states || it.states == states);
-            let entry = current.unwrap_or_else(|| {
-                let worst = states.iter().flatten().map(|(state, _)| *state).max();
-                let limit =
-                    if worst > Some(FlowState::Degraded) { MAX_FAILING_REFRESH } else { interval };
-                due.push((
-                    id.clone(),
-                    ProxyStatus { last_acknowledged_at, ..status.clone() },
-                    traffic,
-                ));
-                Entry { status, states, refresh_at: worst.map(|_| now + interval.min(limit)) }
-            });
-            self.entries.insert(id, entry);
+        for (id, status) in all {
+            let known = previous.remove(&id);
+            due.extend(self.compare(id, status, known, has_new_states, proxies, &read));
         }
         // Send an empty status for each proxy that was withdrawn from the catalog and is now
         // deregistered. Readers list a withdrawn proxy from its status alone, and would otherwise
@@ -103,6 +83,61 @@ impl<K: Clone + Ord> Sent<K> {
         let withdrawn = previous.into_iter().filter(|(_, it)| it.status.withdrawn.is_some());
         due.extend(withdrawn.map(|(id, _)| (id, ProxyStatus::default(), None)));
         due
+    }
+
+    /// Like [`Self::replace`], for one proxy whose status or flows may have changed. `proxies` is
+    /// the number of proxies in the cluster. A proxy without a status is forgotten.
+    pub(super) fn update(
+        &mut self,
+        id: K,
+        status: Option<ProxyStatus>,
+        proxies: usize,
+        read: impl Fn(&K) -> Option<Traffic>,
+    ) -> Option<Report<K>> {
+        let known = self.entries.remove(&id);
+        self.compare(id, status?, known, true, proxies, &read)
+    }
+
+    /// Returns the proxies whose figures are due.
+    pub(super) fn stale(&self) -> impl Iterator<Item = &K> {
+        let now = Instant::now();
+        let entries = self.entries.iter();
+        entries.filter(move |(_, it)| it.refresh_at.is_some_and(|at| at <= now)).map(|(id, _)| id)
+    }
+
+    /// Stores a proxy's entry, and returns a report unless the `known` entry is still current.
+    fn compare(
+        &mut self,
+        id: K,
+        mut status: ProxyStatus,
+        known: Option<Entry>,
+        has_new_states: bool,
+        proxies: usize,
+        read: &dyn Fn(&K) -> Option<Traffic>,
+    ) -> Option<Report<K>> {
+        let now = Instant::now();
+        let last_acknowledged_at = status.last_acknowledged_at.take();
+        let current =
+            known.filter(|it| it.status == status && it.refresh_at.is_none_or(|at| now < at));
+        let traffic = (current.is_none() || has_new_states)
+            .then(|| read(&id))
+            .flatten()
+            .map(Traffic::truncated);
+        let states: Option<Vec<_>> = traffic.as_ref().map(|it| {
+            it.flows.iter().map(|flow| (flow.state(), flow.latest.main_reason())).collect()
+        });
+        if let Some(entry) = current.filter(|it| !has_new_states || it.states == states) {
+            self.entries.insert(id, entry);
+            return None;
+        }
+        let worst = states.iter().flatten().map(|(state, _)| *state).max();
+        let limit =
+            if worst > Some(FlowState::Degraded) { MAX_FAILING_REFRESH } else { MAX_REFRESH };
+        let interval = times(REFRESH_PER_PROXY, proxies).clamp(MIN_REFRESH, limit);
+        let reported = ProxyStatus { last_acknowledged_at, ..status.clone() };
+        let entry = Entry { status, states, refresh_at: worst.map(|_| now + interval) };
+        self.entries.insert(id.clone(), entry);
+        Some((id, reported, traffic))
     }
 
     /// Waits until figures are due, or `changed` signals a new state of a flow. Cancel safe.
@@ -208,5 +243,22 @@ mod tests {
     fn a_request_has_a_limited_number_of_flows() {
         let reports = vec![("p", ProxyStatus::default(), Some(traffic(0))); 5];
         assert_eq!(batches(reports).iter().map(Vec::len).collect::<Vec<_>>(), [2, 2, 1]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn update_of_one_proxy_leaves_the_others_until_their_figures_are_due() {
+        let mut sent = Sent::default();
+        let mut update = |id: u8, failed: u64| {
+            sent.update(id, Some(ProxyStatus::default()), 5_000, |_| Some(traffic(failed)))
+                .is_some()
+        };
+        let reported = [update(1, 0), update(2, 0), update(2, 0), update(2, 9)];
+        assert_eq!(reported, [true, true, false, true]);
+        assert_eq!(sent.stale().count(), 0);
+        tokio::time::advance(MAX_FAILING_REFRESH).await;
+        assert_eq!(Vec::from_iter(sent.stale().copied()), [2]);
+        assert!(sent.update(2, None, 5_000, |_| None).is_none());
+        tokio::time::advance(MAX_REFRESH).await;
+        assert_eq!(Vec::from_iter(sent.stale().copied()), [1]);
     }
 }

@@ -9,6 +9,7 @@ use crate::{configs::assembly::tests::plan, registry::ProxyRegistration};
 struct OneProxy {
     token: Mutex<Str>,
     problem: Mutex<Option<Outcome>>,
+    is_deregistered: Mutex<bool>,
 }
 
 impl ProxyRegistry for OneProxy {
@@ -21,7 +22,7 @@ impl ProxyRegistry for OneProxy {
     }
 
     fn has_proxy(&self, _: &ScopedId) -> bool {
-        true
+        !*self.is_deregistered.lock()
     }
 
     fn set_proxy_token(&self, _: &ScopedId, token: &Str) {
@@ -117,7 +118,7 @@ async fn proxy_of_another_node_has_a_status_but_no_check() {
         board.reporter(proxy, stream, token.into(), "envoy".into())
     };
     let status = |is_registered: bool| {
-        let (_, status) = board.list_catalog_proxies(&|_| is_registered).pop()?;
+        let status = board.catalog_status(&board.catalog_proxies().pop()?, &|| is_registered)?;
         Some((status.state, status.problem_is_critical))
     };
     open(1, "other").end(&rejected());
@@ -195,4 +196,68 @@ async fn wait_for_a_certificate_is_reported_until_it_or_the_stream_ends() {
     }
     drop(stream);
     assert_eq!(board.get(&id()).awaited_leaf, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_changed_proxies_of_other_nodes_are_read_again() {
+    use mesh::traffic::{Batch, Report};
+    use model::mesh::traffic::{Direction, FlowKey};
+
+    let registry = Arc::new(OneProxy::default());
+    let board = Arc::new(StatusBoard::new(registry, TaskTracker::new(), CancellationToken::new()));
+    let key = |node: &str| ProxyKey::Catalog(CatalogProxy::new("default", node, id()));
+    let open = |node: &str| {
+        let mut stream = board.reporter(key(node), 1, "own".into(), "envoy".into());
+        stream.observe(&Update::default());
+        stream.set_state(ConfigState::Current);
+        stream.set_reporting(true, None);
+        stream
+    };
+    let changes = || -> Vec<String> {
+        let describe = |proxy: CatalogProxy| {
+            format!("{} {:?}", proxy.node, board.catalog_status(&proxy, &|| true).unwrap().state)
+        };
+        board.take_changed(Instant::now()).into_iter().map(describe).collect()
+    };
+    let mut first = open("a");
+    let second = open("b");
+    assert_eq!(changes(), ["a Current", "b Current"]);
+    assert!(changes().is_empty());
+
+    // The end of the grace period changes the state without an event.
+    first.set_state(ConfigState::Pending);
+    assert_eq!(changes(), ["a Current"]);
+    assert!(changes().is_empty());
+    tokio::time::advance(board.catalog_deadline().unwrap() - Instant::now()).await;
+    assert_eq!(changes(), ["a Pending"]);
+
+    let flow = FlowKey { direction: Direction::Inbound, source: None, destination: None };
+    let mut batch = Batch::new(flow, true);
+    batch.add(1, None, None);
+    for expected in [1, 0] {
+        let report = Report { batches: vec![batch.clone()], ..Report::default() };
+        assert!(board.record_traffic(&key("b"), None, report));
+        assert_eq!(changes().len(), expected, "only a new state of a flow is a change");
+    }
+    drop(second);
+    assert_eq!(changes(), ["b Disconnected"]);
+    assert_eq!(board.catalog_deadline(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn record_of_a_proxy_that_stopped_before_its_deregistration_expires() {
+    let registry = Arc::new(OneProxy::default());
+    let board =
+        Arc::new(StatusBoard::new(registry.clone(), TaskTracker::new(), CancellationToken::new()));
+    reconnect(&board, 1, "own").observe(&Update::default());
+    let entries_at = |now: Instant| {
+        board.prune(now);
+        board.size().entries
+    };
+    let start = Instant::now();
+    assert_eq!((entries_at(start), board.deadline(start)), (1, None));
+    *registry.is_deregistered.lock() = true;
+    assert_eq!(entries_at(start), 1);
+    assert_eq!(board.deadline(start), Some(start + retention::RETENTION));
+    assert_eq!(entries_at(start + retention::RETENTION), 0);
 }

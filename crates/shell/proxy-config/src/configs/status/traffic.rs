@@ -55,7 +55,7 @@ impl Reporter {
             progress.can_report = is_reporting;
             progress.report_gap = gap;
         });
-        self.board.traffic_changed.notify_one();
+        self.board.notify_traffic(&self.proxy);
     }
 }
 
@@ -86,7 +86,7 @@ impl StatusBoard {
         let is_first = !std::mem::replace(&mut stream.can_report, true);
         let was_overdue = now > std::mem::replace(reported_at, now) + REPORT_TIMEOUT;
         if calls.record(report.batches, now) || is_first || was_overdue && ack_key.is_some() {
-            self.traffic_changed.notify_one();
+            self.notify_traffic(proxy);
         }
         if listeners.has_losses() {
             listeners.prune(&calls.traffic(now), now);
