@@ -35,6 +35,11 @@ impl Histories {
     pub(crate) fn starting_at(loaded_at: u64) -> Self {
         Self { loaded_at, ..Self::default() }
     }
+
+    /// Returns the number of changes that all groups together retain once their histories are full.
+    pub(crate) fn capacity(&self) -> usize {
+        self.groups.values().map(|history| history.limit).sum()
+    }
 }
 
 #[derive(Clone, Debug)]

@@ -79,6 +79,7 @@ pub mod tunnels;
 mod acl_warnings;
 mod agent_nodes;
 mod chain_warnings;
+mod history;
 mod permissions;
 pub mod references;
 pub mod spelling;
@@ -109,6 +110,7 @@ pub use command::{
 };
 pub use envelope::{Annotations, Envelope, EnvelopeError, FORMAT, RequestId};
 pub use execution::{ExecuteRequest, Executed, ExecutionWatch, matches_criteria};
+pub use history::{HistorySize, history_sizes};
 pub use key::Key;
 pub use keys::session_key;
 pub use migration_state::{FreezeStep, Frozen};

@@ -86,6 +86,13 @@ impl ReplyCache {
         evicted
     }
 
+    /// Returns the number of replies and their approximate size in memory, in bytes. The size
+    /// includes overhead that the limit does not count, because the limit is replicated behaviour.
+    pub(crate) fn size(&self) -> (usize, usize) {
+        let count = self.by_index.len();
+        (count, self.bytes + count * size_of::<CachedReply>())
+    }
+
     /// Iterates over the replies, oldest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &CachedReply> {
         self.by_index.values().map(Arc::as_ref)

@@ -354,6 +354,10 @@ pub(crate) trait AnyTable {
 
     /// Removes tombstones up to `index` and raises the floor to the highest of them.
     fn reap(&mut self, index: u64);
+
+    fn row_count(&self) -> usize;
+
+    fn tombstone_map(&self) -> &OrdMap<Key, u64>;
 }
 
 impl<V> AnyTable for Table<V> {
@@ -381,6 +385,14 @@ impl<V> AnyTable for Table<V> {
         if self.blocks.len() > 8 + 8 * (self.rows.len() + self.tombstones.len()) / BLOCK_SIZE {
             self.rebuild_blocks();
         }
+    }
+
+    fn row_count(&self) -> usize {
+        self.rows.len()
+    }
+
+    fn tombstone_map(&self) -> &OrdMap<Key, u64> {
+        &self.tombstones
     }
 }
 

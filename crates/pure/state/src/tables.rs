@@ -119,8 +119,8 @@ macro_rules! tables {
             /// Released virtual IPs that can be reused. Key: the offset into the virtual IP range,
             /// padded to ten digits.
             free_virtual_addresses: FreeVirtualAddresses of (),
-            /// Highest offset into the virtual IP range that was ever allocated. The table has a
-            /// single row with an empty key.
+            /// Highest offset into the virtual IP range that is in use or in the table of released
+            /// ones. The table has a single row with an empty key.
             last_virtual_address: LastVirtualAddress of u32,
             /// `ExportedServices` resources of the v2 API. Key: (partition, namespace, lowercase
             /// name).

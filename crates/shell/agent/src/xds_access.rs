@@ -24,6 +24,8 @@ const KEY_FILE: &str = "xds-key";
 const READERS_FILE: &str = "xds-readers.json";
 /// Maximum number of pairs of an address and a proxy. The oldest is dropped first.
 const MAX_READERS: usize = 4_096;
+/// Approximate size of one such pair, in bytes.
+const READER_BYTES: usize = 128;
 
 /// The credentials and client addresses that admit an xDS client from another machine without an
 /// ACL token.
@@ -128,6 +130,11 @@ impl XdsAccess {
         }
         let Some(presented) = presented else { return false };
         self.credential(proxy).await.is_ok_and(|expected| expected.constant_time_eq(&presented))
+    }
+
+    pub(crate) fn readers_size(&self) -> metrics::CacheSize {
+        let entries = self.readers.entries.lock().len();
+        metrics::CacheSize { entries, bytes: entries * READER_BYTES }
     }
 
     async fn save_readers(&self) {

@@ -59,16 +59,17 @@ impl HttpApi {
             .chain(configured)
             .filter_map(|(name, value)| parse_header(name, value))
             .collect();
-        Self {
-            shared: Arc::new(SharedState {
-                wait_limits,
-                cached_queries: CachedQueries::default(),
-                views: LiveViews::new(scheme),
-                body_budgets: BodyBudgets::default(),
-                response_headers,
-                agent,
-            }),
-        }
+        let shared = Arc::new(SharedState {
+            wait_limits,
+            cached_queries: CachedQueries::default(),
+            views: LiveViews::new(scheme),
+            body_budgets: BodyBudgets::default(),
+            response_headers,
+            agent,
+        });
+        let metrics = shared.agent.metrics();
+        metrics.register_cache("cached_queries", &shared, |shared| shared.cached_queries.size());
+        Self { shared }
     }
 
     /// Handles one request. Errors become error responses.

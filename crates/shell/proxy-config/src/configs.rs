@@ -121,6 +121,11 @@ impl ProxyConfigs {
         }
     }
 
+    /// Returns the size of the values that connected proxies watch.
+    pub fn feeds_size(&self) -> metrics::CacheSize {
+        self.shared.feeds.size()
+    }
+
     pub fn has_connected_proxy(&self) -> bool {
         self.shared.statuses.has_connected_proxy()
     }

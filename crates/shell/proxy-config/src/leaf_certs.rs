@@ -7,10 +7,12 @@
 
 mod leaf;
 mod renewal;
+mod slots;
 mod subject;
 
 use std::{
-    collections::BTreeMap,
+    collections::BTreeSet,
+    fmt,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -18,22 +20,19 @@ use std::{
 use config::AgentConfig;
 use futures_util::future::BoxFuture;
 use mesh::plan::Identity;
-use model::{Caller, connect::CaRoots, join::HostId};
+use metrics::CacheSize;
+use model::{Caller, connect::CaRoots, intention::Service};
 use parking_lot::{Mutex, MutexGuard};
 use server::{ClusterClient, ReadOptions, RpcError, SignLeaf, SignedLeaf};
+use slots::{Slot, Slots};
 use state::query;
 use subject::Subjects;
-use tokio::{
-    sync::{Mutex as AsyncMutex, watch},
-    time::timeout,
-};
+use tokio::time::timeout;
 
 use crate::wall_clock::now;
 
 pub use leaf::Leaf;
 pub use renewal::run_renewals;
-
-type Slots = BTreeMap<(Identity, Option<HostId>), Arc<Slot>>;
 
 /// Cache of leaf certificates by identity and host. Clones share it.
 #[derive(Clone, Debug)]
@@ -49,23 +48,26 @@ struct Shared {
     /// The roots as last read, used while no server is reachable.
     last_roots: Mutex<Option<CaRoots>>,
     slots: Mutex<Slots>,
+    local_services: LocalServices,
 }
 
-/// Cache entry for one identity and host.
-#[derive(Debug)]
-struct Slot {
-    identity: Identity,
-    host: Option<HostId>,
-    current: watch::Sender<Option<Arc<Leaf>>>,
-    /// Held during signing, so that concurrent callers share one request.
-    signing_lock: AsyncMutex<()>,
-    last_used: Mutex<Instant>,
-    /// The last authorized caller, whose token the servers check when they sign.
-    caller: Mutex<Caller>,
+/// Lists the services that are registered with the agent, or have a proxy there.
+struct LocalServices(Box<dyn Fn() -> BTreeSet<Service> + Send + Sync>);
+
+impl fmt::Debug for LocalServices {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LocalServices").finish_non_exhaustive()
+    }
 }
 
 impl LeafCertCache {
-    pub fn new(cluster: ClusterClient, config: &AgentConfig) -> Self {
+    /// Creates an empty cache. `local_services` lists the services whose certificates stay cached
+    /// for as long as they are registered.
+    pub fn new(
+        cluster: ClusterClient,
+        config: &AgentConfig,
+        local_services: impl Fn() -> BTreeSet<Service> + Send + Sync + 'static,
+    ) -> Self {
         Self {
             shared: Arc::new(Shared {
                 cluster,
@@ -73,8 +75,13 @@ impl LeafCertCache {
                 is_server: config.server,
                 last_roots: Mutex::default(),
                 slots: Mutex::default(),
+                local_services: LocalServices(Box::new(local_services)),
             }),
         }
+    }
+
+    pub fn size(&self) -> CacheSize {
+        self.slots().size()
     }
 
     /// Returns the identity's certificate, signed by the active root. If the leader cannot sign
@@ -190,40 +197,20 @@ impl LeafCertCache {
 
     fn slot(&self, identity: &Identity, caller: &Caller) -> Result<Arc<Slot>, RpcError> {
         let host = self.shared.cluster.identify(caller)?.host();
-        let mut slots = self.slots();
-        let slot = slots.entry((identity.clone(), host));
-        let slot = slot.or_insert_with(|| Arc::new(Slot::new(identity, host)));
-        *slot.last_used.lock() = Instant::now();
+        let (slot, is_eviction_due) = self.slots().use_slot(identity, host, Instant::now());
         slot.caller.lock().clone_from(caller);
-        Ok(Arc::clone(slot))
+        if is_eviction_due {
+            self.evict();
+        }
+        Ok(slot)
+    }
+
+    fn evict(&self) {
+        let local = (self.shared.local_services.0)();
+        self.slots().evict(&local, Instant::now());
     }
 
     fn slots(&self) -> MutexGuard<'_, Slots> {
         self.shared.slots.lock()
-    }
-}
-
-impl Slot {
-    fn new(identity: &Identity, host: Option<HostId>) -> Self {
-        Self {
-            identity: identity.clone(),
-            host,
-            current: watch::Sender::new(None),
-            signing_lock: AsyncMutex::default(),
-            last_used: Mutex::new(Instant::now()),
-            caller: Mutex::new(Caller::ANONYMOUS),
-        }
-    }
-
-    fn current(&self) -> Option<Arc<Leaf>> {
-        self.current.borrow().clone()
-    }
-
-    /// Returns the time since last use, or zero while a blocking query is waiting.
-    fn idle_time(&self) -> Duration {
-        match self.current.receiver_count() {
-            0 => self.last_used.lock().elapsed(),
-            _ => Duration::ZERO,
-        }
     }
 }

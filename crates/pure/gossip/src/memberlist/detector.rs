@@ -98,6 +98,10 @@ impl Memberlist {
         self.table.len()
     }
 
+    pub(crate) fn tombstone_count(&self) -> usize {
+        self.table.tombstone_count()
+    }
+
     pub(crate) fn node(&self, name: &str) -> Option<&Node> {
         self.table.get(name)
     }

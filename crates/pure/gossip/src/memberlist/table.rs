@@ -38,6 +38,10 @@ impl Table {
         self.nodes.len()
     }
 
+    pub(super) fn tombstone_count(&self) -> usize {
+        self.tombstones.len()
+    }
+
     pub(super) fn get(&self, name: &str) -> Option<&Node> {
         self.nodes.get(name)
     }

@@ -20,6 +20,8 @@ pub struct Stats {
     pub members: usize,
     pub failed: usize,
     pub left: usize,
+    /// Departed members whose last incarnation is known. `consul info` does not show them.
+    pub tombstones: usize,
     /// Lifeguard's local health, from 0 (healthy) to 7.
     pub health_score: u32,
     pub member_time: u64,

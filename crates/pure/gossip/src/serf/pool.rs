@@ -150,6 +150,7 @@ impl Pool {
             members: self.roster.len(),
             failed: self.roster.departed(MemberStatus::Failed).count(),
             left: self.roster.departed(MemberStatus::Left).count(),
+            tombstones: self.memberlist.tombstone_count(),
             health_score: self.memberlist.health_score(),
             member_time: self.clock.time(),
             event_time: self.events.clock.time(),

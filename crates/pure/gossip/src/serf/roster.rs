@@ -1,7 +1,7 @@
 //! Serf's view of the members: their tags, and their status as intents and failures change it.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
     time::Duration,
 };
@@ -21,6 +21,11 @@ const RECONNECT_TIMEOUT_TAG: &str = "rc_tm";
 /// Time for which an intent about an unknown member is buffered, in case the member appears.
 const EARLY_INTENT_TIMEOUT: Duration = Duration::from_secs(300);
 const MAX_EARLY_INTENTS: usize = 8_192;
+/// Number of left members above which those that left first are forgotten early. Failed members are
+/// exempt, because they may only be cut off.
+const MAX_LEFT_MEMBERS: usize = 1_024;
+/// Minimum time for which a left member is listed, so that all members learn that it has left.
+const MIN_LEFT_TIME: Duration = Duration::from_secs(300);
 /// A member that returns within this time after failing is flapping.
 const FLAP_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -165,8 +170,9 @@ impl Roster {
         true
     }
 
-    /// Forgets the members that departed too long ago.
+    /// Forgets the members that departed too long ago, and the oldest of too many that have left.
     pub(super) fn reap(&mut self, config: &Config, now: Duration) {
+        self.drop_expired_intents(now);
         let is_expired = |(name, since): &(&Str, &Duration)| {
             let Some(member) = self.get(name) else { return true };
             let own = member.tag(RECONNECT_TIMEOUT_TAG).and_then(|text| text.parse().ok());
@@ -179,6 +185,24 @@ impl Roster {
         let expired: Vec<Str> =
             self.departed.iter().filter(is_expired).map(|r| r.0.clone()).collect();
         expired.into_iter().for_each(|name| self.forget(name, now));
+        self.surplus_left(now).into_iter().for_each(|name| self.forget(name, now));
+    }
+
+    /// Returns the members beyond [`MAX_LEFT_MEMBERS`] that may be forgotten.
+    fn surplus_left(&self, now: Duration) -> Vec<Str> {
+        let surplus = self.departed(MemberStatus::Left).count().saturating_sub(MAX_LEFT_MEMBERS);
+        if surplus == 0 {
+            return Vec::new();
+        }
+        let left = self.departed(MemberStatus::Left);
+        let by_time: BTreeSet<(Duration, Str)> =
+            left.filter_map(|it| Some((*self.departed.get(&it.name)?, it.name.clone()))).collect();
+        let oldest = by_time.into_iter().take(surplus);
+        oldest.filter(|(since, _)| now >= *since + MIN_LEFT_TIME).map(|(_, name)| name).collect()
+    }
+
+    fn drop_expired_intents(&mut self, now: Duration) {
+        self.early_intents.retain(|_, (_, _, arrived)| now < *arrived + EARLY_INTENT_TIMEOUT);
     }
 
     /// Stores an intent about an unknown member. Returns `true` if it must be rebroadcast.
@@ -188,7 +212,7 @@ impl Roster {
                 return false;
             }
         } else if self.early_intents.len() >= MAX_EARLY_INTENTS {
-            self.early_intents.retain(|_, (_, _, arrived)| now < *arrived + EARLY_INTENT_TIMEOUT);
+            self.drop_expired_intents(now);
             // Passing on an intent that cannot be recorded would circulate it forever.
             if self.early_intents.len() >= MAX_EARLY_INTENTS {
                 return false;
@@ -234,5 +258,42 @@ impl Roster {
             self.buffer_intent(name.clone(), IntentKind::Join, record.intent_time, now);
             self.outputs.push_back(Output::Forgotten(name));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use super::*;
+
+    #[test]
+    fn only_the_oldest_of_too_many_left_members_are_forgotten_early() {
+        let address = SocketAddr::from(([192, 0, 2, 1], 8301));
+        let config = Config::new("local".into(), address, BTreeMap::new());
+        let mut roster = Roster::default();
+        // The members with higher numbers depart first, and the very first one fails.
+        let last = MAX_LEFT_MEMBERS + 10;
+        for (millis, number) in (0..).zip((0..=last).rev()) {
+            let now = Duration::from_millis(millis);
+            let name: Str = number.to_string().into();
+            let member = Member {
+                name: name.clone(),
+                address,
+                tags: BTreeMap::new(),
+                status: MemberStatus::Alive,
+                versions: [0; 6],
+            };
+            roster.mark_alive(member, now);
+            roster.mark_departed(&name, number != last, now);
+        }
+        roster.reap(&config, MIN_LEFT_TIME);
+        assert_eq!(roster.len(), last + 1, "the other members may not know of the leaves yet");
+        roster.reap(&config, 2 * MIN_LEFT_TIME);
+        let forgotten = (0..=last).filter(|number| roster.get(&number.to_string()).is_none());
+        assert!(forgotten.eq(MAX_LEFT_MEMBERS..last));
+        assert_eq!(roster.early_intents.len(), 10);
+        roster.reap(&config, 2 * MIN_LEFT_TIME + EARLY_INTENT_TIMEOUT);
+        assert!(roster.early_intents.is_empty());
     }
 }

@@ -10,6 +10,8 @@ use crate::proof::Digest;
 
 /// Maximum number of services whose last response is tracked. Others are repaired by a new stream.
 const MAX_TRACKED: usize = 65_536;
+/// Number of tracked services below which the unlisted ones are not worth removing.
+const MIN_PRUNED: usize = 64;
 /// Maximum number of mismatched services that are tracked.
 const MAX_MISMATCHED: usize = 1_024;
 /// Number of consecutive attempts after which a difference is reported as an error.
@@ -21,6 +23,8 @@ const RETRY_INTERVAL_MS: u64 = 60_000;
 pub(super) struct Repairs {
     /// Resource ID of each service's last response, and its `After` digest if it was a delta.
     received: BTreeMap<QualifiedName, (String, Option<Digest>)>,
+    /// Size of `received` at which its unlisted services are next removed.
+    prune_at: usize,
     /// Services whose last reply was a mismatch, with their number of consecutive failed updates.
     mismatched: BTreeMap<QualifiedName, u32>,
     /// Services that differ although the peer has an ACK for them.
@@ -60,10 +64,15 @@ impl Repairs {
 
     pub(super) fn retain_listed(&mut self, list: &PeerList) {
         self.mismatched.retain(|name, _| list.retains(name));
-        // Prune `received` only when it is full. Its outdated entries are harmless, and scanning it
-        // for every service list would take quadratic time.
-        if self.received.len() >= MAX_TRACKED {
+    }
+
+    /// Forgets the responses of the services that `list` omits. Call this when the list arrives,
+    /// because by the time it is committed, services that only the next list names may follow it.
+    pub(super) fn on_list_received(&mut self, list: &PeerList) {
+        // Wait until the map has doubled, because a scan for every list would take quadratic time.
+        if self.received.len() >= self.prune_at {
             self.received.retain(|name, _| list.retains(name));
+            self.prune_at = (2 * self.received.len()).clamp(MIN_PRUNED, MAX_TRACKED);
         }
     }
 
@@ -114,5 +123,23 @@ impl Repairs {
 
     pub(super) const fn on_valid_proof(&mut self) {
         self.requests = 0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn responses_are_tracked_in_proportion_to_the_listed_services() {
+        let name = |number: usize| QualifiedName::in_default_namespace(&format!("pod-{number}"));
+        let mut repairs = Repairs::default();
+        for round in 0..1_000_usize {
+            repairs.on_received(name(round), "id", Some(1));
+            let mut listed = round.saturating_sub(39)..=round;
+            repairs.on_list_received(&listed.clone().map(name).collect());
+            assert!(repairs.received.len() <= 80, "{round}");
+            assert!(listed.all(|number| repairs.has_gap(&name(number), Some(2))));
+        }
     }
 }

@@ -62,6 +62,19 @@ fn prune(tx: &mut Transaction<'_>) {
     }
 }
 
+pub(super) fn has_expired(store: &Store) -> bool {
+    store.farewells.rows.values().any(|row| !is_retained(store, &row.value))
+}
+
+pub(super) fn remove_expired(tx: &mut Transaction<'_>) {
+    let rows = tx.store.farewells.rows.iter();
+    let expired = rows.filter(|(_, row)| !is_retained(tx.store, &row.value));
+    let ids: Vec<Key> = expired.map(|(id, _)| id.clone()).collect();
+    for id in &ids {
+        tx.remove(|store| &mut store.farewells, id);
+    }
+}
+
 /// Removes a tombstone once the peer has been notified. Returns `true` if there was one.
 pub(super) fn remove(tx: &mut Transaction<'_>, id: &str) -> bool {
     tx.remove(|store| &mut store.farewells, &Key::of(&[id])).is_some()

@@ -156,6 +156,10 @@ fn release_lock(tx: &mut Transaction<'_>, key: &Key, session: &Session) {
     }
 }
 
+pub(super) fn has_expired_lock_delay(store: &Store) -> bool {
+    store.lock_delays.rows.values().any(|row| *row.value <= store.now)
+}
+
 /// Removes expired lock delays.
 pub(super) fn prune_lock_delays(tx: &mut Transaction<'_>) {
     let now = tx.store.now;

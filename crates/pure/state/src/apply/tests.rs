@@ -3,6 +3,7 @@
 mod acl;
 mod autopilot;
 mod awaited_nodes;
+mod churn;
 mod config_growth;
 mod feed;
 mod growth;

@@ -32,6 +32,9 @@ const SERVICE_ENTRY_KINDS: [&str; 5] = [
     "service-splitter",
 ];
 
+/// Maximum number of free offsets that one command returns to the unallocated range.
+const TRIM_BATCH_SIZE: usize = 8_192;
+
 /// Returns a service's virtual IP, allocating one if needed. Returns `None` if the range is
 /// exhausted.
 fn get_or_allocate(
@@ -70,10 +73,44 @@ fn allocate_offset(tx: &mut Transaction<'_>) -> Option<u32> {
         tx.remove(|store| &mut store.free_virtual_addresses, &key);
         return key.parts().first()?.parse().ok();
     }
-    let last = tx.store.last_virtual_address.get(&all).map_or(0, |last| **last);
+    let last = last_offset(tx.store);
     let next = (last < VirtualAddress::POOL_SIZE).then_some(last + 1)?;
     tx.put(|store| &mut store.last_virtual_address, all, next);
     Some(next)
+}
+
+fn last_offset(store: &Store) -> u32 {
+    store.last_virtual_address.get(&Key::of(&[])).map_or(0, |last| **last)
+}
+
+fn free_offset_key(offset: u32) -> Key {
+    Key::of(&[&format!("{offset:010}")])
+}
+
+fn is_free(store: &Store, offset: u32) -> bool {
+    offset > 0 && store.free_virtual_addresses.get(&free_offset_key(offset)).is_some()
+}
+
+pub(super) fn is_last_offset_free(store: &Store) -> bool {
+    is_free(store, last_offset(store))
+}
+
+/// Returns the free offsets at the end of the allocated range to the unallocated range, so that a
+/// past peak leaves no rows. Later services get the same addresses either way, because the lowest
+/// available offset is allocated first.
+pub(super) fn trim_free_offsets(tx: &mut Transaction<'_>) {
+    let before = last_offset(tx.store);
+    let mut last = before;
+    for _ in 0..TRIM_BATCH_SIZE {
+        if !is_free(tx.store, last) {
+            break;
+        }
+        tx.store.free_virtual_addresses.remove_untracked(&free_offset_key(last));
+        last -= 1;
+    }
+    if last < before {
+        tx.put(|store| &mut store.last_virtual_address, Key::of(&[]), last);
+    }
 }
 
 /// Adds virtual IPs to an instance's tagged addresses. A proxy or Connect-native instance gets the
@@ -128,7 +165,7 @@ pub(super) fn import_virtual_address(tx: &mut Transaction<'_>, row: VirtualAddre
     let scope = Scope::peer(partition, peer);
     let key = name_prefix(&scope, namespace, name);
     let all = Key::of(&[]);
-    let last = tx.store.last_virtual_address.get(&all).map_or(0, |last| **last);
+    let last = last_offset(tx.store);
     if (1..=VirtualAddress::POOL_SIZE).contains(&row.number) {
         tx.put(|store| &mut store.last_virtual_address, all, last.max(row.number));
         tx.put_row(|store| &mut store.virtual_addresses, key, row);
@@ -161,8 +198,7 @@ pub(super) fn free_virtual_address(
         return;
     }
     if let Some(row) = tx.remove(|store| &mut store.virtual_addresses, &key) {
-        let number = Key::of(&[&format!("{:010}", row.number)]);
-        tx.put(|store| &mut store.free_virtual_addresses, number, ());
+        tx.put(|store| &mut store.free_virtual_addresses, free_offset_key(row.number), ());
     }
 }
 

@@ -170,7 +170,9 @@ fn leads_alone(agent: &Agent) -> bool {
 fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError> {
     let Prepared { args, config, node_id, metrics, agent_tokens, dns, tls } = prepared;
     let local = Local::open(local_settings(&config, &node_id, node.rpc_tls.clone()))?;
-    let leaf_certs = LeafCertCache::new(node.cluster.clone(), &config);
+    let proxies = local.proxies();
+    let leaf_certs =
+        LeafCertCache::new(node.cluster.clone(), &config, move || proxies.identities());
     let tasks = TaskTracker::new();
     let stopping = CancellationToken::new();
     for warning in &tls.warnings {

@@ -1,12 +1,12 @@
 //! The registry's side of proxy configuration: registrations to watch, and the check that reports a
 //! broken configuration.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use checks::Outcome;
 use model::{
-    CheckStatus, HealthCheck, Node, NodeService, ServiceKind, Str, agent::ScopedId,
-    mesh::proxy_status::WithdrawnProxy,
+    CheckStatus, HealthCheck, Node, NodeService, ServiceKind, Str, Tenancy, agent::ScopedId,
+    intention::Service, mesh::proxy_status::WithdrawnProxy,
 };
 use proxy_config::{ProxyRegistration, ProxyRegistry};
 
@@ -42,6 +42,19 @@ impl LocalProxies {
             let proxies = state.services_with_kind().filter(|(_, entry)| is_proxy(&entry.row));
             proxies.map(|(id, _)| id.clone()).collect()
         })
+    }
+
+    /// Returns the services that a local instance belongs to or is the sidecar of.
+    pub(crate) fn identities(&self) -> BTreeSet<Service> {
+        let identity = |row: &NodeService| {
+            let is_sidecar = row.kind == ServiceKind::ConnectProxy;
+            let name = if is_sidecar { &row.proxy.destination_service_name } else { &row.service };
+            let partition = self.shared.node.partition.clone();
+            let tenancy = Tenancy { partition, namespace: row.namespace.clone() };
+            Service { name: name.clone(), tenancy }
+        };
+        self.shared
+            .with_registry(|state| state.services.values().map(|it| identity(&it.row)).collect())
     }
 
     /// Returns the distinct registrants of the local proxies and gateways.

@@ -2,15 +2,21 @@
 
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
 
+use metrics::CacheSize;
 use model::{
     Caller, Timestamp, member::MemberStatus, release::COMPATIBLE_VERSION, tenancy::DEFAULT,
 };
 use server::{LocalStatus, Server, ServerHealth};
-use state::query;
+use state::{HistorySize, query};
 use tokio::runtime::Handle;
 
 use super::process::memory_bytes;
 use crate::{Agent, ads::balancer::stream_limit, system::wall_clock::now};
+
+/// Approximate sizes of a departed gossip member, and of the record of its last incarnation, in
+/// bytes.
+const MEMBER_BYTES: usize = 1_024;
+const MEMBER_TOMBSTONE_BYTES: usize = 128;
 
 /// Label names and values. They are in Consul's order, because statsd metric names include the
 /// label values in that order.
@@ -46,6 +52,7 @@ pub(super) fn agent_gauges(agent: &Agent) -> Vec<Gauge> {
     gauges.extend(gossip_gauges(agent));
     gauges.extend(certificate_gauges(agent));
     gauges.extend(peer_usage_gauges(agent));
+    gauges.extend(cache_gauges(agent));
     let streams = agent.xds_streams();
     gauges.extend([
         Gauge::new("xds.server.streams", streams.all.load(Relaxed)).with_label("version", "v3"),
@@ -79,6 +86,30 @@ fn gossip_gauges(agent: &Agent) -> [Gauge; 4] {
         Gauge::new("serf.queue.Event", stats.event_queue),
         Gauge::new("serf.queue.Query", stats.query_queue),
     ]
+}
+
+/// Collects the size of each cache, and of each kind of history in a server's store.
+fn cache_gauges(agent: &Agent) -> Vec<Gauge> {
+    let mut sizes = agent.metrics().cache_sizes();
+    let stats = agent.pool().serf().stats();
+    let departed = stats.failed + stats.left;
+    let departed_bytes = departed * MEMBER_BYTES + stats.tombstones * MEMBER_TOMBSTONE_BYTES;
+    sizes.extend([
+        ("leaf_certificates", agent.leaf_certs().size()),
+        ("proxy_feeds", agent.proxy_configs().feeds_size()),
+        ("xds_readers", agent.xds_access().readers_size()),
+        ("departed_members", CacheSize { entries: departed, bytes: departed_bytes }),
+    ]);
+    if let Some(server) = agent.server() {
+        for HistorySize { name, entries, bytes } in state::history_sizes(&server.store()) {
+            sizes.insert(name, CacheSize { entries, bytes });
+        }
+    }
+    let gauges = |(name, size): (&str, CacheSize)| {
+        [Gauge::new("cache.entries", size.entries), Gauge::new("cache.bytes", size.bytes)]
+            .map(|gauge| gauge.with_label("cache", name))
+    };
+    sizes.into_iter().flat_map(gauges).collect()
 }
 
 fn server_gauges(server: &Server) -> Vec<Gauge> {

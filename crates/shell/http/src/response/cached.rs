@@ -10,12 +10,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+use metrics::CacheSize;
 use parking_lot::Mutex;
 
 /// Time for which a query is tracked after its last use.
 const TTL: Duration = Duration::from_secs(3 * 24 * 3600);
 /// Maximum number of queries tracked for cache status reporting.
 const MAX_ENTRIES: usize = 4096;
+/// Approximate size of an entry, in bytes.
+const ENTRY_BYTES: usize = 40;
 
 /// The cache status reported in `X-Cache`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +51,11 @@ impl CachedQueries {
             oldest.and_then(|key| last_used.remove(&key));
         }
         is_hit
+    }
+
+    pub(crate) fn size(&self) -> CacheSize {
+        let entries = self.last_used.lock().len();
+        CacheSize { entries, bytes: entries * ENTRY_BYTES }
     }
 
     /// Records a query that is always served from the local store, and returns its cache status.
@@ -83,6 +91,7 @@ mod tests {
         for number in 0..=MAX_ENTRIES {
             assert!(!queries.record(queries.key(number), at(number)));
         }
+        assert_eq!(queries.size().entries, MAX_ENTRIES);
         assert!(
             queries.record(queries.key(1_usize), at(MAX_ENTRIES))
                 && !queries.record(queries.key(0_usize), at(MAX_ENTRIES))

@@ -13,6 +13,7 @@ use mesh::{
     plan::{Endpoints, EndpointsQuery, Identity, Leaf, Plan, RemovedHosts, StreamError},
     planner::{PlanQuery, ProxyRef},
 };
+use metrics::CacheSize;
 use model::{
     Caller, Str,
     acl::{Authorizer, fingerprint},
@@ -21,6 +22,9 @@ use model::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
+
+/// Approximate size of a feed with its task, in bytes.
+const FEED_BYTES: usize = 2_048;
 
 pub(super) type FeedId = u64;
 
@@ -140,6 +144,12 @@ impl Feeds {
                 && sidecar.service.matches_ascii(&service.name)
                 && matches!(feed.value(), Some(Value::Plan(Ok(_))))
         })
+    }
+
+    /// Returns the size of the feeds without their values, which they share with other caches.
+    pub(super) fn size(&self) -> CacheSize {
+        let entries = self.by_key.lock().len();
+        CacheSize { entries, bytes: entries * FEED_BYTES }
     }
 
     fn next_id(&self) -> u64 {
@@ -336,5 +346,19 @@ mod tests {
         assert!(!late.has_failing_feed());
         early.feed(id).unwrap().set_failing(false);
         assert!(!early.has_failing_feed());
+    }
+
+    #[test]
+    fn a_feed_goes_with_its_last_subscriber() {
+        let feeds = Feeds::new(CancellationToken::new(), drop);
+        let mut subscribers =
+            Vec::from([Caller::Agent, Caller::Agent].map(|it| feeds.subscriber(it)));
+        for subscriber in &mut subscribers {
+            subscriber.subscribe(Topic::RemovedHosts("default".into()));
+        }
+        subscribers.pop();
+        assert_eq!(feeds.size().entries, 1);
+        subscribers.pop();
+        assert_eq!(feeds.size(), CacheSize::default());
     }
 }

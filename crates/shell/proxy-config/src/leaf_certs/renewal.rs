@@ -1,6 +1,6 @@
 //! Background renewal of leaf certificates that are still in use.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use failures::Failure;
 use futures_util::future::BoxFuture;
@@ -9,7 +9,7 @@ use server::{Consistency, ReadOptions, RpcError};
 use state::query;
 use throttle::jitter;
 
-use super::{LeafCertCache, Slot};
+use super::{LeafCertCache, slots::Slot};
 use crate::wall_clock::now;
 
 /// Maximum interval between renewal scans. The interval is bounded because renewal times are
@@ -18,8 +18,6 @@ const MAX_SCAN_INTERVAL: Duration = Duration::from_secs(60);
 /// Delay before retrying after a failure. After a failed renewal, random jitter makes the delay up
 /// to twice as long.
 const RETRY_DELAY: Duration = Duration::from_secs(15);
-/// Idle time after which a certificate is evicted.
-const IDLE_TTL: Duration = Duration::from_secs(72 * 3_600);
 
 /// Renews certificates as they become due. Never returns.
 pub fn run_renewals(cache: &LeafCertCache) -> BoxFuture<'_, ()> {
@@ -68,11 +66,8 @@ async fn renew_due_certificates(
     cache: &LeafCertCache,
     root: &mut (String, Timestamp),
 ) -> Result<Duration, RpcError> {
-    let slots: Vec<Arc<Slot>> = {
-        let mut slots = cache.slots();
-        slots.retain(|_, slot| slot.idle_time() < IDLE_TTL);
-        slots.values().cloned().collect()
-    };
+    cache.evict();
+    let slots = cache.slots().all();
     if slots.is_empty() {
         return Ok(MAX_SCAN_INTERVAL);
     }

@@ -72,6 +72,7 @@ impl Importer {
         let Some(part) = &response.delta else {
             if let ImportRequest::List(list) = &request {
                 self.open.retain_listed(list);
+                self.repairs.on_list_received(list);
             } else if let Some(name) = pending.service().filter(|_| self.proxies_come_first)
                 && response.resource_id.len() <= MAX_NAME_LEN
             {
