@@ -4,6 +4,7 @@ mod admission;
 mod client_agents;
 mod client_reads;
 mod consul;
+mod damaged_files;
 mod diagnosis;
 mod differences;
 mod failover;

@@ -3,6 +3,7 @@
 mod backup;
 mod certificates;
 mod connect_run;
+mod damaged_files;
 mod doctor;
 mod former_servers;
 mod gossip_keys;

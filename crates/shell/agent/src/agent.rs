@@ -10,6 +10,7 @@ pub(crate) mod call_trace;
 mod cluster_node;
 mod consul_agents;
 mod coordinate;
+mod damaged_files;
 pub mod destination;
 mod dial_relay;
 pub(crate) mod doctor;

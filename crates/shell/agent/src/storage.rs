@@ -5,6 +5,7 @@ pub(crate) mod cluster_secret;
 pub(crate) mod data_dir;
 pub(crate) mod datacenter;
 pub(crate) mod keyrings;
+pub(crate) mod known_voters;
 pub(crate) mod last_seen;
 pub(crate) mod node_id;
 pub(crate) mod small_file;

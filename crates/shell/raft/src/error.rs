@@ -13,7 +13,16 @@ pub enum OpenError {
         .directory.display()
     )]
     InUse { directory: PathBuf },
-    /// A file is corrupt, has an unknown format, or is inconsistent with the others.
+    /// A file of the log or a snapshot is corrupt, incomplete or missing. Other servers can
+    /// replace its data; see [`crate::recovery::damaged`].
+    #[error("\"{}\" cannot be used: {cause}; {remedy}", .path.display())]
+    Damaged {
+        path: PathBuf,
+        cause: String,
+        /// The fix for a server without others, which may be unsafe in a cluster.
+        remedy: &'static str,
+    },
+    /// A file cannot be read, but may be intact: a newer release or another program wrote it.
     #[error("\"{}\" cannot be used: {reason}", .path.display())]
     Corrupt {
         path: PathBuf,

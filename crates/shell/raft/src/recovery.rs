@@ -4,6 +4,10 @@
 //! listed server does this on its own, and the one with the most complete log wins the election.
 //! The cluster ID changes, so a server that did not get the file cannot bring back the old history.
 //! Such a server enters the recovered cluster through `adoption`.
+//!
+//! [`damaged`] recovers one server of a cluster that still has its quorum.
+
+pub mod damaged;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -15,6 +15,7 @@ use crc32fast::Hasher;
 use state::{SnapshotError, Store};
 
 use crate::{
+    error::OpenError,
     stored::{self, RecordDecodeError, StoredMeta},
     types::SnapshotMeta,
     version::StoreVersion,
@@ -53,6 +54,25 @@ pub(crate) enum ReadError {
     Store(#[from] SnapshotError),
     #[error("its name does not match its log index")]
     IndexMismatch,
+}
+
+impl ReadError {
+    /// Converts the failure to read the snapshot at `path` during startup.
+    pub(crate) fn into_open_error(self, path: &Path) -> OpenError {
+        let remedy = "move it elsewhere to recover from the previous snapshot and the log";
+        let path = path.to_owned();
+        match self {
+            Self::Io(source) => OpenError::Io { action: "read", path, source },
+            Self::NotASnapshot
+            | Self::LengthMismatch { .. }
+            | Self::ChecksumMismatch
+            | Self::IndexMismatch => OpenError::Damaged { path, cause: self.to_string(), remedy },
+            // The metadata and the store are decoded only after their checksum has matched.
+            Self::UnsupportedFormat(_) | Self::Meta(_) | Self::Store(_) => {
+                OpenError::Corrupt { path, reason: format!("{self}; {remedy}") }
+            }
+        }
+    }
 }
 
 /// Atomically and durably writes a version to `path`.

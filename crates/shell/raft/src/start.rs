@@ -24,7 +24,7 @@ use crate::{
     network::Network,
     options::{Options, Storage},
     propose::Proposer,
-    recovery,
+    recovery::{self, damaged},
     rt::{self, AbortHandle},
     snapshot::Snapshots,
     supervisor::Supervisor,
@@ -216,6 +216,7 @@ fn open(storage: &Storage, node_id: &str) -> Result<OpenedStorage, OpenError> {
         Storage::Directory(data) => {
             let directory = data.join("raft");
             create_directory(&directory)?;
+            damaged::finish_interrupted(&directory)?;
             ensure_no_foreign_files(&directory)?;
             // Open the log before the snapshots, because opening the log locks the directory.
             let disk = DiskLog::open(&directory.join("raft.db"))?;
@@ -254,13 +255,18 @@ fn ensure_no_foreign_files(directory: &Path) -> Result<(), OpenError> {
     if directory.join("raft.db").try_exists().map_err(failed)? {
         return Ok(());
     }
+    let had_log = !damaged::list_raft_files(directory).map_err(failed)?.is_empty();
     for file in fs::read_dir(directory).map_err(failed)? {
         let name = file.map_err(failed)?.file_name().to_string_lossy().into_owned();
         if name == recovery::FILE_NAME {
             return Err(recovery::no_log_error(directory));
         }
         // Allow `lost+found`, because the directory may be the mount point of an ext4 file system.
-        if !name.starts_with("raft.db") && !name.starts_with("snapshot-") && name != "lost+found" {
+        let is_expected = damaged::is_raft_file(&name)
+            || name.starts_with(damaged::DIRECTORY)
+            || name == "lost+found"
+            || (had_log && name.starts_with("cluster-secret"));
+        if !is_expected {
             let reason = format!(
                 "it contains {name:?}, which belongs to another program; use a different data directory"
             );

@@ -22,6 +22,7 @@ use tonic::service::Routes;
 use super::{
     Agent, Shared, background,
     cluster_node::ClusterNode,
+    damaged_files,
     options::{dns_settings, local_settings},
 };
 use crate::{
@@ -62,11 +63,26 @@ struct Prepared {
 
 impl Agent {
     /// Binds all ports, opens the store and starts everything except the HTTP API, whose listeners
-    /// are returned.
+    /// are returned. A server with damaged Raft files first waits until the other servers of its
+    /// cluster can replace them.
     ///
     /// # Errors
     /// See [`StartError`]. Nothing is left running on failure.
     pub fn start(
+        args: AgentArgs,
+        config: AgentConfig,
+    ) -> BoxFuture<'static, Result<(Self, ApiListeners), StartError>> {
+        Box::pin(async move {
+            let error = match Self::start_once(args.clone(), config.clone()).await {
+                Ok(started) => return Ok(started),
+                Err(error) => error,
+            };
+            Box::pin(damaged_files::recover(&config, error)).await?;
+            Self::start_once(args, config).await
+        })
+    }
+
+    fn start_once(
         args: AgentArgs,
         config: AgentConfig,
     ) -> BoxFuture<'static, Result<(Self, ApiListeners), StartError>> {
@@ -142,6 +158,7 @@ impl Agent {
             background::spawn_leaf_cert_renewal(&agent);
             background::spawn_token_rotation(&agent);
             background::spawn_last_seen_updates(&agent);
+            damaged_files::spawn_voter_updates(&agent);
             background::spawn_coordinate_updates(&agent);
             background::spawn_proxy_reports(&agent);
             background::spawn_backups(&agent);

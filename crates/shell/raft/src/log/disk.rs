@@ -32,7 +32,9 @@ use crate::{
     types::{Entry, LogId},
 };
 use folder::{FsDirectory, LogDirectory, LogFileName, MemoryDirectory};
-use opening::{RESTORE_HINT, corruption_error, create_log, find_missing_segment, io_error, load};
+use opening::{
+    RESTORE_HINT, corruption_error, create_log, find_missing_segment, format_error, io_error, load,
+};
 use plan::CommitPlan;
 use segment::{MetadataRecords, Segment};
 use watermark::Watermark;
@@ -165,12 +167,12 @@ impl DiskLog {
             let reason = format!("the segment is missing, so log entries before {lost} are lost");
             return Err(corruption_error(&LogFileName::Older(number).to_path(&self.name), reason));
         }
-        let damaged = |reason| corruption_error(&self.name, reason);
         let recovered = self.try_recover(snapshot).map_err(|source| match source.kind() {
-            io::ErrorKind::InvalidData => damaged(source.to_string()),
+            // The checksums were valid when the log was loaded, so the disk is not the cause.
+            io::ErrorKind::InvalidData => format_error(&self.name, &source.to_string()),
             _ => io_error("read", &self.name, source),
         })?;
-        recovered.map_err(damaged)
+        recovered.map_err(|cause| corruption_error(&self.name, cause))
     }
 
     fn try_recover(&self, snapshot: Option<u64>) -> io::Result<Result<RecoveredState, String>> {

@@ -1,6 +1,7 @@
 //! Tests of the public Raft handle: on disk, in memory, and across restarts and crashes.
 
 mod crash;
+mod damaged;
 mod durability;
 mod failpoints;
 mod memory;

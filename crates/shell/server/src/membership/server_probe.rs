@@ -36,7 +36,7 @@ use crate::{
 
 pub(crate) const DESCRIBE: &str = "server.describe";
 
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_CONCURRENT_PROBES: usize = 32;
 
 /// A server's account of itself.
@@ -73,6 +73,13 @@ pub(crate) struct Inquiry {
     name: Str,
     cluster_id: Option<ClusterId>,
     apply_version: u32,
+}
+
+impl Inquiry {
+    /// Returns a request that names no cluster, and so never makes its receiver log an error.
+    pub(super) const fn without_cluster(name: Str) -> Self {
+        Self { name, cluster_id: None, apply_version: 0 }
+    }
 }
 
 impl Description {

@@ -12,6 +12,7 @@ use state::AgentNode;
 
 use crate::{
     Bootstrap, CreateSession, RemoveServer, RenewSession, RpcError, TransferLeadership,
+    membership::quorum_check::confirm_quorum,
     test_cluster::{TestCluster, wait_for},
 };
 
@@ -188,6 +189,28 @@ async fn wiped_server_returns_as_a_learner_and_a_dead_one_expires() {
     rt::sleep(SETTLE).await;
     assert_eq!(configuration(&cluster).await, "0 1 2");
     wait_for("the removal", || has_vote().is_none().then_some(())).await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn stopped_server_is_told_of_a_quorum_only_while_the_others_form_one() {
+    let mut cluster = TestCluster::start(3).await;
+    let leader = cluster.leader().await;
+    let followers = cluster.followers().await;
+    let id = cluster.server(leader).cluster_id().unwrap();
+    cluster.kill(followers[0]).await;
+    let rpc = cluster.links(followers[0], true).rpc;
+    // The follower's description leads to the leader.
+    let follower = [TestCluster::address(followers[1])];
+    assert_eq!(confirm_quorum(&rpc, id, &follower).await, Ok(TestCluster::name(leader)));
+    assert!(confirm_quorum(&rpc, raft::ClusterId::random(), &follower).await.is_err());
+    rpc.shutdown().await;
+
+    // The leader's lease outlasts its last follower.
+    cluster.kill(followers[1]).await;
+    let rpc = cluster.links(followers[0], true).rpc;
+    assert!(confirm_quorum(&rpc, id, &[TestCluster::address(leader)]).await.is_err());
+    rpc.shutdown().await;
     cluster.shutdown().await;
 }
 

@@ -1,11 +1,11 @@
-//! Reads and changes the log before Raft has started, for `peers.json` recovery. All functions take
-//! the latest snapshot, which a crash during its installation can leave ahead of the log.
+//! Reads and changes the log before Raft has started, for a recovery. The methods take the latest
+//! snapshot, which a crash during its installation can leave ahead of the log.
 
-use std::io;
+use std::{fs, io, path::Path};
 
 use openraft::{EntryPayload, LogIdOptionExt, Membership};
 
-use super::{Change, DiskLog, MetadataKey, opening::io_error};
+use super::{Change, DiskLog, MetadataKey, folder::LogFileName, opening::io_error};
 use crate::{
     error::OpenError,
     identity::{ClusterId, ServerInfo},
@@ -18,6 +18,23 @@ use crate::{
 const READ_BYTES: usize = 1 << 20;
 
 impl DiskLog {
+    /// Creates a log without entries that belongs to a cluster, as the single file `path`.
+    pub(crate) fn create_in_cluster(
+        path: &Path,
+        vote: &Vote,
+        cluster_id: ClusterId,
+    ) -> Result<(), OpenError> {
+        let log = Self::open(path)?;
+        let committed = log.commit(&[
+            Change::Set(MetadataKey::Vote, stored::encode(&StoredVote::from(vote))),
+            Change::Set(MetadataKey::ClusterId, stored::encode(&cluster_id)),
+        ]);
+        log.close();
+        committed
+            .and_then(|()| fs::remove_file(LogFileName::Watermark.to_path(path)))
+            .map_err(|error| io_error("write", path, error))
+    }
+
     /// Returns the latest configuration, committed or not, with the ID of its entry.
     pub(crate) fn latest_membership(
         &self,

@@ -139,17 +139,26 @@ pub(super) fn io_error(action: &'static str, path: &Path, source: io::Error) -> 
     }
 }
 
-pub(super) fn corruption_error(path: &Path, reason: String) -> OpenError {
-    OpenError::Corrupt { path: path.into(), reason: format!("{reason}; {RESTORE_HINT}") }
+pub(super) fn corruption_error(path: &Path, cause: String) -> OpenError {
+    OpenError::Damaged { path: path.into(), cause, remedy: RESTORE_HINT }
+}
+
+/// Returns the error for data that another release may be able to read.
+pub(super) fn format_error(path: &Path, cause: &str) -> OpenError {
+    OpenError::Corrupt { path: path.into(), reason: format!("{cause}; {RESTORE_HINT}") }
 }
 
 fn segment_open_error(path: &Path, error: SegmentError) -> OpenError {
-    let reason = match error {
-        SegmentError::Io(source) => return io_error("read", path, source),
-        SegmentError::UnsupportedFormat(format) => format!(
-            "it uses Raft log format {format}, which this release does not support; run the newer release"
-        ),
-        SegmentError::BadMagic | SegmentError::Corrupt => "it is corrupt or not a Raft log".into(),
-    };
-    corruption_error(path, reason)
+    match error {
+        SegmentError::Io(source) => io_error("read", path, source),
+        SegmentError::UnsupportedFormat(format) => {
+            let cause = format!(
+                "it uses Raft log format {format}, which this release does not support; run the newer release"
+            );
+            format_error(path, &cause)
+        }
+        SegmentError::BadMagic | SegmentError::Corrupt => {
+            corruption_error(path, "it is corrupt or not a Raft log".into())
+        }
+    }
 }

@@ -88,11 +88,12 @@ pub(super) fn check(
             "the Raft log watermark is corrupt, possibly after a power failure; cannot verify the end of the log"
         ),
         Some((next_frame, end)) if log.current.next_frame < next_frame => {
-            let reason = format!(
-                "it ends before entry {}, but entries before {end} were acknowledged; remove raft.db.watermark to accept the loss, or restore the data directory from a backup",
+            let cause = format!(
+                "it ends before entry {}, but entries before {end} were acknowledged",
                 log.next_index()
             );
-            return Err(OpenError::Corrupt { path: name.into(), reason });
+            let remedy = "remove raft.db.watermark to accept the loss, or restore the data directory from a backup";
+            return Err(OpenError::Damaged { path: name.into(), cause, remedy });
         }
         Some(_) => {}
     }

@@ -30,7 +30,7 @@ async fn corrupt_log_error_names_the_file() {
     fs::create_dir(directory.path().join("raft")).unwrap();
     fs::write(&path, [0xa5; 40_000]).unwrap();
     let error = Consensus::open(options(directory.path())).await.unwrap_err();
-    assert!(matches!(&error, OpenError::Corrupt { path: named, .. } if *named == path), "{error}");
+    assert!(matches!(&error, OpenError::Damaged { path: named, .. } if *named == path), "{error}");
     assert_eq!(fs::read(&path).unwrap(), [0xa5; 40_000], "the corrupt file is not modified");
 }
 
