@@ -38,13 +38,10 @@ pub(super) fn register(
     }
     let name = node.node.clone();
     let stored = tx.store.nodes.get(&node_key(&scope, &name));
-    let is_node_written = !(skip_node_update && stored.is_some());
-    // A registration that leaves the node unchanged is allowed without `node:write`. Reuse the
+    // A registration that leaves the node unchanged is allowed without `node:write`. Keep the
     // stored node in that case, so that such a registration cannot alter the row.
-    let node = match stored {
-        Some(stored) if stored.is_unchanged_by(&node) => Node::clone(stored),
-        _ => node,
-    };
+    let is_node_written =
+        stored.is_none_or(|stored| !skip_node_update && !stored.is_unchanged_by(&node));
     if is_node_written {
         ensure_node_name_available(tx.store, &scope, &node)?;
     }

@@ -71,7 +71,10 @@ fn changed_instances(store: &Store, touched: &[Touched]) -> Vec<Change> {
     owners.dedup_by(|next, kept| next.0.starts_with(&kept.0) && next.1 >= kept.1);
     for (owner, extent) in &owners {
         for (key, row) in store.services.range(owner) {
-            add_instance(&mut changes, key, &row.value, *extent);
+            // An instance that this command created was already found through its index entries.
+            if row.value.create_index != store.index {
+                add_instance(&mut changes, key, &row.value, *extent);
+            }
         }
     }
     changes.sort_unstable();
@@ -116,7 +119,5 @@ fn append_history(store: &mut Store, group: &InstanceGroup, changes: &[Change]) 
         History::starting_at(if existed { 0 } else { index })
     });
     history.resize(added_or_removed, |max| table.range(&group.prefix).take(max).count());
-    for change in changes {
-        history.push(index, &change.key);
-    }
+    history.record(index, changes.iter().map(|change| &change.key));
 }
