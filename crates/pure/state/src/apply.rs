@@ -24,6 +24,7 @@ pub mod gossip_keyring;
 pub mod host_services;
 pub mod hosts;
 mod import;
+mod import_addition;
 mod import_budget;
 mod import_health;
 mod import_instance;
@@ -80,8 +81,8 @@ use crate::{
 pub struct Applied {
     /// Reply for the client that proposed the command.
     pub reply: Reply,
-    /// Every row that was written or deleted, in order, and then every changed group of instances.
-    /// Empty when nothing changed.
+    /// Every row that was written or deleted, and every changed group of instances. Empty when
+    /// nothing changed.
     pub touched: Vec<Touched>,
 }
 
@@ -115,13 +116,17 @@ impl Store {
             .inspect(|_| {
                 gateway_verification::verify_registered(&mut transaction, &envelope.command)
             });
-        let mut touched = transaction.touched;
+        let Transaction { mut touched, mut added, .. } = transaction;
         let applied = match result {
             Ok(reply) => {
                 record_changes(self, &mut touched);
                 let mut derived = tunnels::derive(self, &envelope.command, &touched);
                 record_changes(self, &mut derived);
                 touched.append(&mut derived);
+                if !added.is_empty() {
+                    added.append(&mut touched);
+                    touched = added;
+                }
                 Applied { reply, touched }
             }
             Err(error) => {

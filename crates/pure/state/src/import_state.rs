@@ -1,10 +1,13 @@
 //! Per-peering import state: the current epoch, and an update that is not yet published.
 
+pub(crate) mod prepared;
+mod staged_part;
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::service_patch::ServicePatch;
+pub(crate) use staged_part::StagedPart;
 
 /// Import state of a peering. It identifies the stream whose imports are accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,7 +25,7 @@ pub(crate) struct ImportState {
 /// The leading parts of a patch that is too large for one log entry.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct StagedUpdate {
-    pub(crate) parts: Vec<Arc<ServicePatch>>,
+    pub(crate) parts: Vec<Arc<StagedPart>>,
     /// Size that counts against the staging limits.
     pub(crate) bytes: u64,
     /// Log time of the last part, in milliseconds.

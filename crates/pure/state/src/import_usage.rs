@@ -80,6 +80,13 @@ impl UsageIndex {
         }
     }
 
+    /// Accounts for new rows of a peer.
+    pub(crate) fn add(&mut self, scope: &Scope, added: ImportUsage) {
+        self.total = self.total.plus(added);
+        let usage = self.by_peer.entry(scope_prefix(scope)).or_default();
+        *usage = usage.plus(added);
+    }
+
     /// Accounts for a change of the catalog row at `key`. Local rows are ignored.
     pub(crate) fn record<V: Charged>(&mut self, key: &Key, before: Option<&V>, after: Option<&V>) {
         if key.has_empty_second_part() {

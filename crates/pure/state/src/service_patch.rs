@@ -68,12 +68,6 @@ impl ServicePatch {
         parts.full
     }
 
-    pub(crate) fn append(&mut self, part: &Self) {
-        self.upserts.extend_from_slice(&part.upserts);
-        self.removed.extend_from_slice(&part.removed);
-        self.removed_node_checks.extend_from_slice(&part.removed_node_checks);
-    }
-
     pub(crate) fn is_for(&self, namespace: &str, name: &str) -> bool {
         *self.namespace == *namespace && self.name.matches(name)
     }

@@ -24,7 +24,7 @@ use crate::{
 pub(super) struct ImportTarget {
     pub(super) scope: Scope,
     /// The peering's name in its original case.
-    peer_name: PeerName,
+    pub(super) peer_name: PeerName,
 }
 
 impl ImportTarget {
@@ -69,7 +69,7 @@ impl ImportTarget {
 /// The rows of one instance, without the fields that the store assigns: Raft indexes, the virtual
 /// IP, and the service's name and tags in its checks.
 pub(super) struct ImportedInstance<'t> {
-    scope: &'t Scope,
+    pub(super) scope: &'t Scope,
     pub(super) node: Node,
     pub(super) service: NodeService,
     /// Checks by lowercase ID.
@@ -106,7 +106,9 @@ impl ImportedInstance<'_> {
 
     /// Returns `true` if [`Self::put`] would change the store. `rewritten` holds the keys of the
     /// nodes and checks that preceding instances change, and receives those of this instance.
-    pub(super) fn differs(mut self, store: &Store, rewritten: &mut BTreeSet<Key>) -> bool {
+    ///
+    /// Copies the fields that the store assigns from the stored rows, which changes no charge.
+    pub(super) fn differs(&mut self, store: &Store, rewritten: &mut BTreeSet<Key>) -> bool {
         let mut differs = !self.stale_checks(store).is_empty() || !self.has_stored_service(store);
         let mut compare = |key: Key, is_same: bool| {
             differs |= !is_same || rewritten.contains(&key);
@@ -114,14 +116,14 @@ impl ImportedInstance<'_> {
                 rewritten.insert(key);
             }
         };
-        for mut check in std::mem::take(&mut self.checks).into_values() {
-            let key = self.check_key(&check);
+        for check in self.checks.values_mut() {
+            let key = check_key(self.scope, &self.node.node, &check.namespace, &check.check_id);
             let is_same = store.checks.get(&key).is_some_and(|stored| {
                 if !check.service_id.is_empty() {
                     check.service_name = stored.service_name.clone();
                     check.service_tags.clone_from(&stored.service_tags);
                 }
-                equals_stored(&mut check, stored)
+                equals_stored(check, stored)
             });
             compare(key, is_same);
         }

@@ -4,17 +4,18 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
-    CheckServiceNode, NodeService, Scope, Str, import_quota::ImportUsage, tenancy::DEFAULT,
+    CheckServiceNode, NodeName, NodeService, Scope, Str, import_quota::ImportUsage,
+    tenancy::DEFAULT,
 };
 
 use super::{
-    catalog, import_health, import_instance::ImportTarget, import_staging, peering,
-    transaction::Transaction, virtual_addresses,
+    catalog, import_addition, import_health, import_instance::ImportTarget, import_staging,
+    peering, transaction::Transaction, virtual_addresses,
 };
 use crate::{
     ApplyError, Key, Reply,
     import_quota::Limits,
-    import_state::ImportState,
+    import_state::{ImportState, StagedPart, prepared::PreparedPatch},
     import_usage::Arithmetic,
     keys::{check_key, node_key, service_key},
     service_patch::ServicePatch,
@@ -22,7 +23,7 @@ use crate::{
 
 /// An upsert that exceeded a quota.
 pub(super) struct OverQuota {
-    /// Position in [`ServicePatch::upserts`].
+    /// Position among the upserts of all parts.
     pub(super) position: usize,
     pub(super) growth: ImportUsage,
     /// The change of health or address that was written instead, if any.
@@ -37,9 +38,10 @@ pub(super) fn stage(
     part: u32,
     patch: &ServicePatch,
 ) -> Result<Reply, ApplyError> {
-    peering::require_epoch(tx.store, id, epoch)?;
+    let target = ImportTarget::of(&peering::require_epoch(tx.store, id, epoch)?.peering);
     if advance_sequence(tx, id, sequence) {
-        import_staging::put_part(tx.store, id, part, patch)?;
+        let prepared = import_addition::prepare(&target, patch, patch);
+        import_staging::put_part(tx.store, id, part, patch, prepared)?;
     }
     Ok(Reply::Done)
 }
@@ -50,24 +52,35 @@ pub(super) fn publish(
     epoch: u64,
     sequence: u64,
     staged_parts: u32,
-    mut services: &[ServicePatch],
+    services: &[ServicePatch],
 ) -> Result<Reply, ApplyError> {
     let target = ImportTarget::of(&peering::require_epoch(tx.store, id, epoch)?.peering);
     if !advance_sequence(tx, id, sequence) {
         return Ok(Reply::Bool(false));
     }
-    let mut assembled = None;
+    let mut parts = Vec::new();
     if staged_parts > 0 {
-        let (last, others) = services.split_first().ok_or(ApplyError::ImportIncomplete)?;
-        assembled = Some(import_staging::assemble(tx.store, id, staged_parts, last)?);
-        services = others;
+        let last = services.first().ok_or(ApplyError::ImportIncomplete)?;
+        for part in import_staging::take(tx.store, id, staged_parts, last)?.parts {
+            parts.push(prepare_staged(&target, &part, last).ok_or(ApplyError::ImportIncomplete)?);
+        }
     }
     let limits = Limits::of(tx.store, &target.scope);
     let mut is_complete = true;
-    for patch in assembled.iter().chain(services) {
-        is_complete &= patch_service(tx, &target, limits, patch)?.is_empty();
+    for patch in services {
+        let staged = std::mem::take(&mut parts);
+        is_complete &= patch_service(tx, &target, limits, staged, patch)?.is_empty();
     }
     Ok(Reply::Bool(is_complete))
+}
+
+fn prepare_staged(
+    target: &ImportTarget,
+    part: &StagedPart,
+    last: &ServicePatch,
+) -> Option<PreparedPatch> {
+    part.take_prepared(&import_addition::names_of(target, last))
+        .or_else(|| Some(import_addition::prepare(target, &part.decode()?, last)))
 }
 
 /// Records a command's sequence number. Returns `false` for a duplicate, which a retry after a
@@ -85,11 +98,13 @@ fn advance_sequence(tx: &mut Transaction<'_>, id: &str, sequence: u64) -> bool {
     true
 }
 
-/// Applies one patch, and returns the upserts that exceeded a quota, in order.
+/// Applies the staged `parts` and `patch` as one patch. Returns the upserts that exceeded a quota,
+/// in order.
 pub(super) fn patch_service(
     tx: &mut Transaction<'_>,
     target: &ImportTarget,
     limits: Limits,
+    mut parts: Vec<PreparedPatch>,
     patch: &ServicePatch,
 ) -> Result<Vec<OverQuota>, ApplyError> {
     let scope = &target.scope;
@@ -97,14 +112,19 @@ pub(super) fn patch_service(
     // free. Otherwise a redeploy after the quota was lowered would leave the service without
     // instances.
     let limits = limits.at_least_usage(tx.store, scope);
-    let removed = apply_removals(tx, scope, patch);
+    parts.push(import_addition::prepare(target, patch, patch));
+    let removed = apply_removals(tx, scope, &parts);
     let mut over_quota = Vec::new();
-    for (position, received) in patch.upserts.iter().enumerate() {
-        let instance = target.normalize(&patch.namespace, &patch.name, received);
+    for (position, prepared) in parts.into_iter().flat_map(|part| part.upserts).enumerate() {
         let available = limits.available(tx.store, scope);
         // Fast path: if the instance's full size fits the quota, skip reading the rows that it
         // replaces to compute the exact growth.
-        let mut growth = instance.charge();
+        let mut growth = prepared.charge;
+        if growth.fits(available) && import_addition::is_new(tx.store, &prepared) {
+            import_addition::add(tx, scope, prepared);
+            continue;
+        }
+        let instance = import_addition::into_imported(scope, prepared);
         if !growth.fits(available) {
             growth = instance.growth(tx.store);
         }
@@ -124,42 +144,44 @@ pub(super) fn patch_service(
     // instance is replaced keeps both.
     for (node, service) in removed {
         virtual_addresses::free_instance_addresses(tx, scope, &service);
-        catalog::remove_node_if_unused(tx, scope, node);
+        catalog::remove_node_if_unused(tx, scope, &node);
     }
     Ok(over_quota)
 }
 
 /// Removes instances, node-level checks, and emptied nodes that no upsert uses. Returns the removed
 /// instances with their nodes' names.
-fn apply_removals<'p>(
+fn apply_removals(
     tx: &mut Transaction<'_>,
     scope: &Scope,
-    patch: &'p ServicePatch,
-) -> Vec<(&'p str, Arc<NodeService>)> {
-    for (node, id) in &patch.removed_node_checks {
+    parts: &[PreparedPatch],
+) -> Vec<(NodeName, Arc<NodeService>)> {
+    for (node, id) in parts.iter().flat_map(|part| &part.removed_node_checks) {
         let key = check_key(scope, node, DEFAULT, id);
         if tx.store.checks.get(&key).is_some_and(|check| check.service_id.is_empty()) {
             catalog::remove_check(tx, scope, node, &key);
         }
     }
     let mut removed = Vec::new();
-    if patch.removed.is_empty() {
+    if parts.iter().all(|part| part.removed.is_empty()) {
         return removed;
     }
-    let reused: BTreeSet<Key> =
-        patch.upserts.iter().map(|instance| node_key(scope, &instance.node.node)).collect();
-    for (node, id) in &patch.removed {
-        let key = service_key(scope, node, &patch.namespace, id);
-        // Remove the instance only if it still belongs to this service. Its ID may have moved to
-        // another service, whose update arrived first.
-        if tx.store.services.get(&key).is_some_and(|stored| stored.service.matches(&patch.name))
-            && let Some(service) = catalog::remove_service_rows(tx, scope, node, &key)
-        {
-            catalog::remove_instance_checks(tx, scope, node, &patch.namespace, id);
-            if !reused.contains(&node_key(scope, node)) {
-                catalog::remove_node_if_unused(tx, scope, node);
+    let upserts = parts.iter().flat_map(|part| &part.upserts);
+    let reused: BTreeSet<Key> = upserts.map(|instance| instance.node_key.clone()).collect();
+    for PreparedPatch { names, removed: keys, .. } in parts {
+        for (node, id) in keys {
+            let key = service_key(scope, node, &names.namespace, id);
+            // Remove the instance only if it still belongs to this service. Its ID may have moved
+            // to another service, whose update arrived first.
+            if tx.store.services.get(&key).is_some_and(|row| row.service.matches(&names.service))
+                && let Some(service) = catalog::remove_service_rows(tx, scope, node, &key)
+            {
+                catalog::remove_instance_checks(tx, scope, node, &names.namespace, id);
+                if !reused.contains(&node_key(scope, node)) {
+                    catalog::remove_node_if_unused(tx, scope, node);
+                }
+                removed.push((node.clone(), service));
             }
-            removed.push((node.as_str(), service));
         }
     }
     removed

@@ -129,12 +129,8 @@ impl ImportPlanner {
         if self.may_depend_on_deferred(service) {
             self.apply_deferred();
         }
-        let patch = self.difference(service, removed);
-        let charge = patch
-            .upserts
-            .iter()
-            .map(|row| self.target.normalize(&patch.namespace, &patch.name, row).charge())
-            .fold(self.deferred_charge, ImportUsage::plus);
+        let (patch, charge) = self.difference(service, removed);
+        let charge = charge.plus(self.deferred_charge);
         if !charge.fits(self.limits.available(&self.store, &self.target.scope)) {
             self.apply_deferred();
             return self.fit_to_quotas(patch);
@@ -152,7 +148,8 @@ impl ImportPlanner {
         }
         let prefix = name_prefix(&self.target.scope, &service.namespace, &service.name);
         let is_stored = self.store.services_by_name.range(&prefix).next().is_some();
-        let nodes: BTreeSet<_> = service.instances.iter().map(|row| row.node.node.key()).collect();
+        let rows = service.instances.iter().filter(|_| is_stored);
+        let nodes: BTreeSet<_> = rows.map(|row| row.node.node.key()).collect();
         self.deferred.iter().any(|patch| {
             if patch.is_for(&service.namespace, &service.name) {
                 return true;
@@ -183,22 +180,26 @@ impl ImportPlanner {
         let tx = &mut Transaction::new(&mut self.store);
         // Ignore an error here. An invalid patch fails again when it is committed, and the error is
         // reported then.
-        import_patch::patch_service(tx, &self.target, self.limits, patch).unwrap_or_default()
+        import_patch::patch_service(tx, &self.target, self.limits, Vec::new(), patch)
+            .unwrap_or_default()
     }
 
+    /// Returns the patch, and the charge of its upserts.
     fn difference(
         &self,
         service: &ImportedService,
         removed: Option<&[(NodeName, Str)]>,
-    ) -> ServicePatch {
+    ) -> (ServicePatch, ImportUsage) {
         let ImportedService { namespace, name, instances, .. } = service;
         let mut patch = ServicePatch::empty(namespace, name);
         let mut received = BTreeSet::new();
         let mut rewritten = BTreeSet::new();
+        let mut charge = ImportUsage::default();
         for row in instances {
-            let instance = self.target.normalize(namespace, name, row);
+            let mut instance = self.target.normalize(namespace, name, row);
             received.insert(instance.service_key());
             if instance.differs(&self.store, &mut rewritten) {
+                charge = charge.plus(instance.charge());
                 patch.upserts.push(row.clone());
             }
         }
@@ -215,7 +216,7 @@ impl ImportPlanner {
         };
         patch.removed = candidates.difference(&received).filter_map(node_and_id).collect();
         patch.removed_node_checks = self.stale_node_checks(service);
-        patch
+        (patch, charge)
     }
 
     /// Returns the stored checks of the service's nodes that none of its instances lists.

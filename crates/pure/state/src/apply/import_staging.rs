@@ -3,7 +3,11 @@
 
 use std::sync::Arc;
 
-use crate::{ApplyError, Key, Store, import_state::StagedUpdate, service_patch::ServicePatch};
+use crate::{
+    ApplyError, Key, Store,
+    import_state::{StagedPart, StagedUpdate, prepared::PreparedPatch},
+    service_patch::ServicePatch,
+};
 
 /// Maximum size of one staged update, in bytes. It is independent of the quotas, because a peering
 /// that exceeds them must still be able to change the health of every instance.
@@ -20,6 +24,7 @@ pub(super) fn put_part(
     id: &str,
     part: u32,
     patch: &ServicePatch,
+    prepared: PreparedPatch,
 ) -> Result<(), ApplyError> {
     discard_abandoned(store);
     let mut update = if part == 0 {
@@ -36,29 +41,15 @@ pub(super) fn put_part(
     if others + update.bytes > MAX_TOTAL_BYTES {
         return Err(ApplyError::ImportStagingFull { limit: MAX_TOTAL_BYTES });
     }
-    update.parts.push(Arc::new(patch.clone()));
+    let staged = StagedPart::new(patch, Some(prepared)).ok_or(ApplyError::ImportIncomplete)?;
+    update.parts.push(Arc::new(staged));
     update.staged_at = store.now;
     store.staged_imports.put(store.index, Key::of(&[id]), update);
     Ok(())
 }
 
-/// Removes the peering's `parts` staged parts, and returns them joined with `last`.
-pub(super) fn assemble(
-    store: &mut Store,
-    id: &str,
-    parts: u32,
-    last: &ServicePatch,
-) -> Result<ServicePatch, ApplyError> {
-    let mut whole = ServicePatch::empty(&last.namespace, &last.name);
-    for part in take(store, id, parts, last)?.parts {
-        whole.append(&part);
-    }
-    whole.append(last);
-    Ok(whole)
-}
-
 /// Removes the peering's staged update, which must have `parts` parts of the service of `next`.
-fn take(
+pub(super) fn take(
     store: &mut Store,
     id: &str,
     parts: u32,
@@ -66,7 +57,7 @@ fn take(
 ) -> Result<StagedUpdate, ApplyError> {
     let update = store.staged_imports.get(&Key::of(&[id])).filter(|update| {
         update.parts.len() == parts as usize
-            && update.parts.first().is_some_and(|first| first.is_for(&next.namespace, &next.name))
+            && update.parts.first().is_some_and(|first| first.is_continued_by(next))
     });
     let update = update.cloned().ok_or(ApplyError::ImportIncomplete)?;
     discard(store, id);

@@ -15,13 +15,15 @@ use crate::{Key, Store, Touched, import_usage::Charged, table::Table};
 pub(super) struct Transaction<'s> {
     pub(super) store: &'s mut Store,
     pub(super) touched: Vec<Touched>,
+    /// The rows written by [`Self::put_added`], which are not in `touched`.
+    pub(super) added: Vec<Touched>,
     /// The leader's wall clock in milliseconds, if it differs from the log time.
     pub(super) wall_clock: Option<u64>,
 }
 
 impl<'s> Transaction<'s> {
     pub(super) const fn new(store: &'s mut Store) -> Self {
-        Self { store, touched: Vec::new(), wall_clock: None }
+        Self { store, touched: Vec::new(), added: Vec::new(), wall_clock: None }
     }
 
     /// Returns the index of the command being applied.
@@ -45,6 +47,20 @@ impl<'s> Transaction<'s> {
         let table = table(self.store);
         table.put(index, key.clone(), value);
         self.touched.push(Touched { table: table.id, key });
+    }
+
+    /// Like [`Self::put`], for a row that affects only an instance that this command adds. The row
+    /// wakes blocking queries, but the change feed does not look up its instance.
+    pub(super) fn put_added<V>(
+        &mut self,
+        table: fn(&mut Store) -> &mut Table<V>,
+        key: Key,
+        value: Arc<V>,
+    ) {
+        let index = self.index();
+        let table = table(self.store);
+        table.put(index, key.clone(), value);
+        self.added.push(Touched { table: table.id, key });
     }
 
     pub(super) fn remove<V>(

@@ -1,11 +1,16 @@
 //! Checks patches against whole replacements, and quotas against their invariants, on generated
 //! sequences of updates. Services share nodes, node-level checks and instance IDs.
 
-use model::Indexed;
+use std::collections::BTreeSet;
+
+use model::{Indexed, ServiceKind};
 use proptest::{prelude::*, test_runner::TestRunner};
 
 use super::*;
-use crate::{backfill::count_imports, import_usage::Arithmetic, table::Table};
+use crate::{
+    TableId, apply::import_instance::ImportTarget, backfill::count_imports, feed::InstanceGroup,
+    import_usage::Arithmetic, table::Table,
+};
 
 /// Small enough that most patches are staged.
 const PART_BYTES: usize = 4_000;
@@ -159,6 +164,128 @@ fn quotas_bound_usage_but_never_health_or_removals() {
             let again = stream.planner(&store).plan(last);
             let capacity = available(&store, &stream.scope());
             assert!(!again.patch.is_empty() || again.withheld.is_none_or(|it| !it.fits(capacity)));
+        }
+    });
+}
+
+/// Generates services that also have proxies, node IDs, and a check ID that instances share.
+fn any_mixed_service() -> impl Strategy<Value = ImportedService> {
+    (any_service(), any::<[u8; 6]>()).prop_map(|(mut service, choices)| {
+        for (row, bits) in service.instances.iter_mut().zip(choices) {
+            if bits & 3 == 0 {
+                let proxy = Arc::make_mut(&mut row.service);
+                proxy.kind = ServiceKind::ConnectProxy;
+                proxy.proxy.destination_service_name = "api".into();
+            }
+            if bits & 12 == 0 {
+                Arc::make_mut(&mut row.node).id = format!("{:036}", bits % 2).into();
+            }
+            if bits & 48 == 0 {
+                let mut check = HealthCheck::new(row.node.node.clone(), "Moving".into());
+                check.service_id = row.service.id.clone();
+                row.checks.push(check.into());
+            }
+        }
+        service
+    })
+}
+
+fn assert_same_state(one: &Store, other: &Store) {
+    assert_eq!(catalog_of(one), catalog_of(other));
+    let [one_bytes, other_bytes] = [one, other].map(|store| store.write_snapshot().unwrap());
+    assert!(one_bytes == other_bytes, "the snapshots differ");
+    assert_eq!(one.import_usage, other.import_usage);
+}
+
+fn distinct(touched: Vec<Touched>) -> BTreeSet<(TableId, Key)> {
+    touched.into_iter().map(|row| (row.table, row.key)).collect()
+}
+
+#[test]
+fn added_instances_equal_plain_writes() {
+    for_sequences(any_mixed_service(), |services| {
+        let (mut store, mut stream) = peered();
+        let target = ImportTarget::of(&store.peering_by_id(stream.id).unwrap().peering);
+        let scope = &target.scope;
+        let groups = [
+            InstanceGroup::named(scope, "default", "web"),
+            InstanceGroup::named(scope, "default", "db"),
+            InstanceGroup::mesh(scope, "default", "web"),
+            InstanceGroup::mesh(scope, "default", "api"),
+            InstanceGroup::of_kind(scope, &ServiceKind::ConnectProxy),
+        ];
+        for service in services {
+            let mut removals = stream.planner(&store).plan(&service).patch;
+            let upserts = std::mem::take(&mut removals.upserts);
+            apply(&mut store, stream.publish(0, vec![removals]));
+            let cursor = store.index();
+
+            // Apply an empty command, and then write the instances at its index.
+            let mut plain = store.clone();
+            apply(&mut plain, stream.publish(0, Vec::new()));
+            stream.sequence -= 1;
+            let mut tx = Transaction::new(&mut plain);
+            for row in &upserts {
+                target.normalize(&service.namespace, &service.name, row).put(&mut tx).unwrap();
+            }
+            let mut expected = tx.touched;
+            record_changes(&mut plain, &mut expected);
+
+            let patch =
+                ServicePatch { upserts, ..ServicePatch::empty(&service.namespace, &service.name) };
+            let touched = apply(&mut store, stream.publish(0, vec![patch])).touched;
+            assert_same_state(&store, &plain);
+            assert_eq!(distinct(touched), distinct(expected));
+            for group in &groups {
+                assert_eq!(
+                    group.changes_since(&store, cursor),
+                    group.changes_since(&plain, cursor)
+                );
+            }
+        }
+    });
+}
+
+#[test]
+fn staged_update_equals_the_whole_patch_on_every_server() {
+    let step = (any_mixed_service(), any_mixed_service(), 0..20_u64, 0..3_u32);
+    for_sequences(step, |steps| {
+        let (mut store, mut stream) = peered();
+        apply(&mut store, register("n0", "local", "local", "passing"));
+        for (service, overtaking, max_instances, reloaded_part) in steps {
+            let whole = stream.planner(&store).plan(&service).patch;
+            let mut parts = whole.clone().split(PART_BYTES);
+            let last = parts.pop().unwrap();
+            let count = u32::try_from(parts.len()).unwrap();
+            let mut commands: Vec<Command> =
+                (0..).zip(parts).map(|(number, part)| stream.stage(number, part)).collect();
+            // Change the peer's rows and its quota after the parts were prepared.
+            let other = stream.planner(&store).plan(&overtaking).patch;
+            commands.push(stream.publish(0, vec![other]));
+            let mut reloaded = store.clone();
+            for (number, command) in (0..).zip(commands) {
+                apply(&mut store, command.clone());
+                apply(&mut reloaded, command);
+                if number == reloaded_part {
+                    reloaded = reload(&reloaded);
+                }
+            }
+            set_quota(&mut store, Some(max_instances), None);
+            set_quota(&mut reloaded, Some(max_instances), None);
+            assert_same_state(&store, &reloaded);
+
+            let mut unstaged = store.clone();
+            import_staging::discard(&mut unstaged, stream.id);
+            let expected = apply(&mut unstaged, stream.publish(0, vec![whole]));
+            stream.sequence -= 1;
+            // This copy shares the prepared rows with `store`, which takes them first.
+            let mut copy = store.clone();
+            let publish = stream.publish(count, vec![last]);
+            for server in [&mut store, &mut copy, &mut reloaded] {
+                assert_eq!(apply(server, publish.clone()), expected);
+                assert_same_state(server, &unstaged);
+            }
+            assert_eq!(store.import_usage, count_imports(&store));
         }
     });
 }

@@ -1,7 +1,12 @@
 //! Tests the lifetime and the limits of staged updates.
 
 use super::*;
-use crate::apply::import_staging::{IDLE_TIMEOUT_MS, MAX_TOTAL_BYTES, MAX_UPDATE_BYTES};
+use crate::{
+    TableId,
+    apply::import_staging::{IDLE_TIMEOUT_MS, MAX_TOTAL_BYTES, MAX_UPDATE_BYTES},
+    import_state::StagedUpdate,
+    msgpack,
+};
 
 fn with_staged_part() -> (Store, Stream) {
     let (mut store, mut stream) = peered();
@@ -71,18 +76,66 @@ fn restore_ends_the_epoch_of_a_running_stream() {
     assert_eq!(stream.health(&store), ["b passing"]);
 }
 
+/// Stages up to 40 parts, and returns the first rejection.
+fn stage_until_rejected(store: &mut Store, name: &'static str) -> Option<Reply> {
+    let mut stream = Stream::open(store, name);
+    for part in 0..40 {
+        let reply = apply(store, stream.stage(part, upsert(web("a", "passing")))).reply;
+        if reply != Reply::Done {
+            return Some(reply);
+        }
+        // Charge 16 MiB for the part without storing that much.
+        let key = Key::of(&[name]);
+        let mut update = StagedUpdate::clone(store.staged_imports.get(&key).unwrap());
+        update.bytes = u64::from(part + 1) * (16 << 20);
+        store.staged_imports.put(store.index, key, update);
+    }
+    None
+}
+
+#[test]
+fn part_is_charged_by_its_size() {
+    let (mut store, mut stream) = peered();
+    let mut row = web("a", "passing");
+    Arc::make_mut(&mut row.node).address = "x".repeat(1 << 20).into();
+    apply(&mut store, stream.stage(0, upsert(row)));
+    assert!(store.staged_imports.get(&Key::of(&["beta"])).unwrap().bytes > 1 << 20);
+}
+
+#[test]
+fn part_is_stored_as_its_patch() {
+    let (store, _) = with_staged_part();
+    let parts = &store.staged_imports.get(&Key::of(&["beta"])).unwrap().parts;
+    let expected = msgpack::write(Vec::new(), &vec![upsert(web("a", "passing"))]).unwrap();
+    assert_eq!(msgpack::write(Vec::new(), parts).unwrap(), expected);
+}
+
+#[test]
+fn publication_adds_the_rows_that_staging_prepared() {
+    let (mut store, mut stream) = peered();
+    let row = web("a", "passing");
+    apply(&mut store, stream.stage(0, upsert(row.clone())));
+    let touched = apply(&mut store, stream.publish(1, vec![upsert(web("b", "passing"))])).touched;
+    // Decoding the part would allocate another string.
+    assert!(Arc::ptr_eq(&stream.read(&store, "web")[0].node.address, &row.node.address));
+    // The general path would write the index by name before the check.
+    let tables: Vec<TableId> = touched.iter().take(3).map(|row| row.table).collect();
+    assert_eq!(tables, [TableId::Nodes, TableId::Services, TableId::Checks]);
+}
+
+#[test]
+fn last_part_decides_the_case_of_the_name() {
+    let (mut store, mut stream) = with_staged_part();
+    let last = ServicePatch { name: "Web".into(), ..upsert(web("b", "passing")) };
+    apply(&mut store, stream.publish(1, vec![last]));
+    let rows = stream.read(&store, "web");
+    let names: Vec<&str> = rows.iter().map(|row| row.service.service.as_str()).collect();
+    assert_eq!(names, ["Web", "Web"]);
+}
+
 #[test]
 fn endless_updates_are_bounded_and_expire() {
     let (mut store, _) = peered();
-    // The parts share one string, so the test needs little memory.
-    let mut row = web("a", "passing");
-    Arc::make_mut(&mut row.node).address = "x".repeat(16 << 20).into();
-    let stage_until_rejected = |store: &mut Store, name| {
-        let mut stream = Stream::open(store, name);
-        (0..40)
-            .map(|part| apply(store, stream.stage(part, upsert(row.clone()))).reply)
-            .find(|reply| *reply != Reply::Done)
-    };
     let full = |limit| Some(Reply::Rejected(ApplyError::ImportStagingFull { limit }));
     assert_eq!(stage_until_rejected(&mut store, "a"), full(MAX_UPDATE_BYTES));
     assert_eq!(stage_until_rejected(&mut store, "b"), full(MAX_UPDATE_BYTES));
