@@ -80,7 +80,7 @@ impl Transfer {
             }
             Remaining::Ranges { ranges, start } => {
                 let unsent = target.iter_from(start.take()).find(|(_, instance)| {
-                    ranges.contains(instance.key_hash)
+                    ranges.contains(target.key_hash_of(instance))
                         && !part.try_add(target, &Change::Upsert(Arc::clone(instance)))
                 });
                 *start = unsent.map(|(key, _)| key.clone());

@@ -33,7 +33,7 @@ pub(super) struct Transfers {
 struct PeerCopy {
     /// The last version sent, unless the peer's copy is unknown.
     base: Option<EncodedService>,
-    /// Digest of the last version sent.
+    /// Digest of the version whose `failures` are counted.
     digest: u128,
     /// Range bits of the comparison in flight.
     compared_bits: Option<u32>,
@@ -81,7 +81,7 @@ impl Transfers {
             Transfer::repair(target, ranges)
         } else if let Some(base) = &mut copy.base {
             let changes = target.changes_from(base);
-            if changes.is_empty() && is_confirmed && base.digest() == target.digest() {
+            if changes.is_empty() && is_confirmed && base.sni_hash() == target.sni_hash() {
                 // Replace the base although it is equal, so that it shares its memory with
                 // `target`.
                 base.clone_from(target);
@@ -102,6 +102,7 @@ impl Transfers {
             let overtaken_by = BTreeSet::new();
             self.open.push_back(OpenUpdate { key: key.clone(), transfer, overtaken_by });
         }
+        copy.count_failures_of(target);
         copy.set_base(target.clone());
         copy.compared_bits = part.delta.compare.then_some(part.delta.range_bits);
         Plan::Delta(part)
@@ -109,10 +110,15 @@ impl Transfers {
 
     /// Records a resource that was sent whole, with its encoding if deltas may follow.
     pub(super) fn record_base(&mut self, key: &ResourceKey, base: Option<EncodedService>) {
-        match base.filter(|base| base.bytes() > ALWAYS_WHOLE_BYTES) {
-            Some(base) => self.copies.entry(key.clone()).or_default().set_base(base),
-            None => self.forget(key),
+        let Some(base) = base.filter(|base| base.bytes() > ALWAYS_WHOLE_BYTES) else {
+            return self.forget(key);
+        };
+        let copy = self.copies.entry(key.clone()).or_default();
+        // Only a delta can mismatch. Without a failure to reset, skip hashing the service.
+        if copy.failures > 0 {
+            copy.count_failures_of(&base);
         }
+        copy.set_base(base);
     }
 
     /// Records that the peer will publish a service ahead of the open updates.
@@ -226,13 +232,37 @@ impl Transfers {
 }
 
 impl PeerCopy {
-    fn set_base(&mut self, base: EncodedService) {
-        if self.digest != base.digest() {
-            self.digest = base.digest();
+    /// Resets `failures` unless they were failures of `version`.
+    fn count_failures_of(&mut self, version: &EncodedService) {
+        let digest = version.digest();
+        if self.digest != digest {
+            self.digest = digest;
             self.failures = 0;
         }
+    }
+
+    fn set_base(&mut self, base: EncodedService) {
         self.base = Some(base);
         self.compared_bits = None;
         self.ranges = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::encoded::tests::{hashed_count, web};
+
+    #[test]
+    fn small_service_is_not_hashed_until_it_changes() {
+        let key = ResourceKey::Service("web".into());
+        let service = web(20);
+        let mut transfers = Transfers::default();
+        assert!(matches!(transfers.plan(&key, &service, false), Plan::Whole));
+        transfers.record_base(&key, Some(service.clone()));
+        assert!(matches!(transfers.plan(&key, &service, true), Plan::Nothing));
+        assert_eq!(hashed_count(&service), 0);
+        assert!(matches!(transfers.plan(&key, &web(21), true), Plan::Delta(_)));
+        assert_eq!(hashed_count(&service), 20);
     }
 }
