@@ -411,6 +411,12 @@ pub const METRICS: &[Metric] = &[
     informational(Case::Sync, "out_rss", "sync of 100,000, exporter's memory, MB"),
     informational(Case::Sync, "in_rss", "sync of 100,000, importer's memory, MB"),
     informational(Case::Sync, "delay", "sync of 100,000, max delay of another service, ms"),
+    bounded(
+        Case::Sync,
+        "pause",
+        "sync of 100,000, max latency of the importer's writes, ms",
+        250.0,
+    ),
     informational(Case::SlowSync, "time", "sync of 100,000 at 1 Mbit/s, s"),
     informational(Case::SlowSync, "sent", "sync at 1 Mbit/s, sent, MB"),
     informational(Case::SlowSync, "delay", "sync at 1 Mbit/s, max delay of another service, ms"),
