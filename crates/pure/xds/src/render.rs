@@ -59,9 +59,9 @@ use revocations::Revocations;
 use secrets::Secrets;
 
 use crate::{
-    proto::DeltaDiscoveryRequest,
+    proto::{Bytes, DeltaDiscoveryRequest},
     release::Release,
-    resource::{Changes, ResourceType, Resources, Version},
+    resource::{Changes, Resource, ResourceType, Resources, Version},
     traffic::Reporting,
 };
 
@@ -161,11 +161,21 @@ impl Renderer {
         match previous.zip(reporting) {
             Some((old, new)) if is_allowed && old.sampling == new.sampling => {
                 let mut output = Output::new(self.envoy);
-                traffic_clusters::render(new, &mut output);
+                traffic_clusters::render(new, Some(&old), &mut output);
                 self.store(&output, &mut changes);
                 changes
             }
             _ => self.render_all(),
+        }
+    }
+
+    /// Replaces the bytes of the listeners among `changes` by the equal bytes that `share` returns,
+    /// so that several renderers can hold one copy.
+    pub fn share_listeners(&mut self, changes: &Changes, share: &dyn Fn(&Resource) -> Bytes) {
+        for (kind, name) in changes.iter().filter(|(kind, _)| *kind == ResourceType::Listener) {
+            if let Some(listener) = self.resources.get_mut(*kind, name) {
+                listener.encoded = share(listener);
+            }
         }
     }
 
@@ -239,7 +249,7 @@ impl Renderer {
         let revocations = &mut self.revocations;
         let reporting = self.reporting.as_ref().filter(|_| plan.destinations.is_some());
         if let Some(reporting) = reporting {
-            traffic_clusters::render(reporting, &mut output);
+            traffic_clusters::render(reporting, None, &mut output);
         }
         let removals = &mut self.removals;
         listener::render_all(

@@ -167,6 +167,10 @@ impl Resources {
         self.of(kind).get(name)
     }
 
+    pub(crate) fn get_mut(&mut self, kind: ResourceType, name: &str) -> Option<&mut Resource> {
+        self.0[kind as usize].get_mut(name)
+    }
+
     /// Adds or replaces a resource. Returns `false` if the same version was present.
     pub fn insert(&mut self, kind: ResourceType, resource: Resource) -> bool {
         if self.get(kind, &resource.name).is_some_and(|old| old.version == resource.version) {

@@ -168,6 +168,14 @@ impl Histories {
         }
     }
 
+    pub fn len(&self) -> usize {
+        self.pairs.len()
+    }
+
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub fn is_empty(&self) -> bool {
         self.pairs.is_empty()
     }

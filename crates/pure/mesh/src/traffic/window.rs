@@ -16,6 +16,8 @@ use super::{batch::Batch, histogram::Histogram, slowdown::ResponseTimes};
 const STEP_SECONDS: u64 = 10;
 /// Time for which the open calls of a batch count, unless a later batch replaces them.
 const OPEN_CALLS_AGE: Duration = Duration::from_secs(8);
+/// Typical memory of a flow's tallies and histograms, in bytes.
+const FLOW_HEAP_BYTES: usize = 400;
 
 /// The recent calls of one proxy, by flow. The `now` argument of each method is the time since an
 /// origin that the caller chooses, and must never decrease.
@@ -44,7 +46,8 @@ struct History {
     refused_at: Option<Duration>,
     /// The unreachable addresses, each with the time of its last mention.
     failed_dials: Vec<(FailedDial, Duration)>,
-    response_times: ResponseTimes,
+    /// `None` until there is a response time. Envoy reports none for TCP.
+    response_times: Option<Box<ResponseTimes>>,
     coverage: Coverage,
 }
 
@@ -72,7 +75,10 @@ impl Tally {
             let count = u32::try_from(count).unwrap_or(u32::MAX);
             match self.0.iter_mut().find(|(at, own, _)| (*at, *own) == (second, outcome)) {
                 Some((.., sum)) => *sum = sum.saturating_add(count),
-                None => self.0.push((second, outcome, count)),
+                None => {
+                    self.0.reserve_exact(1);
+                    self.0.push((second, outcome, count));
+                }
             }
         }
     }
@@ -130,7 +136,7 @@ impl History {
             open: Default::default(),
             refused_at: None,
             failed_dials: Vec::new(),
-            response_times: ResponseTimes::default(),
+            response_times: None,
             coverage: Coverage::default(),
         }
     }
@@ -139,7 +145,9 @@ impl History {
         self.coverage = batch.coverage;
         self.add_dials(&mut batch, now);
         let times = if batch.is_http { &batch.latency } else { &batch.response_times };
-        self.response_times.add(times, now);
+        if !times.is_empty() || self.response_times.is_some() {
+            self.response_times.get_or_insert_default().add(times, now);
+        }
         let has_open_calls = self.replace_open(&mut batch, now);
         if has_open_calls || batch.counts.calls > 0 {
             self.add_calls(batch, now);
@@ -213,11 +221,12 @@ impl History {
         let dials = self.failed_dials.iter();
         let dials = dials.filter(|(_, at)| now.saturating_sub(*at) <= CURRENT_AGE);
         let last_call_age = now.saturating_sub(self.last_call_at);
+        let slowdown = self.response_times.as_deref().and_then(ResponseTimes::slowdown);
         Flow {
             latest,
             last_call_age,
             failed_dials: dials.map(|(dial, _)| dial.clone()).collect(),
-            slowdown: self.response_times.slowdown().filter(|_| last_call_age <= CURRENT_AGE),
+            slowdown: slowdown.filter(|_| last_call_age <= CURRENT_AGE),
             coverage: self.coverage,
             ..Flow::new(self.key.clone(), self.is_http)
         }
@@ -271,6 +280,11 @@ impl Window {
             }
         }
         has_changed
+    }
+
+    /// Returns the approximate memory of the flows, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.flows.len() * (size_of::<History>() + FLOW_HEAP_BYTES)
     }
 
     /// Notes that the proxy omitted flows.

@@ -17,12 +17,27 @@ use crate::{
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-pub(super) fn render(reporting: &Reporting, output: &mut Output) {
-    for (name, is_paused) in [
+/// Returns the name of each cluster, and `true` if its log is paused.
+fn clusters(reporting: &Reporting) -> [(&'static str, bool); 3] {
+    [
         (Log::Calls.cluster(), reporting.pauses_calls),
         (Log::Failures.cluster(), reporting.pauses_failures),
         (OPEN_CALLS_CLUSTER, reporting.pauses_open_calls),
-    ] {
+    ]
+}
+
+/// Renders the clusters, except those that are the same as with the `previous` settings. A busy
+/// server pauses and resumes one log of some Envoy many times a second.
+pub(super) fn render(reporting: &Reporting, previous: Option<&Reporting>, output: &mut Output) {
+    let comparable = previous.filter(|old| {
+        old.key == reporting.key
+            && old.target == reporting.target
+            && old.check_interval == reporting.check_interval
+    });
+    for (name, is_paused) in clusters(reporting) {
+        if comparable.is_some_and(|old| clusters(old).contains(&(name, is_paused))) {
+            continue;
+        }
         // Render an empty cluster for a paused log, because the next xDS stream learns from the
         // cluster's presence that Envoy reports.
         let mut message = proto::Cluster { name: name.into(), ..Default::default() };

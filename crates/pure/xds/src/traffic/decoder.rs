@@ -87,6 +87,7 @@ impl Decoder {
                 }
             }
         })?;
+        self.open_calls.prune(self.ignores_open_calls, now);
         let batches = groups.into_values().flatten().map(|group| group.batch);
         let batches = batches.filter(|batch| !batch.is_empty()).collect();
         Some(Decoded { batches, is_failure_log, is_open_log })
@@ -106,6 +107,11 @@ impl Decoder {
     /// bounds their memory.
     pub fn is_overloaded(&self) -> bool {
         self.open_calls.is_overloaded()
+    }
+
+    /// Returns the approximate memory of the flows and their open calls, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.open_calls.bytes()
     }
 
     /// Sets whether open calls are ignored. The batches then say that they do not cover them.

@@ -20,6 +20,8 @@ use super::{
 const MAX_CALLS: usize = 4_096;
 /// Time without an entry after which a call has ended. The entry of its end may not be sampled.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time without an entry after which a flow's past is forgotten.
+const FLOW_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Time by which responses are dated back. Reports arrive up to a second late and in any order, and
 /// the last response before a hang must not seem to follow the first request that hangs.
 const REPORT_DELAY: Duration = Duration::from_millis(1_500);
@@ -39,7 +41,8 @@ const MAX_ENDPOINT_BYTES: usize = 64;
 /// The open calls of one Envoy. Times are from one monotonic clock.
 #[derive(Debug, Default)]
 pub(super) struct OpenCalls {
-    flows: BTreeMap<FlowKey, FlowCalls>,
+    /// Sorted by key. A map would allocate for eleven flows at once.
+    flows: Vec<(FlowKey, FlowCalls)>,
 }
 
 #[derive(Debug, Default)]
@@ -89,37 +92,65 @@ impl OpenCalls {
     /// Returns the state of a flow, unless its names are too long to store.
     pub(super) fn flow(&mut self, batch: &Batch, now: Duration) -> Option<&mut FlowCalls> {
         let key = &batch.key;
-        if !self.flows.contains_key(key) {
-            if key.names().any(|name| name.len() > Traffic::MAX_TEXT_BYTES) {
-                return None;
-            }
-            if self.flows.len() >= Traffic::MAX_FLOWS {
-                let (oldest, _) = self.flows.iter().min_by_key(|(_, flow)| flow.seen_at)?;
-                let oldest = oldest.clone();
-                self.flows.remove(&oldest);
-            }
-            self.flows.insert(key.clone(), FlowCalls::default());
-        }
-        let flow = self.flows.get_mut(key)?;
+        let index = match self.flows.binary_search_by(|(own, _)| own.cmp(key)) {
+            Ok(index) => index,
+            Err(_) => self.insert(key)?,
+        };
+        let (_, flow) = self.flows.get_mut(index)?;
         flow.is_http = batch.is_http;
         flow.coverage = batch.coverage;
         flow.seen_at = now;
         Some(flow)
     }
 
+    /// Adds a flow, and returns its index. Evicts the one that has been idle longest if necessary.
+    fn insert(&mut self, key: &FlowKey) -> Option<usize> {
+        if key.names().any(|name| name.len() > Traffic::MAX_TEXT_BYTES) {
+            return None;
+        }
+        if self.flows.len() >= Traffic::MAX_FLOWS {
+            let (oldest, _) = self.flows.iter().enumerate().min_by_key(|(_, it)| it.1.seen_at)?;
+            self.flows.remove(oldest);
+        }
+        let index = self.flows.partition_point(|(own, _)| own < key);
+        self.flows.reserve_exact(1);
+        self.flows.insert(index, (key.clone(), FlowCalls::default()));
+        Some(index)
+    }
+
+    /// Drops the flows that have long been idle. While open calls are ignored, also drops the TCP
+    /// flows whose dials succeed, because their past serves only to evaluate open calls.
+    pub(super) fn prune(&mut self, ignores_open_calls: bool, now: Duration) {
+        self.flows.retain(|(_, flow)| {
+            let has_failed_dials = !flow.unreachable.is_empty() || flow.timed_out_at.is_some();
+            let is_needed = !ignores_open_calls || flow.is_http || has_failed_dials;
+            flow.has_counted || (is_needed && now.saturating_sub(flow.seen_at) < FLOW_TIMEOUT)
+        });
+        self.flows.shrink_to_fit();
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        size_of_val(&*self.flows) + self.calls() * size_of::<((u64, u64), Call)>()
+    }
+
+    fn calls(&self) -> usize {
+        self.flows.iter().map(|(_, flow)| flow.calls.len()).sum()
+    }
+
     /// Returns `true` if Envoy has more open calls than are followed.
     pub(super) fn is_overloaded(&self) -> bool {
-        self.flows.values().map(|flow| flow.calls.len()).sum::<usize>() > MAX_CALLS
+        self.calls() > MAX_CALLS
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.flows.values().all(|flow| flow.calls.is_empty() && !flow.has_counted)
+        self.flows.iter().all(|(_, flow)| flow.calls.is_empty() && !flow.has_counted)
     }
 
     /// Forgets the calls, and the flows' past, which may lack responses from now on.
     pub(super) fn clear(&mut self) {
-        self.flows.retain(|_, flow| flow.has_counted);
-        for flow in self.flows.values_mut() {
+        self.flows.retain(|(_, flow)| flow.has_counted);
+        self.flows.shrink_to_fit();
+        for (_, flow) in &mut self.flows {
             let coverage = Coverage { open_calls: false, ..flow.coverage };
             let is_http = flow.is_http;
             *flow = FlowCalls { is_http, coverage, has_counted: true, ..FlowCalls::default() };

@@ -176,3 +176,19 @@ fn too_many_open_calls_are_dropped_and_the_flow_says_so() {
     assert!(!agent.decoder.has_open_calls());
     assert!(!agent.receive(&complete_requests()).unwrap().coverage.open_calls);
 }
+
+#[test]
+fn flow_is_forgotten_once_its_past_has_no_use() {
+    let succeeded = ["c;;;;-;-;-;h;500;3;End;5;5".to_owned()];
+    let mut agent = Agent::new(false);
+    agent.receive(&succeeded);
+    agent.receive(&[]);
+    assert!(agent.decoder.bytes() > 0);
+    agent.seconds += 3_600;
+    agent.receive(&[]);
+    assert_eq!(agent.decoder.bytes(), 0);
+
+    agent.decoder.ignore_open_calls(true);
+    assert_eq!(agent.receive(&succeeded).unwrap().state(), FlowState::Succeeding);
+    assert_eq!(agent.decoder.bytes(), 0);
+}
