@@ -39,6 +39,10 @@ pub(crate) const GOSSIP_KEYRING_VERSION: u32 = 9;
 /// First version in which a peer's trust bundle gets a new `CreateIndex` with a new trust domain.
 pub(crate) const TRUST_DOMAIN_CLAIM_VERSION: u32 = 9;
 
+/// First version in which reaping also removes the expired tombstones of peerings, and the free
+/// virtual IPs above the highest one in use.
+pub(crate) const LEFTOVER_ROWS_VERSION: u32 = 9;
+
 /// First version with the Vault CA provider. An earlier release would drop its settings.
 pub const VAULT_CA_VERSION: u32 = 8;
 

@@ -132,3 +132,22 @@ async fn blocking_queries_survive_an_election() {
     assert_eq!([default, consistent].map(|read| flags(&read.unwrap())), [Some(2); 2]);
     cluster.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn blocking_query_returns_no_lower_index_after_tombstones_are_reaped() {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(cluster.leader().await);
+    let tenancy = Tenancy::default();
+    let delete = Command::KvDelete { tenancy, key: "gone".into(), cas: None, recurse: false };
+    for command in [put("key", 1), put("gone", 1), delete] {
+        client.command(ANONYMOUS, command).await.unwrap();
+    }
+    let blocking = |min_index| ReadOptions { min_index, wait: SECOND, consistency: DefaultMode };
+    let before = get(&client, ANONYMOUS, "key", mode(DefaultMode)).await.unwrap().index;
+    assert_eq!(get(&client, ANONYMOUS, "key", blocking(before)).await.unwrap().index, before);
+    cluster.replica(0).command(Command::ReapTombstones { index: u64::MAX }).await.unwrap();
+    let after = get(&client, ANONYMOUS, "key", mode(DefaultMode)).await.unwrap().index;
+    assert!(after > before);
+    assert_eq!(get(&client, ANONYMOUS, "key", blocking(after)).await.unwrap().index, after);
+    cluster.shutdown().await;
+}

@@ -305,6 +305,9 @@ impl QueryEngine {
             // Check the deadline explicitly too: if every result is outdated immediately,
             // `timeout_at` never reports a timeout.
             if rt::timeout_at(deadline, result.changed()).await.is_err() || rt::now() >= deadline {
+                // Reaping tombstones raises indexes without outdating cached results, so a read
+                // that bypassed the cache may have given the client a higher index than this one.
+                polled.take_if(|result| result.state().index < options.min_index);
                 return true;
             }
         }
