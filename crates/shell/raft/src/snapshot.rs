@@ -111,7 +111,7 @@ impl Snapshots {
         let version =
             disk.snapshot().map(|bytes| snapshot_file::parse(&mut io::Cursor::new(bytes)));
         let version =
-            version.transpose().map_err(|error| open_error(Path::new("snapshot"), error))?;
+            version.transpose().map_err(|error| error.into_open_error(Path::new("snapshot")))?;
         let snapshots = Self { simulated_disk: Some(disk), ..Self::default() };
         let version = version.unwrap_or_default();
         if let Some(LogId { index, .. }) = version.applied {
@@ -136,9 +136,10 @@ impl Snapshots {
         if let Some(newest) = indexes.next() {
             let path = snapshot_path(directory, newest);
             let mut file = File::open(&path).map_err(|error| io_error("read", &path, error))?;
-            version = snapshot_file::parse(&mut file).map_err(|error| open_error(&path, error))?;
+            version =
+                snapshot_file::parse(&mut file).map_err(|error| error.into_open_error(&path))?;
             if version.applied.map(|id| id.index) != Some(newest) {
-                return Err(open_error(&path, snapshot_file::ReadError::IndexMismatch));
+                return Err(snapshot_file::ReadError::IndexMismatch.into_open_error(&path));
             }
             retained.newest = Some((version.meta(), SnapshotData::File(Arc::new(file))));
             retained.older = indexes.next();
@@ -315,20 +316,6 @@ fn list_snapshots(directory: &Path) -> io::Result<SnapshotListing> {
     }
     listing.indexes.sort_unstable_by(|a, b| b.cmp(a));
     Ok(listing)
-}
-
-fn open_error(path: &Path, error: snapshot_file::ReadError) -> OpenError {
-    match error {
-        snapshot_file::ReadError::Io(source) => {
-            OpenError::Io { action: "read", path: path.into(), source }
-        }
-        error => OpenError::Corrupt {
-            path: path.into(),
-            reason: format!(
-                "{error}; move it elsewhere to recover from the previous snapshot and the log"
-            ),
-        },
-    }
 }
 
 #[cfg(test)]

@@ -23,7 +23,10 @@ pub(crate) fn start(replica: &Replica, tasks: &Tasks) {
     const TABLES: &[TableId] = &[TableId::Removals, TableId::AgentCa, TableId::JoinedHosts];
     let mut changes = replica.consensus().subscribe_to(TABLES);
     let mut leadership = replica.consensus().leadership();
-    let mut is_deferred = update(replica);
+    // The log that replaces a damaged one exists before this start, but has no entries either.
+    let is_new =
+        replica.consensus().has_new_log() || replica.consensus().configuration().is_empty();
+    let mut is_deferred = update(replica, is_new);
     let replica = replica.clone();
     let stop = tasks.clone();
     tasks.spawn(async move {
@@ -35,19 +38,19 @@ pub(crate) fn start(replica: &Replica, tasks: &Tasks) {
                 changed = leadership.changed() => if changed.is_err() { return },
                 () = rt::sleep(CATCH_UP_POLL_INTERVAL), if is_deferred => {}
             }
-            is_deferred = update(&replica);
+            is_deferred = update(&replica, is_new);
         }
     });
 }
 
 /// Returns `true` if the restriction of servers must wait until this server has caught up.
-fn update(replica: &Replica) -> bool {
+fn update(replica: &Replica, is_new: bool) -> bool {
     let store = replica.store();
     let links = &replica.options().links;
     let consensus = replica.consensus();
     let exposed = exposed_ca(&store).filter(|_| !links.admits_any_server);
     // A new server replays rotations that are long past, and would refuse today's leader.
-    let is_deferred = exposed.is_some() && consensus.has_new_log() && !consensus.is_caught_up();
+    let is_deferred = exposed.is_some() && is_new && !consensus.is_caught_up();
     links.rpc.trust().exclude(Exclusions {
         hosts: removals::all(&store).map(|removal| removal.host).collect(),
         nodes: removed_nodes(&store, |removal| {

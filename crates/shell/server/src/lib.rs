@@ -84,7 +84,7 @@ pub use leader::request::TxnOutcome;
 pub use links::{
     AgentCaLink, AgentToken, ClusterLinks, ClusterSecret, Gossip, JoinOutcome, SecretStore,
 };
-pub use membership::admission::ApproveServer;
+pub use membership::{admission::ApproveServer, quorum_check::confirm_quorum};
 pub use node_dials::DialRequest;
 pub use operation::{
     AutoConfigure, AutoConfigured, ChangeOwnHost, CreateJoinToken, IssueHostTokens, OwnHostChange,

@@ -36,6 +36,7 @@ const DATA_FILES: &[&str] = &[
     "node-id",
     "node-partitions",
     "raft",
+    "raft-voters.json",
     "registered-tags.json",
     model::agent_ca::REMOVED_FILE,
     "serf",
