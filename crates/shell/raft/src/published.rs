@@ -67,6 +67,23 @@ impl Subscription {
     }
 }
 
+/// The tables that a batch has changed. A batch can have too many rows to scan for each group.
+struct TouchedTables([bool; 256]);
+
+impl TouchedTables {
+    fn of(touched: &[Touched]) -> Self {
+        let mut tables = [false; 256];
+        for row in touched {
+            tables[usize::from(row.table as u8)] = true;
+        }
+        Self(tables)
+    }
+
+    fn contains(&self, table: TableId) -> bool {
+        self.0[usize::from(table as u8)]
+    }
+}
+
 /// A group of subscribers that share a table filter. Grouping lets a batch wake only the
 /// subscribers that it affects; waking all of them would cost more than applying a single write.
 struct SubscriberGroup {
@@ -76,9 +93,8 @@ struct SubscriberGroup {
 }
 
 impl SubscriberGroup {
-    fn matches(&self, touched: &[Touched]) -> bool {
-        let touches_any =
-            |tables: &[TableId]| touched.iter().any(|row| tables.contains(&row.table));
+    fn matches(&self, touched: &TouchedTables) -> bool {
+        let touches_any = |tables: &[TableId]| tables.iter().any(|table| touched.contains(*table));
         self.changes.receiver_count() > 0 && self.tables.is_none_or(touches_any)
     }
 
@@ -189,9 +205,10 @@ impl Publisher {
         self.version.store(Arc::new(version));
         if is_new {
             self.watchers.fire(&touched);
+            let tables = TouchedTables::of(&touched);
             let groups = self.groups();
             let interested: Vec<&SubscriberGroup> =
-                groups.iter().filter(|group| group.matches(&touched)).collect();
+                groups.iter().filter(|group| group.matches(&tables)).collect();
             if !interested.is_empty() {
                 let batch = Change::Batch(Arc::new(CommittedBatch { store, touched }));
                 interested.iter().for_each(|group| group.notify(&batch));

@@ -15,6 +15,10 @@ use crate::Key;
 /// changes. The value is small in tests, so that every test exercises multiple blocks.
 pub(super) const BLOCK_SIZE: usize = if cfg!(test) { 8 } else { 512 };
 
+/// Number of changes to a block between attempts to start a [`Run`]. Starting one needs a range
+/// lookup, which is wasted if the next change is to another block.
+const RUN_INTERVAL: usize = if cfg!(test) { 2 } else { 16 };
+
 #[derive(Clone, Copy, Debug, Default)]
 struct Block {
     max_index: u64,
@@ -29,9 +33,23 @@ impl Block {
     }
 }
 
-/// Blocks, indexed by their first key. The first block starts before all keys.
+/// Consecutive changes of one command to one block. The block already has the command's index, so
+/// they only need to be counted.
+#[derive(Clone, Debug)]
+struct Run {
+    first: Key,
+    until: Option<Key>,
+    index: u64,
+    /// The block's `changes`, which are written back when the run ends.
+    changes: usize,
+}
+
 #[derive(Clone, Debug, Default)]
-pub(super) struct Blocks(OrdMap<Key, Block>);
+pub(super) struct Blocks {
+    /// The blocks by their first key. The first block starts before all keys.
+    by_first: OrdMap<Key, Block>,
+    run: Option<Run>,
+}
 
 impl Blocks {
     /// Builds blocks from sorted keys.
@@ -41,7 +59,7 @@ impl Blocks {
         let mut first = Key::of(&[]);
         while changes.peek().is_some() {
             let chunk: Vec<(&Key, u64)> = changes.by_ref().take(BLOCK_SIZE / 2).collect();
-            blocks.0.insert(first, Block::from_changes(&chunk));
+            blocks.by_first.insert(first, Block::from_changes(&chunk));
             let Some((next, _)) = changes.peek() else { break };
             first = Key::clone(next);
         }
@@ -49,24 +67,44 @@ impl Blocks {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.0.len()
+        self.by_first.len()
     }
 
     /// Records a change to `key`. If the key's block now needs [`Self::recount`], returns that
     /// block's bounds.
     pub(super) fn record_change(&mut self, key: &Key, index: u64) -> Option<(Key, Option<Key>)> {
-        let (first, block) = match self.0.get_prev(key) {
+        if let Some(run) = &mut self.run
+            && run.index == index
+            && run.changes + 1 < BLOCK_SIZE
+            && run.first <= *key
+            && run.until.as_ref().is_none_or(|until| key < until)
+        {
+            run.changes += 1;
+            return None;
+        }
+        if let Some(run) = self.run.take()
+            && let Some(block) = self.by_first.get_mut(&run.first)
+        {
+            block.changes = run.changes;
+        }
+        let (first, block) = match self.by_first.get_prev(key) {
             Some((first, block)) => (first.clone(), *block),
             None => (Key::of(&[]), Block::default()),
         };
-        let block = Block { max_index: block.max_index.max(index), changes: block.changes + 1 };
-        self.0.insert(first.clone(), block);
-        if block.changes < BLOCK_SIZE {
+        let changes = block.changes + 1;
+        self.by_first
+            .insert(first.clone(), Block { max_index: block.max_index.max(index), changes });
+        let starts_run = block.max_index == index && changes.is_multiple_of(RUN_INTERVAL);
+        if changes < BLOCK_SIZE && !starts_run {
             return None;
         }
-        let mut later = self.0.range::<_, Key>((Bound::Excluded(&first), Bound::Unbounded));
-        let next = later.next().map(|(next, _)| next.clone());
-        Some((first, next))
+        let mut later = self.by_first.range::<_, Key>((Bound::Excluded(&first), Bound::Unbounded));
+        let until = later.next().map(|(next, _)| next.clone());
+        if changes < BLOCK_SIZE {
+            self.run = Some(Run { first, until, index, changes });
+            return None;
+        }
+        Some((first, until))
     }
 
     /// Recomputes the block that starts at `first` from its sorted contents, and splits it if it is
@@ -79,16 +117,17 @@ impl Blocks {
                 (low, high.first().map(|(key, _)| (Key::clone(key), high)))
             }
         };
-        self.0.insert(first, Block::from_changes(low));
+        self.by_first.insert(first, Block::from_changes(low));
         if let Some((first, high)) = high {
-            self.0.insert(first, Block::from_changes(high));
+            self.by_first.insert(first, Block::from_changes(high));
         }
     }
 
     /// Yields the first key and the highest Raft index of each block that starts under `prefix`.
     /// Only the last of these blocks can contain keys outside the prefix.
     pub(super) fn below<'b>(&'b self, prefix: &'b Key) -> impl Iterator<Item = (&'b Key, u64)> {
-        let blocks = self.0.range(prefix.clone()..).map(|(first, block)| (first, block.max_index));
+        let blocks =
+            self.by_first.range(prefix.clone()..).map(|(first, block)| (first, block.max_index));
         blocks.take_while(move |(first, _)| first.starts_with(prefix))
     }
 }

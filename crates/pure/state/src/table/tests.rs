@@ -48,10 +48,11 @@ proptest! {
     #[test]
     fn block_index_matches_full_scan(
         changes in prop::collection::vec(any_change(), 1..300),
+        per_command in prop::sample::select(vec![1_u64, 1, 5, 40]),
     ) {
         let mut table = Table::new(TableId::Kv);
-        for (index, next) in (1..).zip(&changes) {
-            change(&mut table, index, next);
+        for (number, next) in (1_u64..).zip(&changes) {
+            change(&mut table, number.div_ceil(per_command), next);
         }
         let (rows, tombstones) = (table.rows.clone(), table.tombstones.clone());
         let read = Table::from_parts(table.id, rows, tombstones, table.floor);
@@ -64,6 +65,15 @@ proptest! {
             prop_assert_eq!(rows.max(table.max_deletion_index_below(&prefix)), expected);
         }
     }
+}
+
+#[test]
+fn one_command_splits_the_blocks_that_it_fills() {
+    let mut table = Table::new(TableId::Kv);
+    for number in 0..1_000_u64 {
+        table.put(1, Key::of(&[&format!("{number:06}")]), number);
+    }
+    assert!(table.blocks.len() >= 1_000 / (2 * BLOCK_SIZE), "{}", table.blocks.len());
 }
 
 #[test]
