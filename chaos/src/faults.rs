@@ -1,100 +1,154 @@
-//! The faults, and the seeded choice among them.
+//! Injects and repairs the faults of a [`Plan`]. Where a fault could silently have no effect, its
+//! effect is confirmed.
 
-use std::fmt;
+use std::time::UNIX_EPOCH;
 
-use product_tests::random::Random;
+use serde_json::{Value, json};
 
+use crate::firewall::{self, Firewall};
 use crate::node::{Cluster, Node};
+use crate::schedule::{Fault, Plan};
+use crate::testbed::{Program, Release, Testbed, keys, text};
+use crate::{damage, mesh, progress, setup};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fault {
-    Kill(Node),
-    Pause(Node),
-    /// Loss of all packets from and to the node.
-    Isolate(Node),
-    DropOutbound(Node),
-    DropInbound(Node),
-    /// Loss of all packets between two nodes that both still reach the others.
-    CutLink(Node, Node),
-    /// Loss of all packets from this cluster to its peer.
-    DropToPeer(Cluster),
+const CA_CONFIGURATION: &str = "/v1/connect/ca/configuration";
+const KEYRING: &str = "/v1/operator/keyring";
+
+/// Tolerated difference between an agent's clock and the intended one, in seconds. It is less than
+/// any jump, and more than a request can take.
+const CLOCK_TOLERANCE: u64 = 15;
+
+pub(crate) fn run(testbed: &Testbed, firewall: &Firewall<'_>, plan: &Plan) -> Result<(), String> {
+    let is_cut = |&(from, to): &(Node, Node)| plan.faults.iter().any(|it| it.drops(from, to));
+    let links: Vec<_> = firewall::links().filter(is_cut).collect();
+    plan.faults.iter().try_for_each(|fault| inject(testbed, *fault))?;
+    firewall.block(&links)?;
+    std::thread::sleep(plan.length);
+    firewall.unblock(&links)?;
+    plan.faults.iter().try_for_each(|fault| repair(testbed, *fault))
 }
 
-impl Fault {
-    /// Chooses the faults of one round in the cluster of `leader`. Half of them hit the leader. One
-    /// round in four has faults on two agents, which usually costs the quorum.
-    pub(crate) fn choose(random: &mut Random, leader: Node) -> Vec<Self> {
-        let nodes = leader.cluster.nodes();
-        let others = |node| nodes.into_iter().filter(|other| *other != node).collect::<Vec<_>>();
-        let follower = others(leader)[random.below(3) as usize];
-        let first = if random.below(2) == 0 { leader } else { follower };
-        let second = others(first)[random.below(3) as usize];
-        let mut faults = vec![Self::choose_for(random, first, second)];
-        if random.below(4) == 0 {
-            faults.push(Self::choose_for(random, second, first));
+fn inject(testbed: &Testbed, fault: Fault) -> Result<(), String> {
+    match fault {
+        Fault::Kill(node) => testbed.stop(node, Program::Agent, "KILL"),
+        Fault::Pause(node) => testbed.signal(node, Program::Agent, "STOP"),
+        Fault::RotateMeshCa(cluster) => rotate_mesh_ca(testbed, cluster),
+        Fault::RotateAgentCa(cluster) => testbed
+            .run_command(cluster, Release::Current, "cluster rotate-ca -timeout 90s")
+            .map(drop),
+        Fault::RotateGossipKey(cluster) => rotate_gossip_key(testbed, cluster),
+        Fault::Replace(node) => remove_host(testbed, node),
+        Fault::JumpClock(node, seconds) => {
+            set_clock(testbed, node, seconds)?;
+            confirm_clock(testbed, node, seconds)
         }
-        faults
-    }
-
-    fn choose_for(random: &mut Random, node: Node, other: Node) -> Self {
-        match random.below(10) {
-            0..=2 if !node.is_long_lived() => Self::Kill(node),
-            0..=4 => Self::Pause(node),
-            5 => Self::Isolate(node),
-            6 => Self::DropOutbound(node),
-            7 => Self::DropInbound(node),
-            8 => Self::CutLink(node, other),
-            _ => Self::DropToPeer(node.cluster),
+        Fault::Damage(node, seed) => {
+            testbed.stop(node, Program::Agent, "KILL")?;
+            let changes = damage::apply(&testbed.host(node).data_dir().join("raft"), seed);
+            let changes = changes.map_err(|e| format!("cannot damage the files of {node}: {e}"))?;
+            progress::print(&format!("  {node}: {changes}"));
+            Ok(())
         }
-    }
-
-    pub(crate) fn drops(self, from: Node, to: Node) -> bool {
-        match self {
-            Self::Kill(_) | Self::Pause(_) => false,
-            Self::Isolate(node) => from == node || to == node,
-            Self::DropOutbound(node) => from == node,
-            Self::DropInbound(node) => to == node,
-            Self::CutLink(a, b) => (from, to) == (a, b) || (from, to) == (b, a),
-            Self::DropToPeer(cluster) => from.cluster == cluster && to.cluster != cluster,
-        }
-    }
-
-    pub(crate) fn kind(self) -> &'static str {
-        match self {
-            Self::Kill(_) => "kills",
-            Self::Pause(_) => "pauses",
-            Self::Isolate(_) | Self::CutLink(..) => "two-way partitions",
-            _ => "one-way partitions",
-        }
+        Fault::Isolate(_)
+        | Fault::CutLink(..)
+        | Fault::DropOutbound(_)
+        | Fault::DropInbound(_)
+        | Fault::DropToPeers(_) => Ok(()),
     }
 }
 
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Kill(node) => write!(f, "kill {node}"),
-            Self::Pause(node) => write!(f, "pause {node}"),
-            Self::Isolate(node) => write!(f, "isolate {node}"),
-            Self::DropOutbound(node) => write!(f, "drop from {node}"),
-            Self::DropInbound(node) => write!(f, "drop to {node}"),
-            Self::CutLink(a, b) => write!(f, "cut {a}/{b}"),
-            Self::DropToPeer(cluster) => write!(f, "drop from {cluster} to {}", cluster.peer()),
+fn repair(testbed: &Testbed, fault: Fault) -> Result<(), String> {
+    match fault {
+        Fault::Kill(node) | Fault::Damage(node, _) => {
+            testbed.start(node, Program::Agent, Release::Current);
+            Ok(())
         }
+        Fault::Pause(node) => testbed.signal(node, Program::Agent, "CONT"),
+        Fault::Replace(node) => {
+            setup::join(testbed, node, Release::Current)?;
+            mesh::run_services(testbed, node, Release::Current)
+        }
+        Fault::JumpClock(node, _) => set_clock(testbed, node, 0),
+        _ => Ok(()),
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-
-    #[test]
-    fn schedule_has_every_kind_and_never_kills_a_long_lived_agent() {
-        let mut random = Random::seeded(1);
-        let leaders = Cluster::East.servers().into_iter().cycle().take(300);
-        let faults: Vec<_> = leaders.flat_map(|node| Fault::choose(&mut random, node)).collect();
-        assert_eq!(faults.iter().map(|fault| fault.kind()).collect::<BTreeSet<_>>().len(), 4);
-        assert!(!faults.iter().any(|f| matches!(f, Fault::Kill(node) if node.is_long_lived())));
+/// Switches between two key sizes, which makes the leader generate a new root.
+fn rotate_mesh_ca(testbed: &Testbed, cluster: Cluster) -> Result<(), String> {
+    let server = cluster.first_server();
+    let read = |path: &str| testbed.wait(path, || testbed.get(server, path));
+    let active_root = || read("/v1/connect/ca/roots").map(|roots| roots["ActiveRootID"].clone());
+    let old_root = active_root()?;
+    let bits = if read(CA_CONFIGURATION)?["Config"]["PrivateKeyBits"] == 384 { 256 } else { 384 };
+    let config = json!({"PrivateKeyType": "ec", "PrivateKeyBits": bits});
+    let body = json!({"Provider": "consul", "Config": config}).to_string();
+    testbed.wait("a new mesh CA", || testbed.operate(server, "PUT", CA_CONFIGURATION, &body))?;
+    if active_root()? == old_root {
+        return Err(format!("{cluster} should have a new root, but {old_root} is still active"));
     }
+    Ok(())
+}
+
+/// Follows "Rotate the gossip key" in docs/operations/keys.md.
+fn rotate_gossip_key(testbed: &Testbed, cluster: Cluster) -> Result<(), String> {
+    let server = cluster.first_server();
+    let list = || testbed.operate(server, "GET", KEYRING, "").map(|pools| pools[0]["Keys"].clone());
+    let change = |method: &str, key: &str| {
+        let body = json!({"Key": key}).to_string();
+        let goal = format!("{method} {KEYRING} to succeed in {cluster}");
+        testbed.wait(&goal, || testbed.operate(server, method, KEYRING, &body)).map(drop)
+    };
+    let old_keys: Value = testbed.wait("the gossip keys", list)?;
+    let generated = testbed.run_command(cluster, Release::Current, "keygen")?.stdout;
+    let new_key = generated.trim();
+    change("POST", new_key)?;
+    change("PUT", new_key)?;
+    keys(&old_keys).try_for_each(|key| change("DELETE", key))?;
+    testbed.wait(&format!("all members of {cluster} to have only the new gossip key"), || {
+        let installed = list()?;
+        let count = keys(&installed).count();
+        let holders = &installed[new_key];
+        let is_done = count == 1 && *holders == cluster.nodes().len();
+        is_done.then_some(()).ok_or_else(|| format!("{count} keys; {holders} have the new one"))
+    })
+}
+
+/// Powers a host off, removes it from its cluster, and moves its files aside.
+fn remove_host(testbed: &Testbed, node: Node) -> Result<(), String> {
+    testbed.programs(node).into_iter().try_for_each(|it| testbed.stop(node, it, "KILL"))?;
+    // The command fails while there is no leader, and is meant to be repeated.
+    let remove = format!("cluster remove -force {node}");
+    let goal = format!("the removal of {node}");
+    testbed.wait(&goal, || testbed.run_command(node.cluster, Release::Current, &remove))?;
+    testbed.check_logs()?;
+    let output = testbed.host(node).run(r#"mv .config .local "$(mktemp -d removed-XXXXXX)""#);
+    let is_moved = output.code == Some(0);
+    is_moved.then_some(()).ok_or_else(|| format!("cannot empty {node}: {}", output.text()))
+}
+
+fn set_clock(testbed: &Testbed, node: Node, seconds: i64) -> Result<(), String> {
+    testbed.clocks.as_ref().ok_or("the hosts have no clocks of their own")?.set(node, seconds)
+}
+
+/// Fails if the agent's gauge shows that it has not seen the jump.
+fn confirm_clock(testbed: &Testbed, node: Node, seconds: i64) -> Result<(), String> {
+    let gauges = match testbed.gauges(node, ".agent.clock") {
+        Ok(gauges) => gauges,
+        // The jump may keep the agent from verifying the request's token.
+        Err(error) => {
+            progress::print(&format!("  the jump was not confirmed: {error}"));
+            return Ok(());
+        }
+    };
+    let gauge = gauges.first().ok_or_else(|| format!("{node} has no gauge agent.clock"))?;
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed();
+    let offset = gauge["Value"].as_i64().unwrap_or_default() - now;
+    if offset.abs_diff(seconds) <= CLOCK_TOLERANCE {
+        return Ok(());
+    }
+    Err(format!(
+        "{} of {node} should be off by {seconds} s, and is off by {offset} s; a statically linked \
+         binary needs --faults without clock",
+        text(&gauge["Name"])
+    ))
 }

@@ -4,14 +4,16 @@
 //! linearization small. An old key is read once more, which exposes a write that a later fault has
 //! lost, and is then deleted, which keeps the live data constant.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use product_tests::random::Random;
 
 use crate::history::{Action, History, Record};
+use crate::load::{Stop, Tally, Worker};
 use crate::node::{Cluster, Node};
+use crate::testbed::Testbed;
 
 const KEY_SECONDS: u64 = 3;
 
@@ -22,7 +24,8 @@ const LIVE_KEYS: u64 = 20;
 const MAX_PAUSE_MS: u64 = 400;
 
 #[derive(Debug)]
-pub(crate) struct KvLoad {
+pub(crate) struct KvLoad<'a> {
+    testbed: &'a Testbed,
     pub(crate) cluster: Cluster,
     start: Instant,
     next_value: AtomicU64,
@@ -31,30 +34,42 @@ pub(crate) struct KvLoad {
     history: Mutex<History>,
 }
 
-impl KvLoad {
-    pub(crate) fn new(cluster: Cluster, start: Instant) -> Self {
+impl<'a> KvLoad<'a> {
+    pub(crate) fn new(testbed: &'a Testbed, cluster: Cluster) -> Self {
         let (next_value, first_live_key, history) = Default::default();
-        Self { cluster, start, next_value, first_live_key, history }
+        Self { testbed, cluster, start: Instant::now(), next_value, first_live_key, history }
     }
 
-    pub(crate) fn run_worker(&self, node: Node, mut random: Random, stop: &AtomicBool) {
-        while !stop.load(Ordering::Relaxed) {
+    /// Returns one worker for each agent, and one that deletes the old keys.
+    pub(crate) fn workers<'w>(&'w self, tally: &'w Tally, seeds: &mut Random) -> Vec<Worker<'w>> {
+        let cleanup: Worker<'w> = Box::new(move |stop: &Stop| self.run_cleanup(stop));
+        let mut workers = vec![cleanup];
+        for node in self.cluster.nodes() {
+            let random = Random::seeded(seeds.next_u64());
+            workers.push(Box::new(move |stop: &Stop| self.run_worker(node, random, tally, stop)));
+        }
+        workers
+    }
+
+    fn run_worker(&self, node: Node, mut random: Random, tally: &Tally, stop: &Stop) {
+        while !stop.is_set() {
+            let key = self.current_key();
             match random.below(2) {
-                0 => self.write(node, self.current_key()),
+                0 => tally.record(&format!("KV writes: {node}"), self.write(node, key)),
                 // A failed read has no effect, so the history omits it.
-                _ => drop(self.read(node, self.current_key())),
+                _ => tally.record(&format!("KV reads: {node}"), self.read(node, key)),
             }
-            std::thread::sleep(Duration::from_millis(random.below(MAX_PAUSE_MS)));
+            stop.pause(self.testbed.settings.pause(random.below(MAX_PAUSE_MS)));
         }
     }
 
     /// Reads and deletes the old keys, retrying through faults.
-    pub(crate) fn run_cleanup(&self, stop: &AtomicBool) {
+    fn run_cleanup(&self, stop: &Stop) {
         let client = self.cluster.client();
         let mut key = 0;
-        while !stop.load(Ordering::Relaxed) {
+        while !stop.is_set() {
             let is_retired = self.first_live_key.load(Ordering::SeqCst) > key;
-            if is_retired && client.send("DELETE", &path(key), "").is_ok() {
+            if is_retired && self.testbed.send(client, "DELETE", &path(key), "").is_ok() {
                 key += 1;
             } else if !is_retired
                 && key + LIVE_KEYS < self.current_key()
@@ -62,7 +77,7 @@ impl KvLoad {
             {
                 self.first_live_key.store(key + 1, Ordering::SeqCst);
             } else {
-                std::thread::sleep(Duration::from_millis(500));
+                stop.pause(Duration::from_millis(500));
             }
         }
     }
@@ -82,19 +97,24 @@ impl KvLoad {
         self.start.elapsed().as_secs() / KEY_SECONDS
     }
 
-    fn write(&self, node: Node, key: u64) {
+    fn write(&self, node: Node, key: u64) -> Result<(), String> {
         let value = self.next_value.fetch_add(1, Ordering::Relaxed).to_string();
         let start = self.start.elapsed();
-        let action = match node.send("PUT", &path(key), &value) {
-            Ok(result) if result == true => Action::Write(value),
-            _ => Action::UnconfirmedWrite(value),
+        let outcome = match self.testbed.send(node, "PUT", &path(key), &value) {
+            Ok(result) if result == true => Ok(()),
+            Ok(result) => Err(format!("{node} key {key}: the write returned {result}")),
+            Err(error) => Err(error),
         };
+        let action =
+            if outcome.is_ok() { Action::Write(value) } else { Action::UnconfirmedWrite(value) };
         self.record(key, node, start, action);
+        outcome
     }
 
     fn read(&self, node: Node, key: u64) -> Result<(), String> {
         let start = self.start.elapsed();
-        let reply = node.request("GET", &format!("{}?consistent&raw", path(key)), "")?;
+        let query = format!("{}?consistent&raw", path(key));
+        let reply = self.testbed.request(node, "GET", &query, "")?;
         let value = match reply.status {
             200 => Some(reply.body),
             404 => None,

@@ -1,30 +1,52 @@
-//! Fault injection against real processes: `cargo xtask chaos` (`docs/internals/chaos.md`).
+//! The long run with real processes: `cargo xtask chaos` and `soak` (`docs/internals/chaos.md`).
 //!
-//! The program starts itself again in new namespaces (`sandbox`) and gives each `node` a link to a
-//! router (`network`). `run` peers two clusters and applies a seeded schedule of `faults` under a
-//! `kv` and a `catalog` load. It then checks the KV `history`, the catalogs and `memory`.
+//! The program starts itself again in new namespaces (`sandbox`), where the `testbed` gives each
+//! `node` a host behind a `firewall`. `run` has the steps:
+//!
+//! 1. `setup` creates two clusters with the last release, and `mesh` connects each `service`.
+//! 2. The `load` begins: `kv`, `calls`, `churn`, `peerings` and `bad_clients`.
+//! 3. `upgrade` replaces every process, and an outbound-only site is added.
+//! 4. Each round applies the `faults` that the `schedule` chooses, including those of `clock` and
+//!    `damage`, and then checks `health`, `replicas`, each `catalog` and `doctor`.
+//! 5. The final checks cover the KV `history`, the calls that arrived and resource `usage`.
 #![allow(
     clippy::print_stdout,
     clippy::print_stderr,
     reason = "a command-line tool prints its output"
 )]
 
+mod bad_clients;
+mod calls;
 mod catalog;
+mod churn;
+mod clock;
+mod damage;
+mod doctor;
 mod faults;
+mod firewall;
+mod health;
 mod history;
 mod kv;
-mod memory;
-mod network;
+mod load;
+mod mesh;
 mod node;
+mod peerings;
+mod progress;
+mod replicas;
 mod run;
 mod sandbox;
+mod schedule;
+mod service;
+mod settings;
+mod setup;
 mod testbed;
+mod upgrade;
+mod usage;
 
-use std::path::Path;
 use std::process::ExitCode;
-use std::time::Duration;
 
-const USAGE: &str = "usage: chaos MINUTES SEED BINARY";
+use schedule::Kind;
+use settings::Settings;
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -38,12 +60,10 @@ fn main() -> ExitCode {
 }
 
 fn start(args: &[String]) -> Result<(), String> {
-    let [minutes, seed, binary] = args else { return Err(USAGE.to_owned()) };
-    let minutes: u16 = minutes.parse().ok().filter(|minutes| *minutes > 0).ok_or(USAGE)?;
-    let seed = seed.parse().map_err(|_| USAGE)?;
-    if !sandbox::is_inside() {
-        return sandbox::run_inside(args);
+    // `xtask` has the list of faults validated before it spends minutes on builds.
+    if let [faults] = args {
+        return Kind::parse_list(faults).map(drop);
     }
-    println!("{minutes} minutes with seed {seed}");
-    run::run(Duration::from_secs(60 * u64::from(minutes)), seed, Path::new(binary))
+    let settings = Settings::parse(args)?;
+    if sandbox::is_inside() { run::run(settings) } else { sandbox::run_inside(args) }
 }

@@ -1,92 +1,117 @@
-//! One run: setup, rounds of faults under load, and the final checks.
+//! One run: the set-up, the upgrade, the rounds and the final checks.
+//!
+//! The KV load and the calls never stop. The churn and the bad clients pause for the end of each
+//! round, because the catalogs must hold still to be compared, and because `consul doctor` rightly
+//! reports their sidecars that never start.
 
-use std::collections::BTreeMap;
-use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::panic::{self, AssertUnwindSafe};
 use std::time::{Duration, Instant};
 
-use product_tests::peers::exported_services_entry;
-use product_tests::poll;
 use product_tests::random::Random;
 use product_tests::scratch::Scratch;
-use serde_json::json;
 
-use crate::catalog;
-use crate::faults::Fault;
+use crate::calls::{self, Arrivals};
+use crate::firewall::Firewall;
 use crate::kv::KvLoad;
-use crate::memory::{self, Samples};
+use crate::load::{self, Tally};
 use crate::node::{Cluster, Node};
+use crate::schedule::{Plan, Schedule};
+use crate::service::Route;
+use crate::settings::Settings;
 use crate::testbed::Testbed;
+use crate::usage::{self, Usage};
+use crate::{
+    bad_clients, catalog, churn, doctor, faults, health, peerings, progress, replicas, setup,
+    upgrade,
+};
 
-/// Maximum time to recover from a fault. It covers a gossip reconnect and a full anti-entropy sync.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(150);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
-const RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(400);
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
-const WORKERS_PER_AGENT: usize = 2;
+/// Time for the churn to fill its set of live names, before a round's first sample.
+const RAMP_UP: Duration = Duration::from_secs(15);
 
-pub(crate) fn run(duration: Duration, seed: u64, binary: &Path) -> Result<(), String> {
+const SAMPLES_BEFORE_FAULTS: u32 = 4;
+const SAMPLES_WITHOUT_FAULTS: u32 = 24;
+
+pub(crate) fn run(settings: Settings) -> Result<(), String> {
     let launched = Instant::now();
     let scratch = Scratch::new("run").map_err(|e| format!("cannot create a directory: {e}"))?;
     // The process outside the namespaces removes the directory.
     scratch.keep_dir().map_err(|e| e.to_string())?;
-    let mut testbed = Testbed::start(&scratch, binary)?;
-    peer().map_err(|error| testbed.check_running().err().unwrap_or(error))?;
-
-    let mut random = Random::seeded(seed);
-    let start = Instant::now();
-    let loads = Cluster::ALL.map(|cluster| KvLoad::new(cluster, start));
-    let pids = testbed.long_lived_pids();
-    let mut samples: Vec<Samples> = pids.iter().map(|_| Samples::default()).collect();
-    let stop = &AtomicBool::new(false);
-    let rounds = std::thread::scope(|scope| {
-        for load in &loads {
-            for node in load.cluster.nodes().repeat(WORKERS_PER_AGENT) {
-                let random = Random::seeded(random.next_u64());
-                scope.spawn(move || load.run_worker(node, random, stop));
-            }
-            let random = Random::seeded(random.next_u64());
-            scope.spawn(move || catalog::run_load(load.cluster, random, stop));
-            scope.spawn(move || load.run_cleanup(stop));
-        }
-        scope.spawn(|| {
-            while !stop.load(Ordering::Relaxed) {
-                let processes = pids.iter().zip(&mut samples);
-                processes.for_each(|((_, pid), samples)| samples.take(*pid, start.elapsed()));
-                std::thread::sleep(SAMPLE_INTERVAL);
-            }
-        });
-        let rounds = run_rounds(&mut testbed, &mut random, start, duration);
-        stop.store(true, Ordering::Relaxed);
-        rounds
-    });
-
-    println!();
-    let mut passed = report("faults", rounds);
-    for load in loads {
-        let cluster = load.cluster;
-        let instances = wait(|| catalog::compare(cluster));
-        let equal = instances.map(|count| format!("{count} instances, equal on all 8 agents"));
-        passed &= report(&format!("catalog of {cluster}"), equal);
-        let last_reads = wait(|| load.read_live_keys());
-        let history = load.into_history();
-        let file = format!("{cluster}-history.txt");
-        scratch.write(&file, &history.render()).map_err(|e| format!("{file}: {e}"))?;
-        let checked = history.check().and_then(|summary| last_reads.map(|()| summary));
-        passed &= report(&format!("history of {cluster}"), checked);
-    }
-    let healthy = wait(|| Cluster::ALL.into_iter().try_for_each(check_members));
-    passed &= report("members", healthy.map(|()| "all healthy, 3 voters each".to_owned()));
-    let intact = testbed.check_running().and_then(|()| testbed.check_logs());
-    passed &= report("processes", intact.map(|()| "no exit or panic".to_owned()));
-    for ((node, _), samples) in pids.iter().zip(&samples) {
-        passed &= report(&format!("memory of {node}"), samples.check(duration));
-    }
+    let minutes = settings.duration.as_secs() / 60;
+    progress::print(&format!("{minutes} minutes of rounds with seed {}", settings.seed));
+    let testbed = Testbed::create(scratch, settings)?;
+    progress::print(&format!("the logs are in {}", testbed.log_dir().display()));
+    let has_passed = catch_panic(|| run_on(&testbed))?;
     drop(testbed);
-    if let Some(seconds) = memory::cpu_seconds() {
+    if let Some(seconds) = usage::cpu_seconds() {
         println!("The run used {:.2} cores.", seconds / launched.elapsed().as_secs_f64());
     }
-    passed.then_some(()).ok_or_else(|| "At least one check failed.".to_owned())
+    has_passed.then_some(()).ok_or_else(|| "At least one check failed.".to_owned())
+}
+
+/// Prints the report, and returns `true` if every check has passed.
+fn run_on(testbed: &Testbed) -> Result<bool, String> {
+    let settings = &testbed.settings;
+    let firewall = Firewall::start(testbed)?;
+    let arrivals = Arrivals::start_applications(testbed)?;
+    progress::print("creating east and west with the last release");
+    setup::create_pair(testbed)?;
+
+    let tally = Tally::default();
+    let mut seeds = Random::seeded(settings.seed);
+    let schedule = Schedule::new(&settings.kinds, seeds.next_u64());
+    let loads = Cluster::PAIR.map(|cluster| KvLoad::new(testbed, cluster));
+    let mut workers = calls::workers(testbed, &tally);
+    workers.extend(loads.iter().flat_map(|load| load.workers(&tally, &mut seeds)));
+    let mut run = Run {
+        testbed,
+        firewall,
+        tally: &tally,
+        arrivals,
+        seeds,
+        schedule,
+        usage: Usage::default(),
+        rounds_start: Instant::now(),
+    };
+    let rounds = load::during(workers, || catch_panic(|| run.upgrade_and_run_rounds()));
+    let end = run.rounds_start.elapsed();
+
+    progress::print("final checks\n");
+    let is_complete = rounds.is_ok();
+    let mut has_passed = report("rounds", rounds);
+    println!("        faults: {}", run.schedule.summary());
+    println!("        load: {}", tally.summary());
+    for load in loads {
+        let subject = format!("history of {}", load.cluster);
+        has_passed &= report(&subject, check_history(testbed, load, is_complete));
+    }
+    has_passed &= report("calls", run.arrivals.check(&Route::all(testbed.has_site()), &tally));
+    if is_complete {
+        has_passed &= report("denials", calls::check_denied_routes_can_work(testbed));
+    }
+    let intact = testbed.check_running().and_then(|()| testbed.check_logs());
+    has_passed &= report("processes", intact.map(|()| "no exit, panic or divergence".to_owned()));
+    for (subject, outcome) in run.usage.check(end, settings.is_optimized) {
+        has_passed &= report(&subject, outcome);
+    }
+    for node in Node::all().filter(|node| node.is_long_lived()) {
+        if let Ok(caches) = usage::describe_caches(testbed, node) {
+            println!("        cache entries of {node}: {caches}");
+        }
+    }
+    Ok(has_passed)
+}
+
+/// The remaining keys are read only after a complete run, because a cluster may otherwise be down.
+fn check_history(testbed: &Testbed, load: KvLoad<'_>, is_complete: bool) -> Result<String, String> {
+    let last_reads =
+        if is_complete { testbed.wait("the last reads", || load.read_live_keys()) } else { Ok(()) };
+    let file = testbed.log_dir().with_file_name(format!("{}-history.txt", load.cluster));
+    let history = load.into_history();
+    std::fs::write(&file, history.render()).map_err(|e| format!("{}: {e}", file.display()))?;
+    let summary = history.check().map_err(|error| format!("{error}; see {}", file.display()))?;
+    last_reads.map(|()| summary)
 }
 
 fn report(subject: &str, outcome: Result<String, String>) -> bool {
@@ -97,91 +122,153 @@ fn report(subject: &str, outcome: Result<String, String>) -> bool {
     outcome.is_ok()
 }
 
-/// Peers the clusters through their client agents, and exports all services in both directions.
-fn peer() -> Result<(), String> {
-    for cluster in Cluster::ALL {
-        wait(|| check_members(cluster))?;
-        let exports = exported_services_entry(&["*"], &[cluster.peer().to_string()]);
-        wait(|| cluster.client().send("PUT", "/v1/config", &exports))?;
-    }
-    let (acceptor, dialer) = (Cluster::East, Cluster::West);
-    wait(|| {
-        let body = json!({"PeerName": dialer.to_string()});
-        let token = acceptor.client().send("POST", "/v1/peering/token", &body.to_string())?;
-        let body = json!({"PeerName": acceptor.to_string(), "PeeringToken": token["PeeringToken"]});
-        dialer.client().send("POST", "/v1/peering/establish", &body.to_string())
-    })?;
-    wait(check_recovered).map(drop)
+/// Turns a panic into an error. The harness of the hosts panics if a command fails or hangs.
+fn catch_panic<T>(body: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    panic::catch_unwind(AssertUnwindSafe(body))
+        .unwrap_or_else(|_| Err("a step failed with the message above".to_owned()))
 }
 
-/// Injects faults into both clusters at once, heals them and waits for recovery, until `duration`
-/// has elapsed.
-fn run_rounds(
-    testbed: &mut Testbed,
-    random: &mut Random,
-    start: Instant,
-    duration: Duration,
-) -> Result<String, String> {
-    let mut counts = BTreeMap::<&str, usize>::new();
-    let mut slowest = Duration::ZERO;
-    let mut leaders = wait(check_recovered)?;
-    while start.elapsed() < duration {
-        std::thread::sleep(Duration::from_millis(1_000 + random.below(4_000)));
-        let faults: Vec<Fault> =
-            leaders.iter().flat_map(|leader| Fault::choose(random, *leader)).collect();
-        let length = Duration::from_millis(500 + random.below(20_000));
-        let names: Vec<String> = faults.iter().map(Fault::to_string).collect();
-        let (minute, second) = (start.elapsed().as_secs() / 60, start.elapsed().as_secs() % 60);
-        println!("{minute:02}:{second:02} for {length:.1?}: {}", names.join(", "));
-        testbed.inject(&faults)?;
-        std::thread::sleep(length);
-        testbed.heal(&faults)?;
-
-        let healed = Instant::now();
-        let previous = leaders;
-        leaders = wait(check_recovered)?;
-        let recovery = healed.elapsed();
-        slowest = slowest.max(recovery);
-        faults.iter().for_each(|fault| *counts.entry(fault.kind()).or_default() += 1);
-        *counts.entry("leader changes").or_default() +=
-            leaders.iter().filter(|leader| !previous.contains(leader)).count();
-        let resident = testbed.long_lived_pids().into_iter().filter_map(|(node, pid)| {
-            Some(format!("{node} {:.1}", f64::from(memory::resident_kib(pid)?) / 1024.0))
-        });
-        let ([east, west], resident) = (leaders, resident.collect::<Vec<_>>().join(", "));
-        println!("      recovered in {recovery:.1?}; leaders {east}, {west}; MiB: {resident}");
-    }
-    let counts: Vec<_> = counts.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
-    Ok(format!("{}; the slowest recovery took {slowest:.1?}", counts.join(", ")))
+struct Run<'a> {
+    testbed: &'a Testbed,
+    firewall: Firewall<'a>,
+    tally: &'a Tally,
+    arrivals: Arrivals,
+    seeds: Random,
+    schedule: Schedule,
+    usage: Usage,
+    rounds_start: Instant,
 }
 
-/// Checks that every agent accepts a write and reports an active peering. Returns the leaders.
-fn check_recovered() -> Result<[Node; 2], String> {
-    for node in Node::all() {
-        node.send("PUT", "/v1/kv/recovered", "")?;
-        let peering = node.get(&format!("/v1/peering/{}", node.cluster.peer()))?;
-        if peering["State"] != "ACTIVE" {
-            return Err(format!("{node} reports the peering as {}", peering["State"]));
+impl Run<'_> {
+    fn upgrade_and_run_rounds(&mut self) -> Result<String, String> {
+        self.with_churn(Self::upgrade_and_add_site)?;
+        let mut instances = self.check_at_rest()?;
+        self.rounds_start = Instant::now();
+        let mut rounds = 0;
+        let mut slowest = Duration::ZERO;
+        while self.rounds_start.elapsed() < self.testbed.settings.duration {
+            rounds += 1;
+            progress::print(&format!("round {rounds}"));
+            slowest = slowest.max(self.with_churn(Self::run_round)?);
+            instances += self.check_at_rest()?;
         }
+        Ok(format!(
+            "the upgrade and {rounds} rounds ended with equal replicas, equal catalogs \
+             ({instances} instances in all) and no finding of `consul doctor`; the slowest \
+             recovery took {slowest:.1?}"
+        ))
     }
-    Ok([Cluster::East.leader()?, Cluster::West.leader()?])
-}
 
-fn check_members(cluster: Cluster) -> Result<(), String> {
-    let voters = cluster.client().get("/v1/status/peers")?;
-    if voters.as_array().map(Vec::len) != Some(cluster.servers().len()) {
-        return Err(format!("the voters of {cluster} are {voters}"));
+    fn with_churn<T>(&mut self, body: fn(&mut Self) -> Result<T, String>) -> Result<T, String> {
+        let testbed = self.testbed;
+        let tally = self.tally;
+        let mut workers = peerings::workers(testbed, tally, self.seeds.next_u64());
+        for cluster in Cluster::PAIR {
+            workers.push(churn::worker(testbed, tally, cluster, self.seeds.next_u64()));
+            for node in [cluster.first_server(), cluster.client()] {
+                workers.extend(bad_clients::workers(testbed, tally, node, &mut self.seeds));
+            }
+        }
+        // Print a failure at once, because workers may take minutes to end while an agent is down.
+        load::during(workers, || {
+            body(self).inspect_err(|e| progress::print(&format!("FAILED: {e}")))
+        })
     }
-    cluster.nodes().into_iter().try_for_each(|node| {
-        let checks = node.get(&format!("/v1/health/node/{node}"))?;
-        let mut rows = checks.as_array().into_iter().flatten();
-        let is_alive = rows.any(|row| row["CheckID"] == "serfHealth" && row["Status"] == "passing");
-        is_alive.then_some(()).ok_or_else(|| format!("the checks of {node} are {checks}"))
-    })
-}
 
-/// Polls slowly, because an attempt takes many requests.
-fn wait<T>(mut attempt: impl FnMut() -> Result<T, String>) -> Result<T, String> {
-    let paced = || attempt().inspect_err(|_| std::thread::sleep(RECOVERY_POLL_INTERVAL));
-    poll::until(RECOVERY_TIMEOUT, paced).map_err(|e| format!("after {RECOVERY_TIMEOUT:?}: {e}"))
+    fn upgrade_and_add_site(&mut self) -> Result<(), String> {
+        progress::print("waiting for the load to succeed on the last release");
+        health::wait_for_recovery(self.testbed, self.tally, Instant::now())?;
+        progress::print("upgrading");
+        upgrade::run(self.testbed, self.tally)?;
+        self.compare_replicas()?;
+        progress::print("adding the outbound-only site");
+        setup::add_site(self.testbed)?;
+        health::wait_for_recovery(self.testbed, self.tally, Instant::now())
+    }
+
+    /// Returns the time from the repair of the faults to the recovery.
+    fn run_round(&mut self) -> Result<Duration, String> {
+        let testbed = self.testbed;
+        let start = Instant::now();
+        let plans = self.schedule.next_round();
+        self.sample_usage(plans.is_empty())?;
+        plans.iter().try_for_each(|plan| health::make_leader(testbed, plan.leader))?;
+        health::wait_for_recovery(testbed, self.tally, start)?;
+        let mut recovery = Duration::ZERO;
+        if !plans.is_empty() {
+            self.apply(&plans)?;
+            let repaired = Instant::now();
+            health::wait_for_recovery(testbed, self.tally, repaired)?;
+            recovery = repaired.elapsed();
+            progress::print(&format!("  recovered in {recovery:.1?}"));
+        }
+        self.compare_replicas()?;
+        Ok(recovery)
+    }
+
+    /// Lets the load run undisturbed. A leader uses more resources than a follower, so the servers
+    /// that are never killed lead meanwhile.
+    fn sample_usage(&mut self, is_soak: bool) -> Result<(), String> {
+        let testbed = self.testbed;
+        Cluster::PAIR.iter().try_for_each(|it| health::make_leader(testbed, it.first_server()))?;
+        std::thread::sleep(RAMP_UP);
+        testbed.wait("active peerings", || health::check_peerings(testbed))?;
+        let samples = if is_soak { SAMPLES_WITHOUT_FAULTS } else { SAMPLES_BEFORE_FAULTS };
+        for _ in 0..samples {
+            std::thread::sleep(SAMPLE_INTERVAL);
+            testbed.check_running()?;
+            self.usage.sample(testbed, self.rounds_start.elapsed());
+            if is_soak {
+                health::check_peerings(testbed).map_err(|e| format!("without any fault, {e}"))?;
+            }
+        }
+        progress::print(&format!("  MiB: {}", self.usage.describe_latest()));
+        Ok(())
+    }
+
+    /// Carries out the plans of both clusters at the same time.
+    fn apply(&mut self, plans: &[Plan]) -> Result<(), String> {
+        let testbed = self.testbed;
+        let firewall = &self.firewall;
+        std::thread::scope(|scope| {
+            let mut threads = Vec::new();
+            for plan in plans {
+                progress::print(&format!("  {plan}"));
+                threads.push(scope.spawn(move || faults::run(testbed, firewall, plan)));
+            }
+            threads.into_iter().try_for_each(|thread| {
+                thread.join().unwrap_or_else(|payload| panic::resume_unwind(payload))
+            })
+        })?;
+        plans.iter().for_each(|plan| self.schedule.record(plan.kind));
+        Ok(())
+    }
+
+    fn compare_replicas(&self) -> Result<(), String> {
+        Cluster::PAIR.into_iter().try_for_each(|it| replicas::require_equal(self.testbed, it))?;
+        progress::print("  the replicas are equal");
+        Ok(())
+    }
+
+    /// Runs the checks for which the churn must pause. Returns the number of instances compared.
+    fn check_at_rest(&self) -> Result<usize, String> {
+        let testbed = self.testbed;
+        self.arrivals.check_none_forbidden()?;
+        testbed.check_logs()?;
+        let mut instances = 0;
+        for &cluster in testbed.clusters() {
+            let goal = format!("equal copies of the catalog of {cluster}");
+            instances += testbed.wait(&goal, || catalog::compare(testbed, cluster))?;
+        }
+        progress::print(&format!("  the catalogs are equal, with {instances} instances"));
+        for &cluster in testbed.clusters() {
+            testbed
+                .wait("the deletion of the churn's names", || churn::clean_up(testbed, cluster))?;
+            testbed.wait("only permanent peerings", || peerings::clean_up(testbed, cluster))?;
+        }
+        let start = Instant::now();
+        testbed.clusters().iter().try_for_each(|cluster| doctor::require_ok(testbed, *cluster))?;
+        progress::print(&format!("  doctor has no finding after {:.1?}", start.elapsed()));
+        Ok(instances)
+    }
 }
