@@ -11,8 +11,7 @@
 //! - `mesh` runs services with sidecars and gateways, as Envoy or as the built-in proxy.
 //! - `namespace` runs a test in a network namespace of its own, and `hosts` adds hosts to it.
 //! - `mirror` checks that imported services match what the peer exports.
-//! - `walkthrough`, `storm` and `soak` are the long scenarios: the documented tutorial, crash
-//!   recovery and leak detection.
+//! - `walkthrough` and `storm` are the long scenarios: the documented tutorial and crash recovery.
 //! - `quick_start` runs the documented set-up commands on six hosts, and `outbound` those of a site
 //!   behind a firewall.
 //! - `failover` kills the leaders of two peered clusters under traffic.
@@ -59,5 +58,3 @@ pub use notice::print_notice;
 pub mod walkthrough;
 
 pub mod storm;
-
-pub mod soak;

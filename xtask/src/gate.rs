@@ -36,6 +36,9 @@ use runner::{Runner, Settings};
 use summary::Summary;
 use tier::Tier;
 
+pub(crate) use release::stage;
+pub(crate) use upgrade::last_release;
+
 /// The test binary that needs Envoy.
 const MESH_SUITE: &str = "tests/mesh";
 

@@ -20,7 +20,6 @@ mod lint;
 mod manual;
 mod package;
 mod sim;
-mod soak;
 mod step;
 mod storm;
 mod tidy;
@@ -67,10 +66,11 @@ Usage: cargo xtask <command>
                replays one seed with its log. --planted checks that the planted bugs are caught
   sim --migration [--seeds=20] [--seed=S]
                Inject each fault at each step of a cutover from Consul and of its rollback
-  soak [--minutes=60] [--seed=N] [--binary=PATH | --debug]
-               Run two peered clusters under churn and check for leaks
-  chaos [--minutes=30] [--seed=N] [--binary=PATH]
-               Kill, pause and partition the agents of two peered clusters in network namespaces
+  chaos [--minutes=90] [--seed=N] [--faults=KIND,…] [--binary=PATH] [--debug]
+               Upgrade two peered clusters under load, inject faults, and check consistency, calls
+               and memory (docs/internals/chaos.md). PATH is a binary or a .deb
+  soak [--minutes=60] [--seed=N] [--binary=PATH] [--debug]
+               The same run without faults
   changes [--seed=1] [--seeds=8] [--changes=25]
                Apply random changes to peered meshes, and compare the trace with real calls
   fleet [--servers=3] [--rounds=1] [--preload]
@@ -104,8 +104,8 @@ fn main() -> ExitCode {
         Some("screenshot") => browser::screenshot(rest),
         Some("storm") => storm::run(rest),
         Some("sim") => sim::run(rest),
-        Some("soak") => soak::run(rest),
-        Some("chaos") => chaos::run(rest),
+        Some("soak") => chaos::run(&chaos::SOAK, rest),
+        Some("chaos") => chaos::run(&chaos::CHAOS, rest),
         Some("changes") => changes::run(rest),
         Some("fleet") => fleet::run(rest),
         Some("bench") => bench::run(rest),

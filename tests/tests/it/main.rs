@@ -23,7 +23,6 @@ mod released;
 mod secrets;
 mod setup;
 mod snapshots;
-mod soak;
 mod storm;
 mod surface;
 mod terms;

@@ -102,7 +102,7 @@ fn find_candidate(subject: &Subject, runner: &Runner) -> Result<Candidate, Strin
 
 /// Copies or extracts the binary to a file named `consul`, whose directory tests can put on `PATH`,
 /// and which no concurrent build replaces.
-fn stage(file: &Path, is_package: bool, run_dir: &Path) -> Result<PathBuf, String> {
+pub(crate) fn stage(file: &Path, is_package: bool, run_dir: &Path) -> Result<PathBuf, String> {
     let dir = run_dir.join("candidate");
     let consul = dir.join("usr/bin/consul");
     let mut command = Command::new(if is_package { "dpkg-deb" } else { "install" });

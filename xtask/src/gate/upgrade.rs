@@ -11,7 +11,7 @@ use crate::step::{self, execute};
 /// The commit of the last release, 0.4.0.
 const LAST_RELEASE: &str = "beb8d39f35ade5b78658c523109418d54929b0cd";
 
-pub(super) fn last_release() -> Result<PathBuf, String> {
+pub(crate) fn last_release() -> Result<PathBuf, String> {
     binary::path_from_env(LAST_RELEASE_ENV)
         .unwrap_or_else(|| build_commit(&project::root(), LAST_RELEASE))
 }
