@@ -102,6 +102,16 @@ impl Comparison {
         };
         Self { index, compared_at, status, has_majority: majority.is_some(), servers }
     }
+
+    pub fn differing(&self) -> impl Iterator<Item = &ComparedServer> {
+        self.servers.iter().filter(|server| server.status == StateStatus::Different)
+    }
+
+    /// Returns `true` if every server was compared, whatever the result.
+    pub fn is_complete(&self) -> bool {
+        self.status != ComparisonStatus::Incomplete
+            && self.servers.iter().all(|server| server.status != StateStatus::Unknown)
+    }
 }
 
 /// Returns the digest that more than half of the voters have, counting those without a response.
@@ -158,7 +168,8 @@ pub struct Divergence {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ComparisonState {
-    /// The last result that the server has received since it started.
+    /// The last result that the server has received since it started, unless a server that
+    /// differed has been removed since.
     pub last: Option<Comparison>,
     pub divergence: Option<Divergence>,
 }

@@ -58,7 +58,7 @@ pub mod feed;
 
 mod apply;
 mod backfill;
-mod digest;
+pub mod digest;
 mod import_quota;
 mod snapshot;
 

@@ -79,18 +79,16 @@ macro_rules! document {
             evicted_reply: Option<u64>,
         }
 
-        impl Store {
-            /// Calls `visit` with each table's name and a function that encodes the table.
-            pub(crate) fn each_table_encoder(
-                &self,
-                visit: &mut dyn FnMut(&str, &TableEncoder<'_>) -> io::Result<()>,
-            ) -> io::Result<()> {
-                $(
-                    let table = TableSnapshot::from(&self.$table);
-                    visit(stringify!($table), &|to| msgpack::write_to(to, &table))?;
-                )*
-                Ok(())
-            }
+        /// Calls `visit` with each table's name and a function that encodes the table.
+        pub(crate) fn each_table_encoder(
+            store: &Store,
+            visit: &mut dyn FnMut(&str, &TableEncoder<'_>) -> io::Result<()>,
+        ) -> io::Result<()> {
+            $(
+                let table = TableSnapshot::from(&store.$table);
+                visit(stringify!($table), &|to| msgpack::write_to(to, &table))?;
+            )*
+            Ok(())
         }
 
         impl Document {

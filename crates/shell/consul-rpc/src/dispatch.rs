@@ -15,7 +15,7 @@ use bytes::Bytes;
 use consul_format::{GoValue, Message, Value};
 use futures_util::{FutureExt, future::BoxFuture};
 use model::acl::DefaultPolicy;
-use server::Standby;
+use server::{RpcError, Server, Standby};
 use syntax::duration::GoDuration;
 use throttle::KeyedLogThrottle;
 use tokio::time::Instant;
@@ -115,6 +115,10 @@ impl Dispatcher {
             );
         };
         self.check_rate(method.name, method.kind).map_err(|error| error.to_string())?;
+        // Only this error makes an agent repeat its call at another server.
+        if self.is_quarantined() && !name.starts_with("Status.") {
+            return Err(RpcError::NoLeader.into());
+        }
         if !self.standby.is_serving() && !name.starts_with("Status.") {
             let call = self.decode(origin, name, &body)?;
             if self.is_retired() || out_of_service::is_stale_read(method, &call) {
@@ -137,6 +141,10 @@ impl Dispatcher {
         } else {
             Box::pin(out_of_service::on_standby(&self.relay, method.name, call))
         }
+    }
+
+    fn is_quarantined(&self) -> bool {
+        self.agent.server().is_some_and(Server::is_quarantined)
     }
 
     pub(crate) fn is_retired(&self) -> bool {
@@ -206,7 +214,8 @@ impl Dispatcher {
         // Redirect a subscription instead of holding it, because the agent would meanwhile report
         // that the service has no instances. Another server can also answer a stale read at once.
         let is_stale = head.headers.get("allow-stale").is_some_and(|value| value == "true");
-        if (path == SUBSCRIBE || is_stale) && !self.standby.is_serving() {
+        if self.is_quarantined() || ((path == SUBSCRIBE || is_stale) && !self.standby.is_serving())
+        {
             return Err(redirect::retry_elsewhere());
         }
         self.standby.admit().await.map_err(|_| redirect::retry_elsewhere())?;

@@ -11,14 +11,14 @@
 mod quarantine;
 mod repair;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use model::{
     Timestamp,
     comparison::{
-        Comparison, ComparisonState, ComparisonStatus, ServerDigest, StateDigest, StateStatus,
-        majority_digest,
+        Comparison, ComparisonState, ComparisonStatus, Divergence, ServerDigest, StateDigest,
+        StateStatus, majority_digest,
     },
 };
 use openraft::{Raft, async_runtime::watch::WatchReceiver};
@@ -50,6 +50,8 @@ const DIGEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for which a request waits for a digest before the response says that it is pending.
 const POLL_WAIT: Duration = Duration::from_secs(2);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of the request for a quarantined server's record, for which a diagnosis waits.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The latest digest of this server, with the Raft index of its version.
 type LocalDigest = (u64, Result<StateDigest, String>);
@@ -58,6 +60,8 @@ type LocalDigest = (u64, Result<StateDigest, String>);
 #[derive(Debug)]
 struct Schedule {
     last: Option<Comparison>,
+    /// Time of the last result that covered every server, or else of this server's start.
+    completed_at: Instant,
     due_at: Instant,
     retry_delay: Duration,
     /// Set from a difference until a later comparison has raised the indexes after the repair.
@@ -79,6 +83,9 @@ impl Schedule {
             delay
         };
         self.due_at = rt::now() + delay;
+        if comparison.is_complete() {
+            self.completed_at = rt::now();
+        }
         match comparison.status {
             ComparisonStatus::Equal => self.has_unsettled_difference = false,
             ComparisonStatus::Different => self.has_unsettled_difference |= comparison.has_majority,
@@ -122,6 +129,7 @@ impl Comparator {
         };
         let schedule = Schedule {
             last: None,
+            completed_at: rt::now(),
             due_at: rt::now() + FIRST_DELAY,
             retry_delay: RETRY_DELAY,
             has_unsettled_difference: false,
@@ -145,14 +153,47 @@ impl Comparator {
     }
 
     pub(crate) fn state(&self) -> ComparisonState {
+        let servers = self.configurator.servers();
+        let is_member = |name: &str| servers.iter().any(|(server, _)| *server.name == *name);
+        // No later result may ever replace this one, because a single server makes no comparisons.
         let last = self.schedule.lock().last.clone();
+        let last = last.filter(|last| last.differing().all(|server| is_member(&server.name)));
         ComparisonState { last, divergence: self.repairer.quarantine.divergence() }
+    }
+
+    pub(crate) fn complete_age(&self) -> Option<Duration> {
+        let completed_at = self.schedule.lock().completed_at;
+        let has_others = self.configurator.servers().len() > 1;
+        has_others.then(|| rt::now().saturating_duration_since(completed_at))
+    }
+
+    pub(crate) async fn quarantined_servers(&self) -> BTreeMap<String, Divergence> {
+        let mut statuses = self.configurator.replication();
+        statuses.retain(|status| status.is_quarantined);
+        let mut calls = Vec::new();
+        for status in &statuses {
+            let call = self.call(&status.server, CompareRequest::Divergence);
+            calls.push(rt::timeout_at(rt::now() + RECORD_TIMEOUT, call));
+        }
+        let responses = join_all(calls).await;
+        let mut records = BTreeMap::new();
+        for (status, response) in statuses.iter().zip(responses) {
+            if let Ok(Ok(CompareResponse::Divergence(Some(divergence)))) = response {
+                records.insert(status.server.name.to_string(), divergence);
+            }
+        }
+        records
+    }
+
+    #[cfg(any(test, feature = "test-util"))]
+    pub(crate) const fn machine(&self) -> &StateMachine {
+        &self.repairer.machine
     }
 
     async fn hash_marked_versions(&self) {
         loop {
             let (index, store) = self.view.publisher.take_marked().await;
-            let hashed = rt::run_blocking(move || store.digest()).await;
+            let hashed = rt::run_blocking(move || state::digest::compute(&store)).await;
             let digest = match hashed {
                 Ok(digest) => digest.map_err(|error| format!("it cannot hash its state: {error}")),
                 Err(_) => Err("it failed to hash its state".to_owned()),
@@ -197,9 +238,10 @@ impl Comparator {
         }
         self.proposer.propose(rt::request_id(), &marker, None).await?;
         let index = self.view.publisher.marked_index();
-        let collect =
-            async |server: &(ServerInfo, bool)| response(server, self.ask(&server.0, index).await);
-        let responses = join_all(servers.iter().map(collect)).await;
+        let asked: Vec<_> = servers.iter().map(|(server, _)| self.ask(server, index)).collect();
+        let digests = join_all(asked).await;
+        let responses: Vec<_> =
+            servers.iter().zip(digests).map(|(server, digest)| response(server, digest)).collect();
         let mut comparison = Comparison::of(index, compared_at, &responses);
         let majority = majority_digest(&responses).map(|digest| {
             let results = servers.iter().zip(&comparison.servers);
@@ -211,7 +253,9 @@ impl Comparator {
         log_differences(&comparison);
         let result = CompareRequest::Result { comparison: comparison.clone(), majority };
         // A server that misses the result gets that of the next comparison.
-        join_all(servers.iter().map(|(server, _)| self.call(server, result.clone()))).await;
+        let calls: Vec<_> =
+            servers.iter().map(|(server, _)| self.call(server, result.clone())).collect();
+        join_all(calls).await;
         Ok(comparison)
     }
 
@@ -259,6 +303,9 @@ impl Comparator {
             }
             CompareRequest::Snapshot { min_index, position } => {
                 self.repairer.serve_chunk(min_index, position).await
+            }
+            CompareRequest::Divergence => {
+                Ok(CompareResponse::Divergence(self.repairer.quarantine.divergence()))
             }
         }
     }
@@ -317,8 +364,8 @@ fn response(
 }
 
 fn log_differences(comparison: &Comparison) {
-    let Comparison { index, has_majority, servers, .. } = comparison;
-    for server in servers.iter().filter(|server| server.status == StateStatus::Different) {
+    let Comparison { index, has_majority, .. } = comparison;
+    for server in comparison.differing() {
         failures::notice!(
             error,
             server = %server.name,

@@ -11,7 +11,7 @@
 //! replays the log after it, and holds an election.
 
 pub(crate) mod cluster;
-mod comparison;
+pub(crate) mod comparison;
 pub(crate) mod seed;
 
 use std::{fmt, sync::Arc};

@@ -197,8 +197,9 @@ impl ClusterView {
         self.is_quarantined.load(Ordering::SeqCst)
     }
 
+    /// A quarantined server has no lease, so it acts on its state for no request or leader task.
     pub(crate) fn set_quarantined(&self, is_quarantined: bool) {
-        self.is_quarantined.store(is_quarantined, Ordering::SeqCst);
+        self.update(|_| self.is_quarantined.store(is_quarantined, Ordering::SeqCst));
     }
 
     /// Returns the records of the servers that this server has contacted in its current term.
@@ -352,6 +353,7 @@ impl ClusterView {
         let is_established = state.elected_at.is_some()
             && state.applied_term == state.term
             && state.term > state.revoked_term
+            && !self.is_quarantined()
             && state.membership.membership().voter_ids().any(|voter| voter == local);
         let until = if is_established { state.lease_until(local) } else { Duration::ZERO };
         let micros = u64::try_from(until.as_micros()).unwrap_or(u64::MAX);

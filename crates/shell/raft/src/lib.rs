@@ -80,6 +80,7 @@ pub mod watch;
 pub use consensus::{
     Consensus, Counters,
     cluster::{RaftStats, ReadMode},
+    comparison::Comparisons,
     seed::SeedError,
 };
 pub use error::{MembershipError, NotReady, OpenError, ProposeError};

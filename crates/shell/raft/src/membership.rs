@@ -262,6 +262,15 @@ impl Configurator {
         Ok(())
     }
 
+    /// Begins a transfer of the leadership of `term` without the lease, which a quarantined leader
+    /// lacks. Returns `false` if no successor is in contact.
+    pub(crate) async fn hand_over(&self, term: u64) -> bool {
+        let Ok(target) = self.transfer_target(None) else { return false };
+        tracing::info!(server = %target.name, "transferring leadership");
+        self.view.revoke_lease(term);
+        self.raft.trigger().transfer_leader(target.raft_id).await.is_ok()
+    }
+
     /// Checks the requested server, or selects the voter with the longest log. A transfer cannot be
     /// cancelled, so a target that is not in contact would cost an election timeout.
     fn transfer_target(&self, to: Option<u64>) -> Result<ServerInfo, MembershipError> {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use model::comparison::{Comparison, StateDigest};
+use model::comparison::{Comparison, Divergence, StateDigest};
 use openraft::{EntryPayload, LogIdOptionExt, raft::AppendEntriesRequest};
 use serde::{Deserialize, Serialize};
 use serde_bytes::{ByteBuf, Bytes};
@@ -186,6 +186,8 @@ pub(crate) enum CompareRequest {
         /// Index of the snapshot and offset in it; `None` for the first chunk.
         position: Option<(u64, u64)>,
     },
+    /// Asks a quarantined server for its record.
+    Divergence,
 }
 
 /// The state that more than half of the voters have.
@@ -207,6 +209,7 @@ pub(crate) enum CompareResponse {
         is_last: bool,
         data: ByteBuf,
     },
+    Divergence(Option<Divergence>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]

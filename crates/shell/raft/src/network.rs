@@ -198,6 +198,9 @@ impl Connection {
         let transfer = rt::random();
         let mut offset = 0;
         loop {
+            if self.network.view.is_quarantined() {
+                return Err("this server's state differs, so it sends no snapshot".into());
+            }
             let (data, is_last) = source.read_chunk(offset).await.map_err(unreadable)?;
             let mebibytes =
                 if is_last { u32::try_from(offset >> 20).unwrap_or(u32::MAX) } else { 0 };

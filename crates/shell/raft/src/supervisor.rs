@@ -1,5 +1,6 @@
 //! Background tasks that follow Raft's state: they publish leadership, drive heartbeats, and keep a
-//! server with a failing disk from leading. A server without peers runs no timer.
+//! server with a failing disk or a differing state from leading. A server without peers runs no
+//! timer.
 
 use std::{sync::Arc, time::Duration};
 
@@ -30,6 +31,8 @@ impl Supervisor {
         let mut metrics = raft.server_metrics();
         let mut applied_term = view.publisher.applied_term();
         let mut next_heartbeat = rt::now();
+        let mut leader_seen_at = rt::now();
+        let mut handed_over_term = 0;
         loop {
             applied_term.mark_unchanged();
             let is_raft_leader = metrics.borrow_and_update().state == ServerState::Leader;
@@ -40,7 +43,20 @@ impl Supervisor {
             }
             if has_peers {
                 let can_write = health.rejection_reason().is_none() && self.log.stall().is_none();
-                raft.runtime_config().elect(view.may_vote() && can_write && !view.is_quarantined());
+                if is_raft_leader || view.leader.borrow().is_some() {
+                    leader_seen_at = rt::now();
+                }
+                // A quarantined server is a candidate only after the others have failed to elect a
+                // leader. It may have the longest log, which it must then pass on.
+                let may_stand = !view.is_quarantined()
+                    || rt::now() >= leader_seen_at + view.timers.leader_timeout() * 2;
+                raft.runtime_config().elect(view.may_vote() && can_write && may_stand);
+                if is_raft_leader && view.is_quarantined() {
+                    let term = view.leadership.borrow().term;
+                    if term > handed_over_term && self.configurator.hand_over(term).await {
+                        handed_over_term = term;
+                    }
+                }
                 if !is_raft_leader && !view.is_sole_voter() {
                     self.time.follow(view.publisher.version().store.now());
                 }
@@ -70,9 +86,8 @@ impl Supervisor {
         view.stop();
     }
 
-    /// While this server leads others, hands over leadership if its disk fails or its state
-    /// differs, and repairs the configuration. These steps wait for other servers, so they must not
-    /// delay heartbeats.
+    /// While this server leads others, hands over leadership if its disk fails and repairs the
+    /// configuration. These steps wait for other servers, so they must not delay heartbeats.
     pub(crate) async fn maintain(self) {
         let mut leadership = self.view.leadership.clone();
         let mut metrics = self.raft.server_metrics();
@@ -88,11 +103,7 @@ impl Supervisor {
             // reads too.
             let is_left_behind =
                 self.log.stall().is_some() && self.view.has_quorum_beyond(self.log.synced_index());
-            if self.view.is_quarantined() {
-                if let Err(error) = self.configurator.transfer_leadership(None).await {
-                    tracing::warn!(%error, "failed to transfer leadership although the state differs");
-                }
-            } else if is_left_behind || self.health.rejection_reason().is_some() {
+            if is_left_behind || self.health.rejection_reason().is_some() {
                 // Without a quorum of others no successor can be elected, and reads would stop too.
                 if self.view.has_quorum_of_others()
                     && let Err(error) = self.configurator.transfer_leadership(None).await

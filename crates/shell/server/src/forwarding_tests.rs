@@ -3,6 +3,7 @@
 mod guards;
 mod leadership;
 mod messages;
+mod quarantine;
 mod reads;
 mod snapshots;
 mod untrusted;

@@ -49,6 +49,12 @@ impl rpc::Handler for RpcService {
         if method == RAFT && peer.is_server() {
             return raft_transport::serve(self.backend.replica.consensus().clone(), body).boxed();
         }
+        // A client agent of any release repeats a call with this rejection at another server.
+        if matches!(method, READ_TXN | READY | archives::SAVE)
+            && let Err(error) = self.backend.replica.check_not_quarantined()
+        {
+            return std::future::ready(Err(Rejection::unavailable(error))).boxed();
+        }
         let replica = self.backend.replica.clone();
         replica.metrics().count("rpc.request");
         let response = self.route(peer, method, body);

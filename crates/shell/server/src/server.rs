@@ -321,9 +321,15 @@ impl Server {
         self.status.local_status()
     }
 
-    /// Returns the last comparison of the servers' state, and this server's own divergence.
-    pub fn comparison_state(&self) -> model::comparison::ComparisonState {
-        self.replica.consensus().comparison_state()
+    /// Returns this server's part in the comparisons of the servers' state.
+    pub fn comparisons(&self) -> raft::Comparisons {
+        self.replica.consensus().comparisons()
+    }
+
+    /// Returns `true` while this server's state differs from the majority's. Nothing may then be
+    /// answered from [`Self::store`].
+    pub fn is_quarantined(&self) -> bool {
+        self.replica.consensus().is_quarantined()
     }
 
     /// Returns the reason why this server rejects writes, such as a full disk.

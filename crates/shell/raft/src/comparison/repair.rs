@@ -4,8 +4,7 @@
 //! it: the server fetches a snapshot, applies its own later log entries to it, and swaps the stores
 //! at one index. Its log and its vote are unchanged, so the cluster loses no failure tolerance.
 //!
-//! Any server of the majority can be the source. If the quarantined server has the longest log when
-//! the leader fails, no leader can be elected before the repair.
+//! Any server of the majority can be the source, so a repair needs no leader.
 
 use std::{sync::Arc, time::Duration};
 

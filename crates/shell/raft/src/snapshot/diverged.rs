@@ -1,4 +1,4 @@
-//! The files of a server whose state has differed from the majority's. An in-memory server has none.
+//! The files of a server whose state has differed. An in-memory server has none.
 
 use std::{
     fs::{self, File},

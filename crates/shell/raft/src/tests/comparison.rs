@@ -2,24 +2,23 @@
 
 use std::{fs, time::Duration};
 
-use model::comparison::{Comparison, ComparisonStatus, StateStatus};
+use model::comparison::{Comparison, ComparisonStatus};
 use state::{Reader, query::Query};
 
 use super::cluster::{Cluster, keys, put, put_command};
 use crate::{Channel, rt};
 
 async fn compare(cluster: &Cluster) -> Comparison {
-    cluster.server(cluster.leader().await).compare_state().await.unwrap()
+    cluster.server(cluster.leader().await).comparisons().compare().await.unwrap()
 }
 
 async fn plant(cluster: &Cluster, number: usize) {
     let command = put_command(&format!("planted-{number}"), 1);
-    cluster.server(number).plant_difference(command).await.unwrap();
+    cluster.server(number).comparisons().plant_difference(command).await.unwrap();
 }
 
 fn differing(comparison: &Comparison) -> Vec<String> {
-    let servers = comparison.servers.iter().filter(|it| it.status == StateStatus::Different);
-    servers.map(|it| format!("{} {}", it.name, it.tables.join(","))).collect()
+    comparison.differing().map(|it| format!("{} {}", it.name, it.tables.join(","))).collect()
 }
 
 /// Slows the transfer of a snapshot, so that a test can observe the quarantine.
@@ -44,6 +43,8 @@ async fn follower_that_differs_is_named_and_repaired_under_writes() {
     assert!(cluster.server(follower).is_quarantined());
     cluster.put("heard").await;
     cluster.run_for(200).await;
+    let records = cluster.server(leader).comparisons().quarantined_servers().await;
+    assert_eq!(Vec::from_iter(records.keys()), [&format!("s{follower}")]);
     let target = Some(cluster.raft_id(follower));
     let refused = cluster.server(leader).transfer_leadership(target).await.unwrap_err();
     assert!(refused.to_string().contains("differs"), "{refused}");
@@ -55,7 +56,7 @@ async fn follower_that_differs_is_named_and_repaired_under_writes() {
     }
     wait_for_repair(&cluster, follower).await;
     assert_eq!(keys(&cluster.server(follower)).len(), written + 2);
-    let divergence = cluster.server(follower).comparison_state().divergence.unwrap();
+    let divergence = cluster.server(follower).comparisons().state().divergence.unwrap();
     assert!(divergence.is_repaired && divergence.tables == ["kv".into()], "{divergence:?}");
 }
 
@@ -66,6 +67,7 @@ async fn leader_that_differs_gives_up_leadership() {
     plant(&cluster, leader).await;
     delay_snapshots(&cluster, 5);
     assert_eq!(differing(&compare(&cluster).await), [format!("s{leader} kv")]);
+    assert!(!cluster.server(leader).has_lease());
     cluster.until("another leads", || cluster.lease_holder().is_some_and(|it| it != leader)).await;
     assert!(cluster.server(leader).is_quarantined());
     wait_for_repair(&cluster, leader).await;
@@ -80,15 +82,26 @@ async fn without_a_majority_differences_are_only_reported() {
     assert_eq!((comparison.has_majority, differing(&comparison).len()), (false, 3));
     for (_, server) in cluster.running() {
         assert!(!server.is_quarantined());
-        assert_eq!(server.comparison_state().last.as_ref(), Some(&comparison));
+        assert_eq!(server.comparisons().state().last.as_ref(), Some(&comparison));
     }
+    let [leader, follower, _] = cluster.roles().await;
+    cluster.server(leader).remove_server(cluster.raft_id(follower)).await.unwrap();
+    let is_dropped = || cluster.server(leader).comparisons().state().last.is_none();
+    cluster.until("the result that names a removed server is dropped", is_dropped).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn stopped_server_and_old_apply_version_make_the_result_incomplete() {
     let cluster = Cluster::of_three().await;
-    cluster.kill(cluster.roles().await[1]).await;
+    let [leader, follower, _] = cluster.roles().await;
+    let age = || cluster.server(leader).comparisons().complete_age().unwrap().as_secs();
+    cluster.run_for(3_000).await;
+    compare(&cluster).await;
+    assert_eq!(age(), 0);
+    cluster.kill(follower).await;
+    cluster.run_for(3_000).await;
     assert_eq!(compare(&cluster).await.status, ComparisonStatus::Incomplete);
+    assert_eq!(age(), 3);
     drop(cluster);
     let mut cluster = Cluster::new(1);
     cluster.configure = |number, options| options.apply_version -= u32::from(number == 2);
@@ -113,16 +126,16 @@ async fn schedule_finds_a_difference_and_then_raises_every_index() {
     let before = index_of_key();
     plant(&cluster, follower).await;
     rt::sleep(Duration::from_secs(65)).await;
-    let state = cluster.server(follower).comparison_state();
+    let state = cluster.server(follower).comparisons().state();
     assert!(state.divergence.unwrap().is_repaired);
     assert_eq!((state.last.unwrap().status, index_of_key()), (ComparisonStatus::Different, before));
     rt::sleep(Duration::from_secs(10)).await;
-    let last = cluster.server(follower).comparison_state().last.unwrap();
+    let last = cluster.server(follower).comparisons().state().last.unwrap();
     assert_eq!((last.status, index_of_key()), (ComparisonStatus::Equal, last.index));
 }
 
 #[tokio::test(start_paused = true)]
-async fn server_with_the_longest_log_is_repaired_from_a_follower() {
+async fn server_with_the_longest_log_passes_it_on_and_is_then_repaired() {
     let cluster = Cluster::of_three().await;
     let [leader, follower, other] = cluster.roles().await;
     plant(&cluster, follower).await;
@@ -131,9 +144,10 @@ async fn server_with_the_longest_log_is_repaired_from_a_follower() {
     cluster.network.lock().cuts.insert((leader, other));
     put(&cluster.server(leader), "last", 1).await.unwrap();
     cluster.kill(leader).await;
-    cluster.until("it is repaired", || cluster.lease_holder().is_some()).await;
+    cluster.until("the other one leads", || cluster.lease_holder() == Some(other)).await;
+    assert!(cluster.server(follower).is_quarantined());
+    cluster.until("it is repaired", || !cluster.server(follower).is_quarantined()).await;
     cluster.converge().await;
-    assert!(!cluster.server(follower).is_quarantined());
     assert_eq!(Vec::from_iter(keys(&cluster.server(other)).into_keys()), ["bootstrapped", "last"]);
 }
 
@@ -163,7 +177,7 @@ async fn quarantine_and_repair_survive_a_restart() {
     assert_eq!(Vec::from_iter(files.filter(|path| has_planted(path))), std::slice::from_ref(&copy));
     cluster.kill(follower).await;
     let server = cluster.start(follower).await;
-    assert!(!server.is_quarantined() && server.comparison_state().divergence.is_some());
+    assert!(!server.is_quarantined() && server.comparisons().state().divergence.is_some());
     fs::remove_file(copy).unwrap();
-    assert_eq!(server.comparison_state().divergence, None);
+    assert_eq!(server.comparisons().state().divergence, None);
 }

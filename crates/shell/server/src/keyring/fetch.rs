@@ -116,6 +116,8 @@ impl KeySource<'_> {
         let passed = self.barrier.pass(Consistency::Default);
         let is_current =
             matches!(rt::timeout_at(rt::now() + BARRIER_TIMEOUT, passed).await, Ok(Ok(_)));
+        // This server's own agent needs no token, and must ask another server too.
+        replica.check_not_quarantined().map_err(|_| RpcError::NoLeader)?;
         // Authorize against the version that has the keys, so that a token which a removal deleted
         // never gets a later key.
         let store = replica.store();

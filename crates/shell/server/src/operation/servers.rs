@@ -28,7 +28,7 @@ pub struct CompareState {}
 
 pub(super) async fn compare_state(replica: &Replica) -> Result<Comparison, RpcError> {
     replica.wait_ready().await?;
-    Ok(replica.consensus().compare_state().await?)
+    Ok(replica.consensus().comparisons().compare().await?)
 }
 
 pub(super) async fn remove_server(

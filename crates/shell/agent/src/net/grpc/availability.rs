@@ -38,6 +38,7 @@ enum State {
     CatchingUp,
     Serving,
     NoLeader,
+    Quarantined,
     /// The server is leaving or stopping. This state is final.
     Withdrawn,
 }
@@ -48,6 +49,7 @@ impl State {
             Self::Serving => return Ok(()),
             Self::CatchingUp => "has not caught up with a leader yet".to_owned(),
             Self::NoLeader => format!("has been out of sync with a leader for {MAX_STORE_AGE:?}"),
+            Self::Quarantined => "has a state that differs from the other servers".to_owned(),
             Self::Withdrawn => "is shutting down".to_owned(),
         };
         Err(Status::unavailable(format!("this server {cause}; try another server")))
@@ -57,6 +59,7 @@ impl State {
 struct Observation {
     /// `None` until the server has caught up with a leader.
     store_age: Option<Duration>,
+    is_quarantined: bool,
     servers: Vec<HealthyServer>,
 }
 
@@ -96,8 +99,8 @@ impl Availability {
         Self(Arc::new(Shared { observer, state: watch::Sender::new(state), servers }))
     }
 
-    /// Fails with `UNAVAILABLE` if this server is catching up, has lost its leader or is stopping,
-    /// so that the client opens its stream on another server.
+    /// Fails with `UNAVAILABLE` if this server is catching up, has lost its leader, is quarantined
+    /// or is stopping, so that the client opens its stream on another server.
     pub(crate) fn check(&self) -> Result<(), Status> {
         self.state().check()
     }
@@ -155,10 +158,11 @@ impl Availability {
         let Some(observe) = &self.0.observer else { return };
         // Observing under the lock keeps an older observation from replacing a newer one.
         self.0.state.send_if_modified(|state| {
-            let Observation { store_age, servers } = observe();
+            let Observation { store_age, is_quarantined, servers } = observe();
             self.0.servers.send_if_modified(|known| std::mem::replace(known, servers) != *known);
             let next = match store_age {
                 _ if *state == State::Withdrawn => State::Withdrawn,
+                _ if is_quarantined => State::Quarantined,
                 None => State::CatchingUp,
                 Some(age) if age >= MAX_STORE_AGE => State::NoLeader,
                 Some(_) => State::Serving,
@@ -187,7 +191,7 @@ fn observe(server: &Server, members: &Members) -> Observation {
         })
     };
     let servers = status.cluster.servers.iter().filter_map(healthy).collect();
-    Observation { store_age: status.last_contact, servers }
+    Observation { store_age: status.last_contact, is_quarantined: server.is_quarantined(), servers }
 }
 
 #[cfg(test)]
@@ -204,6 +208,7 @@ mod tests {
         let observed = Arc::clone(&contact);
         let availability = Availability::with_observer(Some(Box::new(move || Observation {
             store_age: observed.lock().map(|at| Instant::now().duration_since(at)),
+            is_quarantined: false,
             servers: Vec::new(),
         })));
         assert!(availability.check_stale().unwrap_err().message().contains("not caught up"));
@@ -225,5 +230,16 @@ mod tests {
         availability.withdraw();
         availability.check_stale().unwrap_err();
         assert!(availability.ended().await.message().contains("shutting down"));
+    }
+
+    #[test]
+    fn quarantined_server_holds_no_stream() {
+        let availability = Availability::with_observer(Some(Box::new(|| Observation {
+            store_age: Some(Duration::ZERO),
+            is_quarantined: true,
+            servers: Vec::new(),
+        })));
+        assert!(availability.check_stale().unwrap_err().message().contains("differs"));
+        assert!(availability.ended().now_or_never().is_some());
     }
 }
