@@ -78,6 +78,8 @@ pub enum Case {
     Cluster,
     /// Time from killing the leader to the next acknowledged write.
     Failover,
+    /// Write latency while three servers compare their state.
+    Compare,
     /// Duration of `consul doctor` with many client agents.
     Doctor,
     /// Duration of the quick start on six hosts.
@@ -91,7 +93,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 42] = [
+    pub const ALL: [Self; 43] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -129,6 +131,7 @@ impl Case {
         Self::Local,
         Self::Cluster,
         Self::Failover,
+        Self::Compare,
         Self::Doctor,
         Self::Setup,
         Self::Connections,
@@ -144,6 +147,7 @@ impl Case {
                 | Self::Reporting
                 | Self::Removals
                 | Self::Failover
+                | Self::Compare
                 | Self::Doctor
                 | Self::Setup
                 | Self::Connections
@@ -198,6 +202,7 @@ impl Case {
             Self::Local => "local",
             Self::Cluster => "cluster",
             Self::Failover => "failover",
+            Self::Compare => "compare",
             Self::Doctor => "doctor",
             Self::Setup => "setup",
             Self::Connections => "connections",

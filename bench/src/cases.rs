@@ -3,6 +3,7 @@
 
 mod calls;
 mod cluster;
+mod compare;
 mod connections;
 mod consul_clients;
 mod consul_queries;
@@ -102,6 +103,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::Local => Box::pin(local::run(harness, target)).await,
             Case::Cluster => cluster::run(harness, target).await,
             Case::Failover => failover::run(harness, target).await,
+            Case::Compare => Box::pin(compare::run(harness, target)).await,
             Case::ConsulClients => Box::pin(consul_clients::run(harness, target)).await,
             Case::ConsulQueries => Box::pin(consul_queries::run(harness, target)).await,
             Case::Doctor => Box::pin(doctor::run(harness, target)).await,

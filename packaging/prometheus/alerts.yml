@@ -89,6 +89,24 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot write to its disk. Run consul doctor."
+      - alert: ConsulStateDiffers
+        expr: max by (job, server, table) (consul_raft_comparison_different) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The table {{ $labels.table }} of server {{ $labels.server }} differs from the other servers. Run consul doctor."
+      - alert: ConsulStateRepaired
+        expr: max by (job, server, table) (consul_raft_comparison_repaired) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The table {{ $labels.table }} of server {{ $labels.server }} differed and was repaired. Run consul doctor."
+      - alert: ConsulStateNotCompared
+        expr: min by (job) (consul_raft_comparison_age) > 10800
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The servers of {{ $labels.job }} have not all been compared for three hours. Run consul operator raft compare."
       - alert: ConsulDiskLow
         expr: consul_doctor_findings{code=~"disk[.].+"} > 0
         for: 5m

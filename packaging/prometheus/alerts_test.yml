@@ -390,3 +390,41 @@ tests:
           - exp_labels: { severity: warning, job: a, instance: s1, code: settings.rpc-unverified }
             exp_annotations:
               summary: "s1 reports settings.rpc-unverified. Run consul doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_raft_comparison_different{job="a", instance="s1", server="s3", table="kv"}', values: 1+0x90 }
+      - { series: 'consul_raft_comparison_different{job="a", instance="s2", server="s3", table="kv"}', values: 1+0x90 }
+      - { series: 'consul_raft_comparison_different{job="b", instance="s1"}', values: 0+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulStateDiffers, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulStateDiffers
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: a, server: s3, table: kv }
+            exp_annotations:
+              summary: "The table kv of server s3 differs from the other servers. Run consul doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_raft_comparison_repaired{job="a", instance="s3", server="s3", table="kv"}', values: 1+0x90 }
+      - { series: 'consul_raft_comparison_repaired{job="a", instance="s1"}', values: 0+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulStateRepaired, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulStateRepaired
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, server: s3, table: kv }
+            exp_annotations:
+              summary: "The table kv of server s3 differed and was repaired. Run consul doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_raft_comparison_age{job="a", instance="s1"}', values: 20000+0x90 }
+      - { series: 'consul_raft_comparison_age{job="b", instance="s1"}', values: 20000+0x90 }
+      - { series: 'consul_raft_comparison_age{job="b", instance="s2"}', values: 3000+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulStateNotCompared, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulStateNotCompared
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a }
+            exp_annotations:
+              summary: "The servers of a have not all been compared for three hours. Run consul operator raft compare."

@@ -16,6 +16,7 @@ use std::time::Duration;
 use raft::rt::PlantedBug;
 
 use crate::{
+    comparison,
     history::{Check, History, Violation},
     peering,
     plan::{below, pick},
@@ -52,7 +53,8 @@ pub(crate) fn run(seed: u64, planted: Option<PlantedBug>, epoch: Duration) -> Re
             pair.change(1 + below(3))?;
             pair.settle()?;
         }
-        require_deltas(&mut pair)
+        require_deltas(&mut pair)?;
+        comparison::verify(&mut pair.world)
     });
     let counts = history.events().counts.clone();
     Report { violation: result.err(), trace: history.trace(), counts }

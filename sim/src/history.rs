@@ -36,6 +36,8 @@ pub enum Check {
     Session,
     /// Without faults, the clusters serve requests and their stores and catalogs become equal.
     Convergence,
+    /// The servers' own comparison never finds a difference, and in the end finds them equal.
+    Comparison,
     /// After an operator's actions there is one cluster, every running server votes in it, and no
     /// dead voter remains that could be removed.
     Membership,

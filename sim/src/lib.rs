@@ -11,6 +11,7 @@
 //! | `faults` | the faults and their repair |
 //! | `register`, `load`, `watches`, `sessions`, `peering` | the clients |
 //! | `history`, `checks`, `linearizability` | the record of requests, and its verification |
+//! | `comparison` | the servers' own comparison of their state |
 //! | `scenario`, `runner` | the phases of one seed, and its thread |
 //! | `operator` | seeds with an operator's actions in place of faults |
 //! | `deltas` | seeds that compare patched results with full reads |
@@ -33,6 +34,7 @@ mod sessions;
 mod watches;
 
 mod checks;
+mod comparison;
 mod history;
 mod linearizability;
 

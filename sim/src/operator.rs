@@ -14,7 +14,7 @@ use std::time::Duration;
 use raft::rt::PlantedBug;
 
 use crate::{
-    checks,
+    checks, comparison,
     history::{Check, History, Violation},
     plan::{Plan, below, millis, pick},
     scenario::{self, Report},
@@ -52,5 +52,6 @@ fn operate(world: World, purges_log: bool) -> Result<(), Violation> {
         world.complete(id, scenario::write_eventually)?;
     }
     let store = world.wait_until(Check::Convergence, SETTLE_TIMEOUT, invariants::equal_stores)?;
-    checks::verify(&world.history.events(), &store)
+    checks::verify(&world.history.events(), &store)?;
+    comparison::verify(world)
 }

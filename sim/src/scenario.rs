@@ -9,7 +9,7 @@ use server::Consistency;
 use state::Store;
 
 use crate::{
-    checks,
+    checks, comparison,
     faults::Faults,
     history::{Check, Counts, History, Violation},
     load::{Clients, Phase, mode},
@@ -47,7 +47,8 @@ pub(crate) fn run(seed: u64, planted: Option<PlantedBug>, epoch: Duration) -> Re
         apply_load(&mut world)?;
         let store = converge(&mut world)?;
         tracing::warn!("the clusters have converged");
-        checks::verify(&history.events(), &store)
+        checks::verify(&history.events(), &store)?;
+        comparison::verify(&mut world)
     });
     let counts = history.events().counts.clone();
     Report { violation: result.err(), trace: history.trace(), counts }

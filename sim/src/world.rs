@@ -87,6 +87,8 @@ pub(crate) struct World {
     pub(crate) network: Network,
     pub(crate) history: History,
     pub(crate) phase: watch::Sender<Phase>,
+    /// The first difference that a comparison has found. A server forgets it when it restarts.
+    pub(crate) difference: Option<String>,
 }
 
 impl World {
@@ -108,6 +110,7 @@ impl World {
             network: Network::default(),
             history,
             phase: watch::Sender::default(),
+            difference: None,
         }
     }
 
@@ -175,8 +178,20 @@ impl World {
         process::set_step_time(until);
         if until.as_millis().is_multiple_of(GOSSIP_INTERVAL_MS) {
             self.probe_members();
+            self.record_differences();
         }
         self.history.events().violation.clone().map_or(Ok(()), Err)
+    }
+
+    pub(crate) fn record_differences(&mut self) {
+        if self.difference.is_some() {
+            return;
+        }
+        self.difference = self.agents.iter().find_map(|(id, agent)| {
+            let state = agent.with(|it| Some(it.server.as_ref()?.comparisons().state()))??;
+            let differs = state.last.iter().any(|last| last.differing().next().is_some());
+            (differs || state.divergence.is_some()).then(|| format!("{id} reports {state:?}"))
+        });
     }
 
     /// Like Serf, considers a member reachable if a probe gets through directly or by a third one.

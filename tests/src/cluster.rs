@@ -178,6 +178,20 @@ impl Datacenter {
         });
     }
 
+    /// Compares the servers' state until one comparison covers all of them. Panics at once if any
+    /// differs, because a repair would make a later comparison succeed.
+    pub fn assert_equal_state(&self) {
+        self.wait("all servers have the same state", || {
+            let result = self.leader().request_json("PUT", "/v1/operator/raft/compare", "")?;
+            assert_ne!(result["Status"], "different", "{result}");
+            (result["Status"] == "equal").then_some(()).ok_or_else(|| result.to_string())
+        });
+        for server in self.servers() {
+            let log = server.process.log();
+            assert!(!log.contains("state differs"), "{} has logged a difference", server.spec.node);
+        }
+    }
+
     /// Waits until the log of `node` contains `text` at least `count` times.
     pub fn wait_for_log(&self, node: &str, text: &str, count: usize) {
         let process = &self.agent(node).process;

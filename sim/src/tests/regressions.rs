@@ -5,9 +5,11 @@ use std::time::Duration;
 use model::Tenancy;
 use serde_json::json;
 use server::{CreateSession, RenewSession};
+use state::Command;
 
 use crate::{
-    history::History,
+    comparison,
+    history::{Check, History},
     plan::Plan,
     process,
     register::{CALLER, EXTERNAL_NODE, from_json},
@@ -84,4 +86,32 @@ fn session_is_not_renewed_while_its_expiry_can_still_commit() {
     assert_eq!((renewed.unwrap(), session_count(&world)), (None, 1));
     run_for(&mut world, 2_500);
     assert_eq!(session_count(&world), 0);
+}
+
+#[test]
+fn planted_difference_fails_the_seed_although_it_is_repaired() {
+    let epoch = Duration::from_secs(1_800_000_000);
+    let _simulation = scenario::enter(1, epoch);
+    let plan = Plan { servers: 3, clients: 0, is_peered: false };
+    let mut world = World::start(plan, epoch, History::default()).unwrap();
+    scenario::set_up(&mut world).unwrap();
+    assert_eq!(comparison::verify(&mut world), Ok(()));
+    let leader = world.leader(1).unwrap();
+    let follower = world.servers(1).find(|id| *id != leader).unwrap();
+    let entry = from_json(json!({"Key": "planted"}));
+    let planted = world.agents[&follower].with(|started| {
+        let comparisons = started.server.as_ref().unwrap().comparisons();
+        comparisons.plant_difference(Command::KvPut { entry, cas: None })
+    });
+    let planted = planted.unwrap();
+    world
+        .complete(follower, |_| async move { planted.await.map_err(|it| it.to_string()) })
+        .unwrap();
+    let kv_entries = |world: &World| world.agents[&follower].store().unwrap().usage().kv_entries;
+    assert_eq!(kv_entries(&world), 1);
+
+    assert_eq!(comparison::verify(&mut world).unwrap_err().check, Check::Comparison);
+    run_for(&mut world, 5_000);
+    assert_eq!(kv_entries(&world), 0);
+    assert_eq!(comparison::verify(&mut world).unwrap_err().check, Check::Comparison);
 }

@@ -13,4 +13,5 @@ mod membership;
 mod operators;
 mod peering;
 mod shared_ports;
+mod state_comparison;
 mod tls;

@@ -9,7 +9,7 @@ mod calls;
 mod pool;
 mod writes;
 
-use product_tests::agent::Role;
+use product_tests::agent::{Agent, Role};
 use product_tests::cluster::WAIT_TIMEOUT;
 use product_tests::mesh::{self, ClusterSpec, MeshCluster, Service, ServiceSpec};
 use product_tests::scratch::Scratch;
@@ -67,6 +67,9 @@ fn upgrade_both(peer: fn(&MeshCluster, &MeshCluster)) {
     alpha.launch("alpha-s4");
     alpha.wait_for_voters(4);
     upgrade.verify("a new server has joined");
+    for cluster in &upgrade.clusters {
+        cluster.datacenter.assert_equal_state();
+    }
 }
 
 struct Upgrade {
@@ -95,6 +98,7 @@ impl Upgrade {
             is_current.then_some(()).ok_or(version)
         });
         self.verify("the apply version is that of this build");
+        self.clusters[side].datacenter.assert_equal_state();
     }
 
     fn raft_statistic(&self, side: usize, name: &str) -> String {
@@ -150,7 +154,21 @@ impl Upgrade {
             self.writes[side].verify(cluster);
             for agent in cluster.datacenter.agents() {
                 assert_eq!(log::find_panic_line(&agent.process.log()), None);
+                cluster.datacenter.wait("a comparison has an expected outcome", || compare(agent));
             }
         }
     }
+}
+
+/// Panics if a comparison finds a difference. An agent of the last release lacks the endpoint, and
+/// one of this build must explain that a server is too old.
+fn compare(agent: &Agent) -> Result<(), String> {
+    let reply = agent.request("PUT", "/v1/operator/raft/compare", "")?;
+    assert_ne!(reply.json()["Status"], "different", "{reply:?}");
+    let is_expected = match reply.status {
+        200 => true,
+        404 => agent.spec.binary != consul_binary(),
+        _ => reply.body.contains("upgrade all servers first"),
+    };
+    is_expected.then_some(()).ok_or_else(|| format!("{reply:?}"))
 }

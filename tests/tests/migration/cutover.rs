@@ -224,6 +224,7 @@ fn standbys_commit_only_with_an_authorized_token_and_after_the_leader_steps_down
         cluster.agent(node).request_json("GET", "/v1/kv/before?stale", "").unwrap();
         assert!(cluster.data_dir(node).join("raft.consul/peers.info").exists());
     }
+    cluster.assert_equal_state();
 }
 
 #[test]

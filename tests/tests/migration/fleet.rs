@@ -96,6 +96,10 @@ fn follow_guide(hosts: &Hosts, promises: &mut Promises<'_>) -> Result<(), String
     let lock = CLIENT.send(MANAGEMENT_TOKEN, "GET /v1/kv/consul-migrate/lock", "");
     promises.require("the command's lock is deleted", equal(lock.map(|it| it.status), 404));
     promises.require("the result is verified", hosts.follow_guide(VERIFY, operator).map(drop));
+    if !is_single {
+        let compared = hosts.run("Compare the servers", operator, "consul operator raft compare");
+        promises.require("the servers have the same state", compared.map(drop));
+    }
 
     promises.require("a client agent is replaced", replace_client(hosts));
     let early = hosts.run("Roll back too early", operator, &hosts::guide_commands(ROLL_BACK));

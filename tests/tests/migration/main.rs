@@ -9,6 +9,7 @@ mod consul_agent_mesh;
 mod cutover;
 mod export;
 mod foreign_keys;
+mod quarantine;
 mod rpc;
 mod settings;
 mod standby;

@@ -182,6 +182,7 @@ fn failed_attempt_puts_consuls_data_back_and_import_files_form_one_cluster() {
         expect(cluster.agent(node), "GET /v1/peering/basalt?stale", 200, "basalt");
         assert!(is_consuls(&cluster.data_dir(node).join("raft.consul")));
     }
+    cluster.assert_equal_state();
 }
 
 #[test]
@@ -309,6 +310,7 @@ fn migrate_again(mut cluster: Datacenter, snapshot: &Path, session: &str) {
     expect(cluster.agent(first), &approve, 200, "");
     cluster.wait_for_voters(3);
     expect(cluster.agent(last), "GET /v1/kv/lock", 200, session);
+    cluster.assert_equal_state();
     cluster.kill(last);
     expect(cluster.leader(), &format!("PUT {ROLLBACK}"), 409, last);
     expect(cluster.leader(), "PUT /v1/kv/after", 200, "true");

@@ -12,6 +12,7 @@ pub mod backup;
 pub mod catalog;
 pub mod clients;
 mod clock;
+mod comparison;
 pub mod dataplanes;
 mod default_intention;
 mod error_cause;
@@ -111,6 +112,7 @@ pub struct ServerSummary {
 pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
     let quorum = quorum::assess(facts);
     let ClusterReport { leader, servers, mut findings, .. } = quorum.clone();
+    findings.extend(comparison::undecided_finding(&facts.probes));
     findings.extend(facts.probes.iter().flat_map(|probe| own_findings(probe, &facts.agent)));
     findings.extend(clients::findings(&facts.clients, &facts.agent));
     findings.extend(network::link_finding(&facts.probes));
@@ -159,25 +161,29 @@ fn own_findings(probe: &Probe, asked: &str) -> Vec<Finding> {
     findings
 }
 
-/// The reason why no server can verify a token.
+/// The reason why the agent cannot verify a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outage {
     /// A client agent got no result from any server.
     NoServers,
     /// The servers have no tokens yet, because they have never had a leader.
     NeverFormed,
+    /// The agent is a server whose state differs, which may include its tokens.
+    Quarantined,
 }
 
 /// Returns the report for a caller whose token cannot be verified. It reveals only what
-/// `/v1/status/leader` tells every client.
+/// `/v1/status/leader`, or the error of any read, tells every client.
 pub fn unverified(agent: &str, outage: Outage) -> ClusterReport {
+    let unchecked = "Nothing else was checked, because no server can verify the ACL token.";
     let finding = match outage {
         Outage::NoServers => quorum::no_servers(agent)
-            .detail("If servers are running, they may lack a leader: run consul doctor on one."),
-        Outage::NeverFormed => quorum::never_formed(),
+            .detail("If servers are running, they may lack a leader: run consul doctor on one.")
+            .detail(unchecked),
+        Outage::NeverFormed => quorum::never_formed().detail(unchecked),
+        Outage::Quarantined => comparison::quarantined(agent)
+            .detail("It verifies no ACL token meanwhile, so run consul doctor on another agent."),
     };
-    let finding =
-        finding.detail("Nothing else was checked, because no server can verify the ACL token.");
     let agent = agent.to_owned();
     let findings = vec![finding];
     ClusterReport { status: Status::Broken, agent, findings, ..ClusterReport::default() }

@@ -1,6 +1,7 @@
 //! Naming and collection of the agent's metrics, for the HTTP API and push sinks.
 
 mod aliases;
+mod comparison;
 mod datagrams;
 mod doctor;
 mod gauges;
@@ -86,6 +87,7 @@ impl Agent {
         if config.telemetry.host_metrics {
             gauges.extend(host::host_gauges(config.data_dir.as_deref()));
         }
+        gauges.extend(self.server().into_iter().flat_map(comparison::comparison_gauges));
         gauges.extend(doctor::collect_doctor_gauges(self).await);
         // Only the leader knows the status of the peering streams.
         let servers = self.server().map(|_| self.cluster().known_status().servers);

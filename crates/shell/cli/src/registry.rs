@@ -163,6 +163,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<operator::AutopilotState>(),
     CommandEntry::group(operator::RAFT),
     CommandEntry::command::<operator::RaftApprovePeer>(),
+    CommandEntry::command::<operator::RaftCompare>(),
     CommandEntry::command::<operator::RaftListPeers>(),
     CommandEntry::command::<operator::RaftRecover>(),
     CommandEntry::command::<operator::RaftRemovePeer>(),

@@ -274,6 +274,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/operator/agent-ca/rotate", [PUT], agent_ca::rotate),
     endpoint!("/v1/operator/usage", [GET], operator::usage),
     endpoint!("/v1/operator/raft/approve-peer", [POST], operator::approve_peer),
+    endpoint!("/v1/operator/raft/compare", [PUT], operator::compare_state),
     endpoint!("/v1/operator/raft/configuration", [GET], operator::raft_configuration),
     endpoint!("/v1/operator/raft/peer", [DELETE], operator::remove_peer),
     endpoint!("/v1/operator/raft/transfer-leader", [POST], operator::transfer_leader),

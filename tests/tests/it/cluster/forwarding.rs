@@ -142,6 +142,7 @@ fn follower_reports_its_staleness_and_serves_snapshots() {
     }
     assert_eq!(read(follower, "/v1/kv/key?raw").body, "saved");
     assert_eq!(read(follower, "/v1/catalog/service/consul").json().as_array().unwrap().len(), 3);
+    dc.assert_equal_state();
 
     let survivor = follower.spec.node.clone();
     for node in dc.specs.keys().filter(|node| **node != survivor).cloned().collect::<Vec<_>>() {

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use model::comparison::{ComparisonState, Divergence};
 use serde::{Deserialize, Serialize};
 
 use super::one_line;
@@ -44,6 +45,12 @@ pub struct AgentReport {
     /// The IP addresses whose recent gossip could not be decrypted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub undecryptable: Vec<String>,
+    /// `None` on a client agent, and before release 0.5.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub comparison: Option<ComparisonState>,
+    /// On the leader, the records of the quarantined servers by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub quarantined_servers: BTreeMap<String, Divergence>,
 }
 
 impl AgentReport {

@@ -6,6 +6,7 @@ use super::{
     ClusterFacts, ClusterReport, ServerSummary,
     admission::connection_remedy,
     agents::{Outcome, Probe, RaftProblem, RaftServer, RaftView},
+    comparison,
     error_cause::{RejectedCertificate, is_refused, known_remedy},
     format_span, list_names, network,
 };
@@ -137,6 +138,12 @@ fn assess_configuration(facts: &ClusterFacts, reference: Reference<'_>) -> Clust
             findings = vec![running_but_unreachable(agent, server, cause)];
             blocked.push(server.name.as_str());
         }
+        let state_finding = comparison::server_finding(probes, probe);
+        if state_finding.as_ref().is_some_and(Finding::is_broken) {
+            // The quarantine explains both. The server still votes, so it counts as working.
+            findings
+                .retain(|it| it.code != Code::ServerLagging && it.code != Code::ServerNotChecked);
+        }
         let is_working = findings.iter().all(|finding| finding.status == Status::Unknown)
             && probe.raft().is_none_or(|raft| raft.can_write);
         if network::is_blocked(reference.source, probe) && leader.is_some() {
@@ -162,7 +169,7 @@ fn assess_configuration(facts: &ClusterFacts, reference: Reference<'_>) -> Clust
             (false, true) => "voter",
             (false, false) => "non-voter",
         };
-        quorum.add(summarize(probe, role), findings);
+        quorum.add(summarize(probe, role), state_finding.into_iter().chain(findings));
     }
     // A failed server that Raft has already removed is only a failed member.
     let is_listed = |id: &str| reference.view.servers.iter().any(|server| server.node_id == id);

@@ -1,6 +1,10 @@
 //! Tests of the checks that compare several agents.
 
-use model::{Secret, Tenancy, Timestamp, acl::Token};
+use model::{
+    Secret, Tenancy, Timestamp,
+    acl::Token,
+    comparison::{Comparison, ComparisonState, Divergence, ServerDigest, StateDigest},
+};
 use proptest::prelude::*;
 
 use super::{
@@ -456,4 +460,72 @@ fn member_with_another_gossip_key_is_one_finding() {
         diagnose(&facts).findings[0].summary,
         "the gossip key of s3 differs from that of s1"
     );
+}
+
+/// Gives one server a comparison of `s1` to `s3`. Each byte of `states` is a server's KV table, or
+/// `-` for no response.
+fn set_comparison(facts: &mut ClusterFacts, position: usize, index: u64, states: &[u8; 3]) {
+    let response = |(state, number): (&u8, usize)| {
+        let digest =
+            StateDigest { release: "1".into(), tables: [("kv".into(), [*state; 16])].into() };
+        let digest = if *state == b'-' { Err("it is down".to_owned()) } else { Ok(digest) };
+        ServerDigest { name: format!("s{number}").into(), is_voter: true, digest }
+    };
+    let responses: Vec<_> = states.iter().zip(1..).map(response).collect();
+    let last = Some(Comparison::of(index, Timestamp(0), &responses));
+    report(facts, position).comparison = Some(ComparisonState { last, divergence: None });
+}
+
+fn first_finding(facts: &ClusterFacts) -> String {
+    let finding = diagnose(facts).findings.remove(0);
+    format!("{} {}", finding.summary, finding.details.join(" "))
+}
+
+#[test]
+fn quarantined_server_is_named_although_it_makes_no_report() {
+    let mut facts = cluster(3);
+    set_comparison(&mut facts, 0, 7, b"aab");
+    set_unhealthy(&mut facts, 2, 9);
+    facts.probes[2].outcome = Outcome::Rejected("its state differs".into());
+    assert_eq!(outline(&facts), ["BROKEN server.quarantined"]);
+    let text = first_finding(&facts);
+    assert!(text.contains("server s3") && text.contains("the table kv"), "{text}");
+    assert_eq!(diagnose(&facts).servers[2].status, Status::Broken);
+
+    let record = Divergence { error: Some("disk full".into()), ..Divergence::default() };
+    report(&mut facts, 0).quarantined_servers.insert("s3".into(), record);
+    assert!(first_finding(&facts).contains("The repair fails: disk full"));
+}
+
+#[test]
+fn repair_outdates_the_last_comparison_and_warns_while_the_copy_exists() {
+    let mut facts = cluster(3);
+    (0..3).for_each(|position| set_comparison(&mut facts, position, 7, b"aab"));
+    let copy = Some("/data/raft/snapshot-diverged".to_owned());
+    for (divergence, expected) in [
+        (Some((false, copy.clone())), "BROKEN server.quarantined"),
+        (Some((true, copy)), "WARNING server.repaired"),
+        (Some((true, None)), ""),
+        (None, ""),
+    ] {
+        let record =
+            |(is_repaired, copy)| Divergence { is_repaired, copy, ..Divergence::default() };
+        report(&mut facts, 2).comparison.as_mut().unwrap().divergence = divergence.map(record);
+        assert_eq!(outline(&facts).join(", "), expected);
+    }
+}
+
+#[test]
+fn only_the_newest_comparison_reports_differences_without_a_majority() {
+    let mut facts = cluster(3);
+    set_comparison(&mut facts, 1, 7, b"ab-");
+    assert_eq!(outline(&facts), ["BROKEN server.state-differs"]);
+    let text = first_finding(&facts);
+    for part in ["s1, s2 differ", "s2 differs in the table kv", "s3 was not", "snapshot save"] {
+        assert!(text.contains(part), "{text}");
+    }
+    for states in [b"aaa", b"aa-", b"---"] {
+        set_comparison(&mut facts, 0, 8, states);
+        assert_eq!(diagnose(&facts).findings, []);
+    }
 }

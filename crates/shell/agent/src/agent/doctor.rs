@@ -22,6 +22,7 @@ mod viewer;
 
 use std::{
     cmp::Reverse,
+    collections::BTreeMap,
     sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
@@ -32,7 +33,7 @@ use model::{
     acl::{Access, Permission, Resource},
 };
 use parking_lot::Mutex;
-use server::RpcError;
+use server::{RpcError, Server};
 use tokio::{sync::Semaphore, time::Instant};
 use troubleshoot::{
     cluster::{
@@ -56,8 +57,13 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum number of surveys of the mesh that a server makes at the same time.
 const MAX_SURVEYS: usize = 8;
 /// Faults that cause many others, and so are listed first.
-const ROOT_CAUSES: [Code; 4] =
-    [Code::ClockSkew, Code::DiskLow, Code::DiskUnwritable, Code::CaCannotSign];
+const ROOT_CAUSES: [Code; 5] = [
+    Code::ClockSkew,
+    Code::DiskLow,
+    Code::DiskUnwritable,
+    Code::CaCannotSign,
+    Code::ServerQuarantined,
+];
 
 /// The state that diagnoses share.
 #[derive(Debug)]
@@ -187,6 +193,9 @@ async fn attempt(
         Err(RpcError::TokenNotFound { is_bootstrapped: false }) if !has_leader(agent).await => {
             return Ok((cluster::unverified(&name, Outage::NeverFormed), false));
         }
+        Err(RpcError::Unavailable(_)) if is_quarantined(agent) => {
+            return Ok((cluster::unverified(&name, Outage::Quarantined), false));
+        }
         identity => identity?,
     };
     // The recovery token has agent:read, with which the log shows the same errors.
@@ -301,8 +310,16 @@ fn own_report<'a>(
         let report = local::report(agent, caller, lookup);
         let may_read = require_read(agent, caller, Resource::Agent).is_ok();
         let calls = async { if may_read { test_calls(agent).await } else { Vec::new() } };
-        let (mut report, unreachable, calls) =
-            tokio::join!(report, remote::test_servers(agent), calls);
+        let quarantined = async {
+            match agent.server() {
+                Some(server) => server.comparisons().quarantined_servers().await,
+                None => BTreeMap::new(),
+            }
+        };
+        let (mut report, unreachable, calls, quarantined) =
+            tokio::join!(report, remote::test_servers(agent), calls, quarantined);
+        report.comparison = agent.server().map(|server| server.comparisons().state());
+        report.quarantined_servers = quarantined;
         report.findings.extend(calls);
         report.unreachable_servers = unreachable;
         let senders = agent.pool().serf().undecryptable_senders();
@@ -343,6 +360,10 @@ fn require_read(agent: &Agent, caller: &Caller, resource: Resource) -> Result<()
         _ => Permission::unnamed(resource, Access::Read, &tenancy),
     };
     agent.cluster().require(caller, &required)
+}
+
+fn is_quarantined(agent: &Agent) -> bool {
+    agent.server().is_some_and(Server::is_quarantined)
 }
 
 async fn has_leader(agent: &Agent) -> bool {

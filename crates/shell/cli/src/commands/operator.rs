@@ -5,6 +5,7 @@ mod autopilot_get_config;
 mod autopilot_set_config;
 mod autopilot_state;
 mod raft_approve_peer;
+mod raft_compare;
 mod raft_list_peers;
 mod raft_recover;
 mod raft_remove_peer;
@@ -15,6 +16,7 @@ pub(crate) use autopilot_get_config::AutopilotGetConfig;
 pub(crate) use autopilot_set_config::AutopilotSetConfig;
 pub(crate) use autopilot_state::AutopilotState;
 pub(crate) use raft_approve_peer::RaftApprovePeer;
+pub(crate) use raft_compare::RaftCompare;
 pub(crate) use raft_list_peers::RaftListPeers;
 pub(crate) use raft_recover::RaftRecover;
 pub(crate) use raft_remove_peer::RaftRemovePeer;
@@ -36,7 +38,8 @@ pub(crate) const RAFT: HelpPage = HelpPage {
     synopsis: "Inspect and change the Raft peer set",
     usage: &["<subcommand> [options] [args]"],
     about: &[
-        "List or remove the servers that take part in Raft consensus, or transfer leadership:",
+        "List or remove the servers that take part in Raft consensus, compare their state, or \
+         transfer leadership:",
         "$ consul operator raft list-peers",
     ],
 };

@@ -92,6 +92,32 @@ fn autopilot_state_prints_text_or_json() {
 }
 
 #[test]
+fn raft_compare_exits_with_0_only_if_all_servers_are_equal() {
+    const PATH: &str = "/v1/operator/raft/compare";
+    for (status, state, exit, text) in [
+        ("equal", "equal", 0, "the same state at index 7."),
+        ("different", "different", 1, "s1    different  tables: kv, nodes\n"),
+        ("incomplete", "unknown", 3, "s1    unknown  it is down\n"),
+    ] {
+        let compared = json!({"Name": "s1", "Status": state, "Tables": ["kv", "nodes"], "Reason": "it is down"});
+        let body = json!({
+            "Index": 7, "ComparedAt": "2026-01-02T03:04:05Z", "Status": status,
+            "HasMajority": true, "Servers": [compared],
+        });
+        let server = MockServer::start(vec![MockResponse::put(PATH, body.clone())]);
+        let run = CliRunner::against(&server);
+        let table = run.consul(&["operator", "raft", "compare"]);
+        assert!(table.exit == exit && table.stdout.contains(text), "{table:?}");
+        let json = run.consul(&["operator", "raft", "compare", "-format=json"]);
+        let printed: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
+        assert_eq!((json.exit, printed), (exit, body));
+    }
+    let server = MockServer::start(vec![MockResponse::new("PUT", PATH, 404, "")]);
+    let old = CliRunner::against(&server).consul(&["operator", "raft", "compare"]);
+    assert!(old.exit == 2 && old.stderr.contains("before 0.5.0"), "{old:?}");
+}
+
+#[test]
 fn raft_removes_peer_and_transfers_leadership() {
     let server = MockServer::start(vec![
         MockResponse::new("DELETE", "/v1/operator/raft/peer", 200, ""),

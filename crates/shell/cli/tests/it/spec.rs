@@ -184,6 +184,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ),
     ("operator autopilot state", "CS", "format"),
     ("operator raft approve-peer", "CS", "address"),
+    ("operator raft compare", "CS", "format"),
     ("operator raft list-peers", "CS", ""),
     ("operator raft recover", "", "data-dir keep yes"),
     ("operator raft remove-peer", "CS", "address id"),

@@ -5,9 +5,12 @@ use std::time::Duration;
 use model::{
     Caller, Tenancy,
     acl::{Access, Permission, Resource},
+    error_phrase::UNDECODABLE_REQUEST,
     tenancy::ALL_NAMESPACES,
 };
-use server::{ApproveServer, ClusterClient, RemoveServer, RpcError, TransferLeadership};
+use server::{
+    ApproveServer, ClusterClient, CompareState, RemoveServer, RpcError, TransferLeadership,
+};
 use state::query::{CatalogOverview, CatalogRows};
 
 use crate::{
@@ -111,6 +114,21 @@ pub(super) async fn approve_peer(call: Call) -> Result<Reply, HttpError> {
     })?;
     call.operate(ApproveServer { address }).await?;
     Ok(Reply::empty_ok())
+}
+
+/// `PUT /v1/operator/raft/compare`: compares the servers' state. The status is 200 whatever the
+/// result is.
+pub(super) async fn compare_state(call: Call) -> Result<Reply, HttpError> {
+    call.require_datacenter()?;
+    match call.operate(CompareState {}).await {
+        Err(RpcError::InvalidRequest(text)) if text.contains(UNDECODABLE_REQUEST) => {
+            Err(HttpError::internal(
+                "the leader or another server runs a release before 0.5.0, which cannot compare \
+                 its state; upgrade all servers first",
+            ))
+        }
+        compared => call.json(&compared?),
+    }
 }
 
 /// `POST /v1/operator/raft/transfer-leader?id=…`

@@ -65,6 +65,11 @@ async fn single_server_is_healthy_and_cannot_be_removed() {
     assert_eq!(state["Servers"][id]["Status"], "leader");
 
     let raft = "/v1/operator/raft";
+    let compared = cluster.call("PUT", &format!("{raft}/compare"), "").await;
+    assert_eq!((compared.status, &compared.json()["Status"]), (200, &"incomplete".into()));
+    let reason = "it is the only server";
+    let only = json!([{"Name": "s1", "Status": "unknown", "Tables": [], "Reason": reason}]);
+    assert_eq!(compared.json()["Servers"], only);
     for (method, path, status, text) in [
         ("DELETE", "peer".to_owned(), 400, "Must specify either ?id"),
         ("DELETE", "peer?id=a&address=b".to_owned(), 400, "Must specify only one of"),

@@ -22,7 +22,7 @@ use troubleshoot::{
 };
 
 use super::{
-    DoctorState, clients,
+    DoctorState, clients, is_quarantined,
     local::{self, TokenLookup},
     own_report,
     survey::{self, MeshSurvey},
@@ -88,6 +88,9 @@ impl ReportService {
         let agent = self.state.agent();
         let agent = agent.ok_or_else(|| Rejection::unavailable("it is starting or stopping"))?;
         match method {
+            PING_METHOD if is_quarantined(&agent) => {
+                return Err(Rejection::unavailable("its state differs from the other servers"));
+            }
             PING_METHOD => return json(&()),
             REDEEM_METHOD => return json(&agent.shared.node.tickets.redeem(&request)?),
             _ => {}
@@ -139,11 +142,11 @@ pub(super) fn survey_clients<'a>(
     })
 }
 
-/// Surveys the proxies, peerings and calls, on a client agent through the first server that
-/// responds.
+/// Surveys the proxies, peerings and calls. A client agent and a quarantined server do so through
+/// the first server that responds.
 pub(super) fn survey_mesh<'a>(agent: &'a Agent, viewer: &'a Viewer) -> BoxFuture<'a, MeshSurvey> {
     Box::pin(async move {
-        if let Some(server) = agent.server() {
+        if let Some(server) = agent.server().filter(|server| !server.is_quarantined()) {
             return survey::run(agent, server, viewer).await;
         }
         let Ok(Some(server)) = tokio::time::timeout(RESPONSE_TIMEOUT, first_server(agent)).await

@@ -103,6 +103,11 @@ impl Viewer {
             for error in report.unreachable_servers.values_mut() {
                 HIDDEN_ERROR.clone_into(error);
             }
+            // The error of a repair is a line of the log.
+            let own = report.comparison.iter_mut().filter_map(|state| state.divergence.as_mut());
+            for divergence in own.chain(report.quarantined_servers.values_mut()) {
+                divergence.error = None;
+            }
             let findings = std::mem::take(&mut report.findings);
             report.findings = for_host(name, findings, self.sees_only_status());
         }
@@ -189,7 +194,9 @@ fn host_cannot_tell_a_closed_port_of_a_member_from_an_open_one() {
         assert_eq!(matches!(outcome, Outcome::Unreachable(_)), viewer.host.is_some());
         let unreachable_servers = [("s2".to_owned(), "refused".to_owned())].into();
         let mut report = AgentReport { unreachable_servers, ..AgentReport::default() };
+        report.quarantined_servers.entry("s2".to_owned()).or_default().error = Some("log".into());
         viewer.reduce("s1", &mut report);
+        assert_eq!(report.quarantined_servers["s2"].error.is_none(), viewer.host.is_some());
         assert_eq!(report.unreachable_servers["s2"], expected);
     }
 }
