@@ -372,6 +372,23 @@ pub const GROUPS: &[Group] = &[
             )
             .with_labels(&["server"]),
             gauge(
+                "raft.comparison.different",
+                "1 for each table in which a server's state differs from the other servers; 0, \
+                 without labels, if there is none",
+            )
+            .with_labels(&["server", "table"]),
+            gauge(
+                "raft.comparison.repaired",
+                "1 for each table in which this server's state differed before its repair, until \
+                 the copy of that state is deleted; 0, without labels, if there is none",
+            )
+            .with_labels(&["server", "table"]),
+            gauge(
+                "raft.comparison.age",
+                "Seconds since a comparison of the state last covered every server, or since this \
+                 server started; not reported by a single server",
+            ),
+            gauge(
                 "agent.sync.blocked",
                 "1 for each service or check that the agent cannot write to the catalog; 0, without \
                  labels, if there is none",
