@@ -198,7 +198,7 @@ impl Comparator {
                 Ok(digest) => digest.map_err(|error| format!("it cannot hash its state: {error}")),
                 Err(_) => Err("it failed to hash its state".to_owned()),
             };
-            self.digest.send_replace((index, digest));
+            drop(self.digest.send_replace((index, digest)));
         }
     }
 

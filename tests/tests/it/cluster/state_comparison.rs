@@ -142,7 +142,7 @@ fn planted_difference_is_reported_and_repaired_without_another_wrong_read() {
         for mode in ["&stale", ""] {
             assert_eq!(read(client, mode).as_deref(), Ok(VALUES[0]));
         }
-        values.into_iter().try_for_each(|value| value.map(drop)).and(address.map(drop))
+        values.into_iter().try_for_each(|value| value.map(drop)).and_then(|()| address.map(drop))
     });
 
     let findings = wait_for_findings(&dc, &["server.repaired"]);

@@ -3,7 +3,7 @@
 use std::{fs, time::Duration};
 
 use model::comparison::{Comparison, ComparisonStatus};
-use state::{Reader, query::Query};
+use state::query::KvList;
 
 use super::cluster::{Cluster, keys, put, put_command};
 use crate::{Channel, rt};
@@ -114,14 +114,8 @@ async fn schedule_finds_a_difference_and_then_raises_every_index() {
     let cluster = Cluster::of_three().await;
     let [leader, follower, _] = cluster.roles().await;
     let index_of_key = || {
-        let store = cluster.server(leader).store();
-        let reader = Reader::new(&store);
-        let tenancy = model::Tenancy::default();
-        drop(
-            state::query::KvList { tenancy, prefix: "".into() }
-                .run(&reader, &state::query::NoStreams),
-        );
-        reader.finish().0
+        let all = KvList { tenancy: model::Tenancy::default(), prefix: "".into() };
+        cluster.server(leader).store().query_tracked(&all).1
     };
     let before = index_of_key();
     plant(&cluster, follower).await;
