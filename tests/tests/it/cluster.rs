@@ -1,6 +1,7 @@
 //! Clusters of several servers and client agents.
 
 mod admission;
+mod cache_sizes;
 mod client_agents;
 mod client_reads;
 mod consul;

@@ -398,6 +398,9 @@ pub const GROUPS: &[Group] = &[
             .with_labels(&["version", "pre_release"]),
             gauge("runtime.alloc_bytes", "Resident memory of the agent process, in bytes"),
             gauge("runtime.sys_bytes", "Same value as `runtime.alloc_bytes`"),
+            gauge("cache.entries", "Number of entries in each [cache](../operations/sizing.md#caches)")
+                .with_labels(&["cache"]),
+            gauge("cache.bytes", "Estimated memory of each cache, in bytes").with_labels(&["cache"]),
             gauge(
                 "runtime.num_goroutines",
                 "Number of active asynchronous tasks, the equivalent of goroutines in Consul",

@@ -6,18 +6,21 @@
 //! blocking. Every series keeps a total since the start, for Prometheus, and the last complete
 //! ten-second interval, for `/v1/agent/metrics`. Gauges are not stored: they are computed on read.
 
+mod caches;
 pub mod definitions;
 mod histogram;
 
 use std::{
     collections::BTreeMap,
-    sync::OnceLock,
+    sync::{Arc, OnceLock},
     time::{Duration, SystemTime},
 };
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::mpsc, time::Instant};
 
+pub use caches::CacheSize;
+use caches::Caches;
 pub use histogram::Histogram;
 
 /// Length of an aggregation interval, in milliseconds.
@@ -71,6 +74,7 @@ pub struct Metrics {
     sinks: OnceLock<Vec<mpsc::Sender<Measurement>>>,
     /// Index of the aggregation interval in which the first measurement was recorded.
     first_interval: OnceLock<u64>,
+    caches: Caches,
 }
 
 #[derive(Debug)]
@@ -203,6 +207,22 @@ impl Metrics {
     pub fn set_sinks(&self, sinks: Vec<mpsc::Sender<Measurement>>) {
         // An error means that the sinks were already set.
         let _ = self.sinks.set(sinks);
+    }
+
+    /// Reports a cache under `name` for as long as `owner` exists. `size` runs at each read of the
+    /// metrics. The sizes of several owners with one name are summed.
+    pub fn register_cache<T: Send + Sync + 'static>(
+        &self,
+        name: &'static str,
+        owner: &Arc<T>,
+        size: fn(&T) -> CacheSize,
+    ) {
+        self.caches.register(name, owner, size);
+    }
+
+    /// Measures the registered caches.
+    pub fn cache_sizes(&self) -> BTreeMap<&'static str, CacheSize> {
+        self.caches.sizes()
     }
 
     fn rows(&self) -> MutexGuard<'_, BTreeMap<Series, SeriesState>> {

@@ -7,7 +7,9 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    fmt, mem,
+    fmt,
+    hash::{Hash, Hasher},
+    mem,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -15,9 +17,14 @@ use std::{
 };
 
 use parking_lot::{Mutex, MutexGuard};
-use state::{Dependency, TableId, Touched};
+use state::{Dependency, Key, TableId, Touched};
 
 use crate::rt::channel::Notify;
+
+/// Approximate memory that a registration takes for each watched row or range, in bytes.
+pub const WATCH_BYTES: usize = 200;
+/// Capacity below which a table of watched keys is not shrunk.
+const MIN_CAPACITY: usize = 64;
 
 /// Shared handle to this server's watch registrations.
 #[derive(Clone, Default)]
@@ -35,12 +42,58 @@ struct Inner {
 /// distinct prefix *length*, regardless of the number of registrations.
 #[derive(Default)]
 struct TableWatches {
-    rows: HashMap<Box<[u8]>, Waiters>,
-    prefixes: BTreeMap<usize, HashMap<Box<[u8]>, Waiters>>,
+    rows: WatchedKeys,
+    prefixes: BTreeMap<usize, WatchedKeys>,
 }
 
-/// The registrations waiting on one key, by registration ID.
-type Waiters = BTreeMap<u64, Arc<Signal>>;
+type WatchedKeys = HashMap<WatchedKey, Waiters>;
+
+/// A key that shares its memory with a registration's dependency, and is looked up by its bytes.
+#[derive(PartialEq, Eq)]
+struct WatchedKey(Key);
+
+impl Hash for WatchedKey {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.0.bytes().hash(hasher);
+    }
+}
+
+impl std::borrow::Borrow<[u8]> for WatchedKey {
+    fn borrow(&self) -> &[u8] {
+        self.0.bytes()
+    }
+}
+
+/// The registrations waiting on one key, by registration ID. Most keys have only one, which needs
+/// no allocation.
+#[derive(Default)]
+struct Waiters {
+    first: Option<(u64, Arc<Signal>)>,
+    others: BTreeMap<u64, Arc<Signal>>,
+}
+
+impl Waiters {
+    fn insert(&mut self, id: u64, signal: Arc<Signal>) {
+        if self.first.is_none() {
+            self.first = Some((id, signal));
+        } else {
+            self.others.insert(id, signal);
+        }
+    }
+
+    fn remove(&mut self, id: u64) {
+        self.first.take_if(|(first, _)| *first == id);
+        self.others.remove(&id);
+    }
+
+    fn is_empty(&self) -> bool {
+        self.first.is_none() && self.others.is_empty()
+    }
+
+    fn into_signals(self) -> impl Iterator<Item = (u64, Arc<Signal>)> {
+        self.first.into_iter().chain(self.others)
+    }
+}
 
 #[derive(Default)]
 struct Signal {
@@ -70,7 +123,7 @@ impl Watchers {
             } else {
                 watches.prefixes.entry(key.len()).or_default()
             };
-            keys.entry(key.into()).or_default().insert(id, signal.clone());
+            keys.entry(WatchedKey(dependency.key.clone())).or_default().insert(id, signal.clone());
         }
         drop(tables);
         Registration { id, signal, dependencies: dependencies.into(), watchers: self.clone() }
@@ -87,7 +140,7 @@ impl Watchers {
             }
         }
         drop(tables);
-        wake(woken);
+        woken.into_iter().flat_map(Waiters::into_signals).for_each(|(_, signal)| signal.fire());
     }
 
     /// Wakes all registrations, after the store was replaced.
@@ -98,7 +151,8 @@ impl Watchers {
             watches.rows.into_values().chain(ranges)
         });
         // Merged by registration ID, so that the order does not depend on the hash maps.
-        wake([woken.flatten().collect()]);
+        let signals: BTreeMap<_, _> = woken.flat_map(Waiters::into_signals).collect();
+        signals.values().for_each(|signal| signal.fire());
     }
 
     /// Returns the number of distinct watched rows and ranges.
@@ -127,10 +181,11 @@ impl TableWatches {
     /// Moves the registrations triggered by a change to `key` into `woken`. They are removed from
     /// the table because a registration fires only once.
     fn take_triggered(&mut self, key: &[u8], woken: &mut Vec<Waiters>) {
-        woken.extend(self.rows.remove(key));
+        woken.extend(remove_key(&mut self.rows, key));
         let mut emptied = false;
         for (length, ranges) in self.prefixes.range_mut(..=key.len()) {
-            if let Some(waiters) = key.get(..*length).and_then(|prefix| ranges.remove(prefix)) {
+            if let Some(waiters) = key.get(..*length).and_then(|prefix| remove_key(ranges, prefix))
+            {
                 woken.push(waiters);
                 emptied |= ranges.is_empty();
             }
@@ -153,19 +208,20 @@ impl TableWatches {
     }
 }
 
-fn unregister_key(keys: &mut HashMap<Box<[u8]>, Waiters>, id: u64, key: &[u8]) {
+fn unregister_key(keys: &mut WatchedKeys, id: u64, key: &[u8]) {
     if let Some(waiters) = keys.get_mut(key) {
-        waiters.remove(&id);
+        waiters.remove(id);
         if waiters.is_empty() {
-            keys.remove(key);
+            remove_key(keys, key);
         }
     }
 }
 
-fn wake(woken: impl IntoIterator<Item = Waiters>) {
-    for signal in woken.into_iter().flat_map(BTreeMap::into_values) {
-        signal.fire();
-    }
+/// Removes a key, and shrinks the table once most of it is unused.
+fn remove_key(keys: &mut WatchedKeys, key: &[u8]) -> Option<Waiters> {
+    let waiters = keys.remove(key)?;
+    keys.shrink_to((2 * keys.len()).max(MIN_CAPACITY));
+    Some(waiters)
 }
 
 /// A reader's watch on a set of rows and ranges. Dropping it unregisters the watch.

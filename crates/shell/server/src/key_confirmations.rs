@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use metrics::CacheSize;
 use model::Str;
 use parking_lot::Mutex;
 use raft::rt::{self, Instant};
@@ -13,6 +14,8 @@ pub(crate) const CONFIRMATIONS: &str = "keyring.confirmations";
 /// Time after which a confirmation is dropped. A connected agent repeats it sooner.
 const LIFETIME: Duration = Duration::from_secs(90);
 const MAX_AGENTS: usize = 20_000;
+/// Approximate memory of one confirmation with its names, in bytes.
+const ENTRY_BYTES: usize = 200;
 
 /// An agent's partition and node name.
 pub(crate) type AgentName = (Str, Str);
@@ -72,9 +75,19 @@ impl KeyConfirmations {
     }
 
     pub(crate) fn list(&self) -> Vec<(AgentName, Confirmation)> {
-        let now = rt::now();
-        let mut agents = self.0.lock();
-        agents.retain(|_, (_, at)| now < *at + LIFETIME);
+        self.sweep();
+        let agents = self.0.lock();
         agents.iter().map(|(agent, (confirmation, _))| (agent.clone(), *confirmation)).collect()
+    }
+
+    /// Drops the confirmations that were not repeated in time.
+    pub(crate) fn sweep(&self) {
+        let now = rt::now();
+        self.0.lock().retain(|_, (_, at)| now < *at + LIFETIME);
+    }
+
+    pub(crate) fn size(&self) -> CacheSize {
+        let entries = self.0.lock().len();
+        CacheSize { entries, bytes: entries * ENTRY_BYTES }
     }
 }

@@ -56,6 +56,7 @@ mod status;
 
 // Modules shared by all components.
 mod applications;
+mod bounded_cache;
 mod client_settings;
 mod error;
 mod exclusions;

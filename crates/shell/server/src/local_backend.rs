@@ -6,6 +6,7 @@
 //! then authorized and answered from the local store. A write goes to the leader (`writes`), whose
 //! [`Executor`] authorizes it. The methods are documented on the client.
 
+mod caches;
 mod gateways;
 mod snapshots;
 mod writes;

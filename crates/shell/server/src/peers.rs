@@ -175,6 +175,9 @@ impl PeeringManager {
 
     /// Starts the tasks that run on followers too.
     pub(crate) fn start(&self) {
+        let metrics = self.replica.metrics();
+        metrics.register_cache("peer_streams", &self.streams, StreamRegistry::size);
+        metrics.register_cache("peer_replies", &self.replies, ReplyCache::size);
         let this = self.clone();
         self.tasks.spawn(async move {
             this.mirror.run(&this.forwarder, &this.streams, &this.tasks).await;

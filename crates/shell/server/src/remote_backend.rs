@@ -33,6 +33,7 @@ use crate::{
     AnyResult, ArchiveUpload, ClusterStatus, Consistency, Identity, Operation, Outcome,
     ReadOptions, RestoreOptions, RpcError, SaveArchive, SavedArchive, ServerHealth, TxnOutcome,
     WithMeta,
+    bounded_cache::SWEEP_INTERVAL,
     read::{
         message::{Payload, ReadMeta, Subject, Target},
         rpc_query::{DecodeOutput, ListedQuery},
@@ -46,8 +47,6 @@ pub use options::{ClientOptions, RpcLimits};
 const LOOKUP_HOLD: Duration = Duration::from_secs(600);
 /// Time for which a result stays subscribed after a `?cached` read, as in Consul.
 const CACHED_HOLD: Duration = Duration::from_secs(3 * 24 * 3_600);
-/// Interval at which expired results are dropped.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(crate) struct RemoteBackend {
@@ -73,6 +72,11 @@ impl RemoteBackend {
             view,
             tasks,
         });
+        let metrics = &options.metrics;
+        metrics.register_cache("agent_results", &backend, |it| it.reads.size());
+        metrics.register_cache("encodings", &backend, |it| it.reads.budget.size());
+        metrics.register_cache("agent_tokens", &backend, |it| it.tokens.size());
+        metrics.register_cache("rules", &backend, |it| it.tokens.rules.size());
         backend.tasks.spawn(Arc::clone(&backend).maintain());
         backend
     }
@@ -81,7 +85,7 @@ impl RemoteBackend {
         let sweep = async {
             loop {
                 rt::sleep(SWEEP_INTERVAL).await;
-                self.reads.sweep();
+                self.reads.sweep(&|secret| self.tokens.is_rejected(secret));
             }
         };
         tokio::select! {
@@ -90,6 +94,7 @@ impl RemoteBackend {
             () = self.upstream.maintain(|| self.view.leader()?.parse().ok()) => {}
             () = self.view.follow() => {}
             () = self.tokens.maintain() => {}
+            () = self.tokens.drop_unused(|| self.view.is_server_current()) => {}
             () = sweep => {}
         }
     }

@@ -8,7 +8,6 @@ use std::{
 };
 
 use proptest::prelude::*;
-use state::Key;
 
 use super::*;
 
@@ -89,6 +88,21 @@ fn registrations_on_one_key_share_it_and_free_it() {
     watchers.fire(&[touched_key("b")]);
     assert!(second.has_changed());
     assert_eq!(watchers.watched_keys(), 0);
+}
+
+#[test]
+fn tables_shrink_after_a_burst_of_registrations() {
+    let watchers = Watchers::default();
+    let names: Vec<_> = (0..10_000).map(|number| format!("key-{number}")).collect();
+    let register = || -> Vec<_> {
+        names.iter().map(|name| watchers.register(&[key_dependency(name)])).collect()
+    };
+    let capacity = || watchers.lock()[&TableId::Kv].rows.capacity();
+    drop(register());
+    assert!(capacity() <= 2 * MIN_CAPACITY);
+    let _fired = register();
+    watchers.fire(&names.iter().map(|name| touched_key(name)).collect::<Vec<_>>());
+    assert!(capacity() <= 2 * MIN_CAPACITY);
 }
 
 /// Writers publish a version and then fire the watches. Readers register, recheck the version and

@@ -1,17 +1,18 @@
 //! Cache of resolved tokens. An entry is valid until its token, roles or policies change, so a
-//! change applies to the next request and a cache hit costs one lookup.
+//! change applies to the next request and a cache hit costs one lookup. Dropping an entry grants
+//! and denies nothing: the next request reads the token from the store.
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
+use metrics::CacheSize;
 use model::Str;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::{identity::Identity, rule_cache::RuleCache};
-use crate::ServerOptions;
-
-/// Maximum number of cached tokens, at about 1 KB each plus shared rules. The cache is cleared if
-/// it is full of valid entries.
-const MAX_IDENTITIES: usize = 16_384;
+use crate::{
+    ServerOptions,
+    bounded_cache::{BoundedCache, Cached, Charge, Usage},
+};
 
 #[derive(Debug)]
 pub(crate) struct IdentityCache {
@@ -23,7 +24,7 @@ pub(crate) struct IdentityCache {
     /// Compiled rules, shared by the cached tokens.
     pub(crate) rules: RuleCache,
     /// Identities keyed by the fingerprint of the secret.
-    cache: Mutex<HashMap<Str, Arc<Identity>>>,
+    cache: Mutex<BoundedCache<Str, Arc<Identity>>>,
 }
 
 impl IdentityCache {
@@ -38,21 +39,42 @@ impl IdentityCache {
 
     /// Returns the cached identity for a secret's fingerprint, if it is still valid.
     pub(crate) fn find(&self, key: &Str) -> Option<Arc<Identity>> {
-        self.cache().get(key).filter(|identity| identity.is_current()).cloned()
+        self.cache.lock().get(key).filter(|identity| identity.is_current()).cloned()
     }
 
     pub(crate) fn insert(&self, key: Str, identity: Arc<Identity>) {
-        let mut cache = self.cache();
-        if cache.len() >= MAX_IDENTITIES {
-            cache.retain(|_, identity| identity.is_current());
-            if cache.len() >= MAX_IDENTITIES {
-                cache.clear();
-            }
-        }
-        cache.insert(key, identity);
+        let _removed = self.cache.lock().insert(key, identity);
     }
 
-    fn cache(&self) -> MutexGuard<'_, HashMap<Str, Arc<Identity>>> {
-        self.cache.lock()
+    /// Drops the identities of changed, deleted and idle tokens, and then their rules.
+    pub(crate) fn sweep(&self) {
+        let removed = self.cache.lock().sweep();
+        drop(removed);
+        self.rules.sweep();
+    }
+
+    pub(crate) fn size(&self) -> CacheSize {
+        self.cache.lock().size()
+    }
+}
+
+impl Cached for Arc<Identity> {
+    /// Enough for about 20,000 tokens that each have small rules of their own.
+    const MAX_BYTES: usize = 128 << 20;
+    /// Unknown secrets are not cached.
+    const MAX_EMPTY_BYTES: usize = 0;
+
+    fn charge(&self) -> Charge {
+        Charge { bytes: self.size(), is_empty: false }
+    }
+
+    fn usage(&self) -> Usage {
+        if !self.is_current() {
+            Usage::Obsolete
+        } else if Self::strong_count(self) > 1 {
+            Usage::InUse
+        } else {
+            Usage::Idle
+        }
     }
 }

@@ -13,7 +13,7 @@ use model::{
 use parking_lot::Mutex;
 use raft::{
     rt::{self, Instant},
-    watch::Registration,
+    watch::{Registration, WATCH_BYTES},
 };
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +21,9 @@ use crate::RpcError;
 
 /// Maximum number of results that an identity records as needing no ACL filtering.
 const MAX_UNFILTERED_RESULTS: usize = 8;
+
+/// Approximate memory of an identity with its token and its cache entry, in bytes.
+const IDENTITY_BYTES: usize = 1_024;
 
 /// The accessor ID that Consul reports for a token that it could not resolve.
 const UNRESOLVED_ACCESSOR: &str = "primary-dc-down";
@@ -39,6 +42,8 @@ pub struct Identity {
     accessor: Str,
     /// Authorizer compiled from the caller's policies. `None` grants all permissions.
     authorizer: Option<Arc<Authorizer>>,
+    /// Estimated memory of `authorizer`, in bytes.
+    rule_bytes: usize,
     /// The caller's stored token; `None` if the caller is anonymous or is not identified by a
     /// stored token.
     token: Option<Arc<Token>>,
@@ -61,6 +66,7 @@ impl Identity {
         Self {
             accessor: "".into(),
             authorizer: None,
+            rule_bytes: 0,
             token: None,
             host_node: None,
             index: 0,
@@ -87,6 +93,18 @@ impl Identity {
 
     pub(crate) fn confined_to(self, host_node: Option<HostNode>) -> Self {
         Self { host_node, ..self }
+    }
+
+    pub(crate) fn with_rule_bytes(self, rule_bytes: usize) -> Self {
+        Self { rule_bytes, ..self }
+    }
+
+    /// Estimates the identity's memory in bytes. Identities with equal policies split the cost of
+    /// their rules.
+    pub(crate) fn size(&self) -> usize {
+        let watches = self.registration.as_ref().map_or(0, Registration::watch_count);
+        let sharers = self.authorizer.as_ref().map_or(1, Arc::strong_count);
+        IDENTITY_BYTES + watches * WATCH_BYTES + self.rule_bytes / sharers
     }
 
     pub(crate) fn into_unresolved(self) -> Self {
@@ -118,6 +136,7 @@ impl Identity {
                 .as_ref()
                 .map_or_else(|| ANONYMOUS.into(), |one| one.accessor_id.clone()),
             authorizer: Some(authorizer),
+            rule_bytes: 0,
             token,
             host_node: None,
             index,

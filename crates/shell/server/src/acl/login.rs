@@ -61,7 +61,7 @@ pub enum LoginCredential {
 pub(crate) struct LoginManager {
     replica: Replica,
     tokens: TokenWriter,
-    provider_keys: ProviderKeyCache,
+    pub(crate) provider_keys: ProviderKeyCache,
 }
 
 impl LoginManager {

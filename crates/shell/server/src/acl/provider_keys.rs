@@ -4,6 +4,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use auth::{KeySet, KeySource};
 use failures::Failure;
+use metrics::CacheSize;
 use parking_lot::{Mutex, MutexGuard};
 use raft::rt::{self, Instant};
 
@@ -17,6 +18,8 @@ const MAX_STALE_AGE: Duration = Duration::from_secs(24 * 3_600);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum number of cached key sets.
 const MAX_KEY_SETS: usize = 32;
+/// Approximate memory of a source with a few RSA keys, in bytes.
+const KEY_SET_BYTES: usize = 4_096;
 
 /// Cached key sets, one per source, oldest first.
 #[derive(Debug, Default)]
@@ -121,6 +124,16 @@ impl ProviderKeyCache {
         });
     }
 
+    /// Drops the key sets that are too old for any use, such as those of deleted auth methods.
+    pub(crate) fn sweep(&self, now: Instant) {
+        self.sets().retain(|entry| now < entry.updated_at + MAX_STALE_AGE);
+    }
+
+    pub(crate) fn size(&self) -> CacheSize {
+        let entries = self.sets().len();
+        CacheSize { entries, bytes: entries * KEY_SET_BYTES }
+    }
+
     fn insert(&self, new: CachedKeySet) {
         let mut sets = self.sets();
         // Ignore an update older than the cached entry, so that a slow response cannot restore a
@@ -144,6 +157,17 @@ impl ProviderKeyCache {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_sweep_drops_only_the_keys_that_are_too_old_to_use() {
+        let cache = ProviderKeyCache::default();
+        let start = rt::now();
+        cache.put(&KeySource::KeySet { url: "a".into(), ca: "".into() }, Arc::default(), start);
+        cache.sweep(start + MAX_STALE_AGE - KEY_SET_TTL);
+        assert_eq!(cache.size().entries, 1);
+        cache.sweep(start + MAX_STALE_AGE);
+        assert_eq!(cache.size().entries, 0);
+    }
 
     #[test]
     fn discards_keys_fetched_before_invalidation() {

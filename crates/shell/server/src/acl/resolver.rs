@@ -24,6 +24,7 @@ use state::{Reader, query};
 use super::{
     identities::IdentityCache,
     identity::{HostNode, Identity, token_deadline},
+    rule_cache::RuleCache,
 };
 use crate::{RpcError, replica::Replica};
 
@@ -48,7 +49,7 @@ pub(crate) struct TokenRules {
 #[derive(Debug)]
 pub(crate) struct AclResolver {
     replica: Replica,
-    identities: IdentityCache,
+    pub(crate) identities: IdentityCache,
 }
 
 impl AclResolver {
@@ -119,7 +120,8 @@ impl AclResolver {
         let authorizer = self.identities.rules.authorizer(&policies)?;
         let expires_at = token.as_ref().and_then(|token| token_deadline(token, self.replica.now()));
         Ok(Identity::from_token(token, authorizer, index, expires_at, registration)
-            .confined_to(host_node))
+            .confined_to(host_node)
+            .with_rule_bytes(RuleCache::estimate_bytes(&policies)))
     }
 
     /// Reads the token whose secret has the given fingerprint, along with its roles and policies,

@@ -1,13 +1,14 @@
 //! Parsed policies and merged rule sets, shared between tokens.
 //!
 //! Entries are keyed by content, so they never go stale. They live as long as a resolved token uses
-//! them, so the cache needs no size limit of its own.
+//! them, and count towards the limit of the cache of tokens.
 
 use std::{
     collections::HashMap,
     sync::{Arc, Weak},
 };
 
+use metrics::CacheSize;
 use model::{
     Str,
     acl::{Authorizer, DefaultPolicy, Policy, Rules, fingerprint},
@@ -21,6 +22,10 @@ use crate::RpcError;
 const MIN_CACHED_POLICY_BYTES: usize = 512;
 /// Minimum size that the cache of merged rule sets must reach before unused entries are pruned.
 const MIN_PRUNE_THRESHOLD: usize = 16;
+/// Approximate memory of the smallest rule set, in bytes. It has a tree node for each resource.
+const RULE_SET_BYTES: usize = 2_048;
+/// Approximate memory of compiled rules for each byte of their text.
+const BYTES_PER_TEXT_BYTE: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct RuleCache {
@@ -42,6 +47,7 @@ struct Entries {
 #[derive(Debug)]
 struct MergedRules {
     authorizer: Weak<Authorizer>,
+    bytes: usize,
     /// Strong references that keep the parsed policies cached, so that other merged rule sets can
     /// reuse them.
     _parts: Vec<Arc<Rules>>,
@@ -88,7 +94,25 @@ impl RuleCache {
             }
         }
         let authorizer = Arc::new(Authorizer::new(rules, self.default));
-        Ok(self.entries().get_or_insert(key, authorizer, parts))
+        let bytes = Self::estimate_bytes(policies);
+        Ok(self.entries().get_or_insert(key, authorizer, parts, bytes))
+    }
+
+    /// Estimates the memory of the authorizer for `policies`, in bytes.
+    pub(crate) fn estimate_bytes(policies: &[Arc<Policy>]) -> usize {
+        let text_bytes: usize = policies.iter().map(|policy| policy.rules.len()).sum();
+        RULE_SET_BYTES + BYTES_PER_TEXT_BYTE * text_bytes
+    }
+
+    /// Drops the entries that no token uses.
+    pub(crate) fn sweep(&self) {
+        self.entries().prune();
+    }
+
+    pub(crate) fn size(&self) -> CacheSize {
+        let entries = self.entries();
+        let bytes = entries.merged.values().map(|set| set.bytes).sum();
+        CacheSize { entries: entries.merged.len(), bytes }
     }
 
     fn get_or_parse(&self, key: Str, policy: &Policy) -> Result<Arc<Rules>, RpcError> {
@@ -118,18 +142,25 @@ impl Entries {
         key: Str,
         authorizer: Arc<Authorizer>,
         parts: Vec<Arc<Rules>>,
+        bytes: usize,
     ) -> Arc<Authorizer> {
         if let Some(cached) = self.merged.get(&key).and_then(|set| set.authorizer.upgrade()) {
             return cached;
         }
-        self.merged
-            .insert(key, MergedRules { authorizer: Arc::downgrade(&authorizer), _parts: parts });
+        let set = MergedRules { authorizer: Arc::downgrade(&authorizer), bytes, _parts: parts };
+        self.merged.insert(key, set);
         if self.merged.len() >= self.prune_at {
-            self.merged.retain(|_, set| set.authorizer.strong_count() > 0);
-            self.parsed.retain(|_, rules| rules.strong_count() > 0);
-            self.prune_at = (2 * self.merged.len()).max(MIN_PRUNE_THRESHOLD);
+            self.prune();
         }
         authorizer
+    }
+
+    fn prune(&mut self) {
+        self.merged.retain(|_, set| set.authorizer.strong_count() > 0);
+        self.parsed.retain(|_, rules| rules.strong_count() > 0);
+        self.prune_at = (2 * self.merged.len()).max(MIN_PRUNE_THRESHOLD);
+        self.merged.shrink_to(self.prune_at);
+        self.parsed.shrink_to(2 * self.parsed.len());
     }
 }
 
@@ -194,6 +225,19 @@ mod tests {
             entries.merged.len() <= MIN_PRUNE_THRESHOLD
                 && entries.parsed.len() <= MIN_PRUNE_THRESHOLD
         );
+    }
+
+    #[test]
+    fn a_sweep_frees_the_rules_of_dropped_tokens() {
+        let cache = RuleCache::new("dc1".into(), DefaultPolicy::Deny);
+        let resolve_own = |number: u32| resolve(&cache, &[&policy(&number.to_string(), "read")]);
+        let mut authorizers: Vec<_> = (0..200).map(resolve_own).collect();
+        authorizers.truncate(1);
+        cache.sweep();
+        assert_eq!(cache.size().entries, 1);
+        let entries = cache.entries();
+        assert_eq!(entries.parsed.len(), 1);
+        assert!(entries.merged.capacity().max(entries.parsed.capacity()) < 50);
     }
 
     #[test]

@@ -26,6 +26,11 @@ impl Credentials {
         }
     }
 
+    /// Returns the token, unless the agent acts for itself.
+    pub(crate) fn client_token(&self) -> Option<&Secret<String>> {
+        self.token.as_ref().filter(|_| !self.is_own_request)
+    }
+
     /// Returns the caller of a request from `peer`. A server's own request is unrestricted, as it
     /// is on the leader, only if a certificate proves that the peer is a server.
     pub(crate) fn into_caller(self, peer: &rpc::Peer) -> Caller {

@@ -6,6 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use metrics::CacheSize;
 use model::Str;
 use parking_lot::Mutex;
 use raft::rt::{self, Instant, channel::Notify};
@@ -80,6 +81,15 @@ impl ReplyCache {
         let reply = result.ok().filter(|_| bytes < MAX_BYTES).map(|it| Arc::from(it.to_reply()));
         let previous = std::mem::replace(&mut entry.reply, reply.clone().map(|it| (rt::now(), it)));
         previous.map(|(_, it)| it) != reply
+    }
+
+    pub(super) fn size(&self) -> CacheSize {
+        let entries = self.entries.lock();
+        let bytes = entries.iter().map(|((_, inquiry), entry)| {
+            let reply = entry.reply.as_ref().map_or(0, |(_, reply)| reply.len());
+            size_of::<(Key, Entry)>() + inquiry.len() + reply
+        });
+        CacheSize { entries: entries.len(), bytes: bytes.sum() }
     }
 
     /// Returns, for each peering, the due inquiry that has waited longest.

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use metrics::CacheSize;
 use model::{Str, peering::Finding};
 use parking_lot::{Mutex, MutexGuard};
 use peering::{ConnectEvent, LinkStatus, StreamRecord, takeover::Takeovers};
@@ -401,6 +402,12 @@ impl StreamRegistry {
         if entries.len() < count {
             self.removed_at.store(self.notify_readers(), Ordering::Relaxed);
         }
+    }
+
+    /// Measures the entries, without the service lists that they share with the streams.
+    pub(super) fn size(&self) -> CacheSize {
+        let entries = self.entries().len();
+        CacheSize { entries, bytes: entries * size_of::<StreamEntry>() }
     }
 
     /// Returns the IDs of the peerings with a running stream.

@@ -1,38 +1,32 @@
 //! Query result cache. A result is computed once and shared by equal queries until one of its
 //! dependencies changes. All blocking readers of a query wait on one watch registration.
 
-use std::{
-    collections::{HashMap, VecDeque},
-    fmt,
-    sync::Arc,
-    time::Duration,
-};
+use std::sync::Arc;
 
+use metrics::CacheSize;
 use parking_lot::Mutex;
-use raft::rt::{self, Instant};
+use raft::watch::WATCH_BYTES;
 
 use super::{
-    erased::ErasedQuery,
-    history,
-    result::{AnyResult, Derived, EncodingBudget, Output, ResultState, ResultWatch},
+    erased::{ErasedQuery, query_bytes},
+    history::ROW_BYTES,
+    result::{AnyResult, EncodingBudget},
 };
+use crate::bounded_cache::{BoundedCache, Cached, Charge, Usage};
 
-/// Maximum total number of rows that cached results may hold or watch. A watched row takes about
-/// 200 bytes.
-const MAX_ROWS: usize = 200_000;
-/// Fixed overhead of a cache entry, expressed as a number of rows that count towards [`MAX_ROWS`].
-const ENTRY_COST: usize = 8;
-/// Lifetime of an entry. Without it, one-off lookups of unknown names would stay forever, because
-/// nothing invalidates them. The cost is that a hot query is recomputed once per lifetime.
-const ENTRY_TTL: Duration = Duration::from_secs(60);
+/// Approximate memory of an entry without its query, rows and watched keys, in bytes.
+const ENTRY_BYTES: usize = 1_024;
+/// Charge for a row of an incremental result, in bytes. The result shares its rows with its
+/// history, which is charged in full.
+const SHARED_ROW_BYTES: usize = ROW_BYTES / 5;
 /// Maximum total size of cached encodings, in bytes. Once the limit is reached, results are encoded
 /// separately for each reader.
 const MAX_ENCODED_BYTES: usize = 128 * 1024 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct ResultCache {
-    entries: Mutex<Entries>,
-    encoding_budget: EncodingBudget,
+    entries: Mutex<BoundedCache<Arc<dyn ErasedQuery>, Entry>>,
+    pub(crate) encoding_budget: EncodingBudget,
 }
 
 impl Default for ResultCache {
@@ -42,109 +36,111 @@ impl Default for ResultCache {
     }
 }
 
-#[derive(Default)]
-struct Entries {
-    by_query: HashMap<Arc<dyn ErasedQuery>, Entry>,
-    /// Keys with their insertion times, oldest first.
-    order: VecDeque<(Instant, Arc<dyn ErasedQuery>)>,
-    /// Sum of the entries' costs.
-    cost: usize,
-}
-
-impl fmt::Debug for Entries {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Entries").field("cost", &self.cost).finish_non_exhaustive()
-    }
-}
-
 struct Entry {
     slot: Arc<Slot>,
-    cost: usize,
+    charge: Charge,
 }
 
 /// The latest result of one query. It is computed under the lock, so concurrent readers wait for it
 /// instead of repeating the work.
 type Slot = Mutex<Option<AnyResult>>;
 
+impl Cached for Entry {
+    const MAX_BYTES: usize = 40 << 20;
+    const MAX_EMPTY_BYTES: usize = 8 << 20;
+
+    fn charge(&self) -> Charge {
+        self.charge
+    }
+
+    fn usage(&self) -> Usage {
+        // The slot is locked only if no reader references it, so this never waits for a query.
+        if Arc::strong_count(&self.slot) > 1 {
+            return Usage::InUse;
+        }
+        let slot = self.slot.lock();
+        match slot.as_ref().map(AnyResult::state).filter(|state| state.is_current()) {
+            Some(state) if state.watch.as_ref().is_some_and(|it| it.is_awaited()) => Usage::InUse,
+            Some(_) => Usage::Idle,
+            None => Usage::Obsolete,
+        }
+    }
+}
+
+// Removed entries are dropped after the lock is released, because unregistering many watches is
+// slow. Blocked readers keep their own reference to an evicted result.
 impl ResultCache {
-    /// Returns the cached result of `query` if it is current. Otherwise calls `run`, and caches and
-    /// returns its result.
+    /// Returns the cached result of `query` if it is current. Otherwise calls `run` with the budget
+    /// for its encodings, and caches and returns its result.
     pub(crate) fn get(
         &self,
         query: &dyn ErasedQuery,
-        run: impl FnOnce() -> (Box<dyn Output>, ResultWatch, Option<Derived>),
+        run: impl FnOnce(EncodingBudget) -> AnyResult,
     ) -> AnyResult {
         let slot = self.slot(query);
         let mut cached = slot.lock();
         if let Some(current) = cached.as_ref().filter(|result| result.state().is_current()) {
             return current.clone();
         }
-        let (output, watch, derived) = run();
-        let state = ResultState::shared(watch, self.encoding_budget.clone());
-        let result = output.into_result(state.with_derived(derived));
+        let result = run(self.encoding_budget.clone());
         let outdated = cached.replace(result.clone());
         drop(cached);
         drop(outdated);
-        // Count an incremental result as fewer rows, by the ratio of the two caches' limits,
-        // because it shares its rows with its history, which has the larger limit.
-        let discount = if query.is_incremental() { history::MAX_ROWS / MAX_ROWS } else { 1 };
-        let rows = result.state().watched_keys() + query.row_count(result.output()) / discount;
-        self.record_cost_and_evict(query, &slot, rows);
+        self.record_charge(query, &slot, &result);
         result
+    }
+
+    /// Drops the outdated and the idle results.
+    pub(crate) fn sweep(&self) {
+        let _removed = self.entries.lock().sweep();
+    }
+
+    pub(crate) fn size(&self) -> CacheSize {
+        self.entries.lock().size()
     }
 
     fn slot(&self, query: &dyn ErasedQuery) -> Arc<Slot> {
         let mut entries = self.entries.lock();
-        if let Some(entry) = entries.by_query.get(query) {
+        if let Some(entry) = entries.get(query) {
             return Arc::clone(&entry.slot);
         }
-        let key = query.to_shared();
         let slot = Arc::new(Slot::default());
-        entries.by_query.insert(Arc::clone(&key), Entry { slot: Arc::clone(&slot), cost: 0 });
-        entries.order.push_back((rt::now(), key));
+        let entry = Entry { slot: Arc::clone(&slot), charge: Charge::default() };
+        let _removed = entries.insert(query.to_shared(), entry);
+        drop(entries);
         slot
     }
 
-    /// Records the cost of a new result. Then evicts expired entries, and evicts the oldest entries
-    /// until the cache is within budget. Blocked readers keep their own reference to an evicted
-    /// result.
-    fn record_cost_and_evict(&self, query: &dyn ErasedQuery, slot: &Arc<Slot>, rows: usize) {
-        let mut entries = self.entries.lock();
-        let entry = entries.by_query.get_mut(query).filter(|entry| Arc::ptr_eq(&entry.slot, slot));
-        let Some(entry) = entry else { return };
-        let previous = std::mem::replace(&mut entry.cost, rows + ENTRY_COST);
-        entries.cost = entries.cost + rows + ENTRY_COST - previous;
-        // Evicted entries are dropped after the lock is released, because unregistering many
-        // watches is slow.
-        let mut evicted = Vec::new();
-        let now = rt::now();
-        while entries.order.len() > 1
-            && let Some((inserted, _)) = entries.order.front()
-            && (entries.cost > MAX_ROWS || now.duration_since(*inserted) >= ENTRY_TTL)
-        {
-            let oldest = entries.order.pop_front();
-            let Some(entry) = oldest.and_then(|(_, key)| entries.by_query.remove(&*key)) else {
-                break;
-            };
-            entries.cost -= entry.cost;
-            evicted.push(entry);
-        }
-        drop(entries);
+    fn record_charge(&self, query: &dyn ErasedQuery, slot: &Arc<Slot>, result: &AnyResult) {
+        let rows = query.row_count(result.output());
+        let row_bytes = if query.is_incremental() { SHARED_ROW_BYTES } else { ROW_BYTES };
+        let watch_bytes = result.state().watched_keys() * WATCH_BYTES;
+        let bytes = ENTRY_BYTES + query_bytes(query) + watch_bytes + rows * row_bytes;
+        let _removed = self.entries.lock().update(query, |entry| {
+            if Arc::ptr_eq(&entry.slot, slot) {
+                entry.charge = Charge { bytes, is_empty: rows == 0 };
+            }
+        });
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
     use raft::watch::Watchers;
     use state::query::{CoordinateList, PeeringList, Rows, StoreQuery};
 
     use super::*;
-    use crate::read::result::{CachedResult, digest};
+    use crate::{
+        bounded_cache::tests::pass_idle_time,
+        read::result::{CachedResult, Output, ResultState, ResultWatch, digest},
+    };
 
     fn get_any<Q: StoreQuery>(cache: &ResultCache, query: &Q) -> AnyResult {
         let registration = Watchers::default().register(&[]);
         let output: Box<dyn Output> = Box::new(Q::Rows::denied());
-        cache.get(query, || (output, ResultWatch::new(1, registration, None), None))
+        let watch = ResultWatch::new(1, registration, None);
+        cache.get(query, |budget| output.into_result(ResultState::shared(watch, budget)))
     }
 
     fn get<Q: StoreQuery>(cache: &ResultCache, query: &Q) -> Arc<CachedResult<Q::Rows>> {
@@ -157,7 +153,7 @@ mod tests {
 
     #[tokio::test]
     async fn encodings_stay_within_their_budget() {
-        let encoding_budget = EncodingBudget::new(10);
+        let encoding_budget = EncodingBudget::new(18);
         let cache = ResultCache { encoding_budget, ..Default::default() };
         let encode = |result: &CachedResult<_>, bytes: &'static str| {
             result.encoded("json", |_| Ok::<_, ()>(bytes.into())).unwrap()
@@ -167,7 +163,9 @@ mod tests {
         assert_eq!(encode(&first, "anew"), "12345678", "the encoding is cached");
         assert_eq!(encode(&second, "1234"), "1234");
         assert_eq!(encode(&second, "anew"), "anew", "the budget is exhausted");
-        drop((first, cache.entries.lock().by_query.clear()));
+        assert_eq!(cache.encoding_budget.size(), CacheSize { entries: 1, bytes: 12 });
+        drop(first);
+        pass_idle_time(|| cache.sweep());
         assert_eq!(encode(&second, "1234"), "1234");
         assert_eq!(encode(&second, "anew"), "1234");
     }
@@ -198,26 +196,34 @@ mod tests {
         let cache = ResultCache::default();
         get(&cache, &peerings("default"));
         get(&cache, &CoordinateList { partition: "default".into() });
-        assert_eq!(cache.entries.lock().by_query.len(), 2);
+        assert_eq!(cache.size().entries, 2);
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn entries_expire() {
+    #[test]
+    fn only_awaited_results_outlast_the_idle_time() {
         let cache = ResultCache::default();
-        let first = get_any(&cache, &peerings("unknown-0"));
-        for number in 0..100 {
+        let idle = get_any(&cache, &peerings("idle"));
+        let awaited = get_any(&cache, &peerings("awaited"));
+        let mut reader = Box::pin(awaited.changed());
+        assert!((&mut reader).now_or_never().is_none());
+        pass_idle_time(|| cache.sweep());
+        assert_eq!(cache.size().entries, 1);
+        assert!(idle.state().is_current(), "a reader can still block on an evicted result");
+        drop(reader);
+        pass_idle_time(|| cache.sweep());
+        assert_eq!(cache.size(), CacheSize::default());
+    }
+
+    #[test]
+    fn results_for_unknown_names_are_charged_and_bounded() {
+        let cache = ResultCache::default();
+        for number in 0..10_000 {
             get(&cache, &peerings(&format!("unknown-{number}")));
         }
-        assert!(Arc::ptr_eq(
-            &first.clone().downcast().unwrap(),
-            &get(&cache, &peerings("unknown-0"))
-        ));
-        assert_eq!(cache.entries.lock().by_query.len(), 100);
-        tokio::time::advance(ENTRY_TTL).await;
-        get(&cache, &peerings("new"));
-        let entries = cache.entries.lock();
-        assert_eq!((entries.by_query.len(), entries.order.len(), entries.cost), (1, 1, ENTRY_COST));
-        drop(entries);
-        assert!(first.state().is_current(), "a reader can still block on an evicted result");
+        assert!(cache.size().entries < Entry::MAX_EMPTY_BYTES / ENTRY_BYTES);
+        for number in 0..20 {
+            get(&cache, &peerings(&format!("{}{number}", "x".repeat(1 << 20))));
+        }
+        assert!(cache.size().entries < 8, "a long name counts too");
     }
 }

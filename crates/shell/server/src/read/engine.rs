@@ -30,7 +30,7 @@ use super::{
     delta::Patchable,
     erased::ErasedQuery,
     history::{Histories, History, Latest, Origin},
-    result::{AnyResult, CachedResult, Output, ResultState, ResultWatch},
+    result::{AnyResult, BlockedReaderGuard, CachedResult, Output, ResultState, ResultWatch},
 };
 use crate::{
     Identity, RpcError,
@@ -202,7 +202,7 @@ impl LeaderView for Overlay {
 pub(crate) struct QueryEngine {
     replica: Replica,
     overlay: Arc<Overlay>,
-    cache: ResultCache,
+    pub(crate) cache: ResultCache,
     pub(crate) histories: Histories,
     blocked_readers: AtomicU64,
 }
@@ -260,16 +260,19 @@ impl QueryEngine {
                 .read_and_watch(|reader| query.refresh(previous, reader, &*self.overlay));
             (value, ResultWatch::new(index, registration, streams))
         };
-        self.cache.get(query, || {
+        self.cache.get(query, |budget| {
             if !query.is_incremental() {
                 let (value, watch) = run(None);
-                return (value, watch, None);
+                return value.into_result(ResultState::shared(watch, budget));
             }
             self.histories.with(query, None, |history| {
                 let (value, watch) = run(history.latest.as_ref().map(|it| it.output.output()));
                 let origin = Origin::Unrestricted;
                 history.latest = Patchable::of(&*value).map(|output| Latest { output, origin });
-                (value, watch, Some(Arc::clone(&history.derived)))
+                let derived = Some(Arc::clone(&history.derived));
+                let state = ResultState::shared(watch, budget).with_derived(derived);
+                history.follow(&state);
+                value.into_result(state)
             })
         })
     }
@@ -452,6 +455,7 @@ impl QueryEngine {
             });
         }
         self.histories.with(query, Some(authorizer), |history| {
+            history.follow(all.state());
             let (value, is_filtered) = self.refresh_restricted(query, all, authorizer, history)?;
             let state = all.state().filtered().with_derived(Some(Arc::clone(&history.derived)));
             Some((value.into_result(state), is_filtered))
@@ -507,22 +511,5 @@ impl QueryEngine {
         let store = self.replica.store();
         let reader = Reader::with_authorizer(&store, authorizer);
         (query.run(&reader, &*self.overlay), reader.filtered_by_acls())
-    }
-}
-
-/// A guard that counts a blocked reader and decrements the count on drop, including when the query
-/// is cancelled.
-struct BlockedReaderGuard<'e>(&'e AtomicU64);
-
-impl<'e> BlockedReaderGuard<'e> {
-    fn new(count: &'e AtomicU64) -> Self {
-        count.fetch_add(1, Ordering::Relaxed);
-        Self(count)
-    }
-}
-
-impl Drop for BlockedReaderGuard<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -131,6 +131,27 @@ impl<Q: Query> ErasedQuery for Q {
     }
 }
 
+/// Estimates the memory of a query in bytes. The caller chooses the length of its names and tags.
+pub(super) fn query_bytes(query: &dyn ErasedQuery) -> usize {
+    let mut counter = ByteCounter(0);
+    query.hash_into(&mut counter);
+    counter.0
+}
+
+/// A hasher that measures the size of a value.
+struct ByteCounter(usize);
+
+impl Hasher for ByteCounter {
+    fn write(&mut self, bytes: &[u8]) {
+        // Each string also has a pointer and an allocation header.
+        self.0 += bytes.len() + 16;
+    }
+
+    fn finish(&self) -> u64 {
+        self.0 as u64
+    }
+}
+
 impl PartialEq for dyn ErasedQuery {
     fn eq(&self, other: &Self) -> bool {
         self.equals(other)

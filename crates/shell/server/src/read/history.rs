@@ -3,34 +3,35 @@
 //!
 //! A [`History`] belongs to one query and one set of ACL rules, and holds only what those rules
 //! allow reading. A delta between two of its versions therefore names no hidden instance. Losing a
-//! history costs one full read and one full transfer.
+//! history costs one full read and one full transfer, so a history does not expire while a reader
+//! is blocked on its result.
 
 use std::{
-    collections::{HashMap, VecDeque},
-    fmt,
-    hash::Hasher,
+    collections::VecDeque,
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use bytes::Bytes;
+use metrics::CacheSize;
 use model::acl::Authorizer;
 use parking_lot::Mutex;
 use raft::rt::{self, Instant};
 
 use super::{
     delta::Patchable,
-    erased::ErasedQuery,
-    result::{Derived, ResultWatch},
+    erased::{ErasedQuery, query_bytes},
+    result::{Derived, ResultState, ResultWatch},
 };
-use crate::forward::encode;
+use crate::{
+    bounded_cache::{BoundedCache, Cached, Charge, Usage},
+    forward::encode,
+};
 
-/// Maximum total cost of all histories, in rows. The rows' contents are shared with the store.
-pub(super) const MAX_ROWS: usize = 1_000_000;
-/// Fixed overhead of a history, in rows.
-const ENTRY_COST: usize = 16;
-/// Minimum time for which an unused history is retained. It exceeds the longest blocking read.
-const IDLE_TTL: Duration = Duration::from_secs(11 * 60);
+/// Approximate memory of a row of a result, in bytes. Its contents are shared with the store.
+pub(super) const ROW_BYTES: usize = 200;
+/// Approximate memory of a history without its query and rows, in bytes.
+const ENTRY_BYTES: usize = 1_536;
 /// Time for which a replaced version can be the base of a delta.
 const VERSION_TTL: Duration = Duration::from_secs(60);
 /// Fixed overhead of a replaced version, in rows. Its changed rows are counted in addition.
@@ -51,6 +52,8 @@ pub(crate) struct History {
     replaced_cost: usize,
     /// The last delta with the digests before and after it, for the agents that one change wakes.
     encoded: Option<([u64; 2], Bytes)>,
+    /// The watch on which the readers of this history's result block.
+    watch: Weak<ResultWatch>,
 }
 
 pub(super) struct Latest {
@@ -76,6 +79,18 @@ struct Replaced {
 }
 
 impl History {
+    /// Keeps this history for as long as a reader is blocked on `result`.
+    pub(crate) fn follow(&mut self, result: &ResultState) {
+        // After an eviction from the result cache, readers can still be blocked on an equal result.
+        if !self.is_awaited() {
+            self.watch = result.watch.as_ref().map(Arc::downgrade).unwrap_or_default();
+        }
+    }
+
+    fn is_awaited(&self) -> bool {
+        self.watch.upgrade().is_some_and(|watch| watch.is_awaited())
+    }
+
     /// Records that a client agent reads `output`, and keeps the previous version as a base for
     /// deltas. Drops the oldest versions once they expire, or together exceed about the size of
     /// `output`.
@@ -119,59 +134,56 @@ impl History {
         Some(bytes)
     }
 
-    fn cost(&self, query: &dyn ErasedQuery) -> usize {
-        const BYTES_PER_ROW: usize = 200;
-        let rows = match &self.latest {
-            Some(Latest { origin: Origin::FullyVisible, .. }) => self.replaced.len(),
-            Some(Latest { output, .. }) => query.row_count(output.output()) + self.replaced_cost,
-            None => self.served.as_ref().map_or(0, Patchable::row_count) + self.replaced_cost,
+    fn charge(&self, query: &dyn ErasedQuery) -> Charge {
+        let result_rows = match &self.latest {
+            Some(latest) => query.row_count(latest.output.output()),
+            None => self.served.as_ref().map_or(0, Patchable::row_count),
         };
-        // Count the size of the query too, because the caller chooses the length of its names and
-        // tags.
-        let mut bytes = ByteCounter(self.encoded.as_ref().map_or(0, |(_, delta)| delta.len()));
-        query.hash_into(&mut bytes);
-        ENTRY_COST + rows + bytes.0 / BYTES_PER_ROW
-    }
-}
-
-/// A hasher that measures the size of a value.
-struct ByteCounter(usize);
-
-impl Hasher for ByteCounter {
-    fn write(&mut self, bytes: &[u8]) {
-        // Each string also has a pointer and an allocation header.
-        self.0 += bytes.len() + 16;
-    }
-
-    fn finish(&self) -> u64 {
-        self.0 as u64
+        let is_shared = matches!(self.latest, Some(Latest { origin: Origin::FullyVisible, .. }));
+        let rows = if is_shared { self.replaced.len() } else { result_rows + self.replaced_cost };
+        let delta_bytes = self.encoded.as_ref().map_or(0, |(_, delta)| delta.len());
+        Charge {
+            bytes: ENTRY_BYTES + query_bytes(query) + delta_bytes + rows * ROW_BYTES,
+            is_empty: result_rows == 0,
+        }
     }
 }
 
 /// A query and the address of its rules. Tokens with equal policies share one [`Authorizer`].
 type Key = (Arc<dyn ErasedQuery>, Option<usize>);
 
-#[derive(Default)]
-pub(crate) struct Histories(Mutex<Entries>);
-
-#[derive(Default)]
-struct Entries {
-    by_key: HashMap<Key, Entry>,
-    /// Candidates for eviction with the times at which they were queued, oldest first.
-    queue: VecDeque<(Instant, Key)>,
-    /// Sum of the entries' costs.
-    cost: usize,
-}
+#[derive(Debug, Default)]
+pub(crate) struct Histories(Mutex<BoundedCache<Key, Entry>>);
 
 struct Entry {
     history: Arc<Mutex<History>>,
-    /// Prevents other rules from being allocated at the address in the key.
-    _rules: Option<Weak<Authorizer>>,
-    cost: usize,
-    /// Set if the entry was used since it was queued, so that it is queued again.
-    is_used: bool,
+    /// Also prevents other rules from being allocated at the address in the key.
+    rules: Option<Weak<Authorizer>>,
+    charge: Charge,
 }
 
+impl Cached for Entry {
+    /// Enough for a million rows.
+    const MAX_BYTES: usize = 200 << 20;
+    const MAX_EMPTY_BYTES: usize = 4 << 20;
+
+    fn charge(&self) -> Charge {
+        self.charge
+    }
+
+    fn usage(&self) -> Usage {
+        // The history is locked only if no reader references it, so this never waits for a query.
+        if self.rules.as_ref().is_some_and(|rules| rules.strong_count() == 0) {
+            Usage::Obsolete
+        } else if Arc::strong_count(&self.history) > 1 || self.history.lock().is_awaited() {
+            Usage::InUse
+        } else {
+            Usage::Idle
+        }
+    }
+}
+
+// Large results are slow to drop, so removed entries are dropped outside the lock.
 impl Histories {
     /// Calls `access` with the history of `query` for `rules`, which is `None` without ACLs. Other
     /// calls for the same query and rules wait meanwhile, instead of repeating the work.
@@ -181,59 +193,40 @@ impl Histories {
         rules: Option<&Arc<Authorizer>>,
         access: impl FnOnce(&mut History) -> T,
     ) -> T {
-        let key = (query.to_shared(), rules.map(|rules| Arc::as_ptr(rules).addr()));
-        let shared = self.0.lock().get_or_insert(&key, rules);
+        let key: Key = (query.to_shared(), rules.map(|rules| Arc::as_ptr(rules).addr()));
+        let shared = self.get_or_insert(&key, rules);
         let mut history = shared.lock();
         let result = access(&mut history);
-        let cost = history.cost(query);
+        let charge = history.charge(query);
         drop(history);
-        // Large results are slow to drop, so that happens outside the lock.
-        let _evicted = self.0.lock().record_cost_and_evict(&key, cost);
+        self.record_charge(&key, charge);
         result
     }
-}
 
-impl Entries {
-    fn get_or_insert(&mut self, key: &Key, rules: Option<&Arc<Authorizer>>) -> Arc<Mutex<History>> {
-        let entry = self.by_key.entry(key.clone()).and_modify(|entry| entry.is_used = true);
-        let entry = entry.or_insert_with(|| {
-            self.queue.push_back((rt::now(), key.clone()));
-            Entry {
-                history: Arc::default(),
-                _rules: rules.map(Arc::downgrade),
-                cost: 0,
-                is_used: false,
-            }
-        });
-        Arc::clone(&entry.history)
+    /// Drops the idle histories, and those whose rules no token uses.
+    pub(crate) fn sweep(&self) {
+        let _removed = self.0.lock().sweep();
     }
 
-    fn record_cost_and_evict(&mut self, key: &Key, cost: usize) -> Vec<Entry> {
-        if let Some(entry) = self.by_key.get_mut(key) {
-            self.cost = self.cost + cost - std::mem::replace(&mut entry.cost, cost);
-        }
-        let now = rt::now();
-        let mut evicted = Vec::new();
-        while self
-            .queue
-            .front()
-            .is_some_and(|(at, _)| self.cost > MAX_ROWS || now - *at >= IDLE_TTL)
-            && let Some((_, key)) = self.queue.pop_front()
-        {
-            if self.by_key.get_mut(&key).is_some_and(|entry| std::mem::take(&mut entry.is_used)) {
-                self.queue.push_back((now, key));
-            } else if let Some(entry) = self.by_key.remove(&key) {
-                self.cost -= entry.cost;
-                evicted.push(entry);
-            }
-        }
-        evicted
+    pub(crate) fn size(&self) -> CacheSize {
+        self.0.lock().size()
     }
-}
 
-impl fmt::Debug for Histories {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Histories").finish_non_exhaustive()
+    fn get_or_insert(&self, key: &Key, rules: Option<&Arc<Authorizer>>) -> Arc<Mutex<History>> {
+        let mut entries = self.0.lock();
+        if let Some(entry) = entries.get(key) {
+            return Arc::clone(&entry.history);
+        }
+        let history = Arc::new(Mutex::new(History::default()));
+        let rules = rules.map(Arc::downgrade);
+        let entry = Entry { history: Arc::clone(&history), rules, charge: Charge::default() };
+        let _removed = entries.insert(key.clone(), entry);
+        drop(entries);
+        history
+    }
+
+    fn record_charge(&self, key: &Key, charge: Charge) {
+        let _removed = self.0.lock().update(key, |entry| entry.charge = charge);
     }
 }
 
@@ -242,25 +235,34 @@ mod tests {
     use state::query::PeeringList;
 
     use super::*;
+    use crate::bounded_cache::tests::pass_idle_time;
 
-    #[tokio::test(start_paused = true)]
-    async fn unused_histories_are_evicted_by_cost_and_by_age() {
+    fn query(name: &str) -> PeeringList {
+        PeeringList { partition: name.into() }
+    }
+
+    #[test]
+    fn histories_of_unknown_names_are_bounded_and_expire() {
         let histories = Histories::default();
-        // Sets the cost of a history, and returns its previous cost.
-        let charge = |name: &str, cost: usize| {
-            let query = PeeringList { partition: name.into() };
-            histories.with(&query, None, |it| std::mem::replace(&mut it.replaced_cost, cost))
-        };
-        charge("used", 1);
-        for number in 0..50 {
-            charge(&number.to_string(), MAX_ROWS / 10);
-            assert!(histories.0.lock().cost <= MAX_ROWS);
-            assert_eq!(charge("used", 1), 1);
+        for number in 0..5_000 {
+            histories.with(&query(&format!("unknown-{number}")), None, |_| ());
         }
-        tokio::time::advance(IDLE_TTL).await;
-        assert_eq!(charge("used", 1), 1);
-        assert_eq!(histories.0.lock().cost, ENTRY_COST + 1);
-        charge(&"x".repeat(200_000), 0);
-        assert!(histories.0.lock().cost > 1_000, "a long name counts too");
+        assert!(histories.size().entries < Entry::MAX_EMPTY_BYTES / ENTRY_BYTES);
+        pass_idle_time(|| histories.sweep());
+        assert_eq!(histories.size(), CacheSize::default());
+        histories.with(&query(&"x".repeat(200_000)), None, |_| ());
+        assert!(histories.size().bytes > 200_000, "a long name counts too");
+    }
+
+    #[test]
+    fn a_history_is_dropped_with_its_rules() {
+        let histories = Histories::default();
+        let rules = Arc::new(Authorizer::recovery("node"));
+        histories.with(&query("web"), Some(&rules), |_| ());
+        histories.sweep();
+        assert_eq!(histories.size().entries, 1);
+        drop(rules);
+        histories.sweep();
+        assert_eq!(histories.size().entries, 0);
     }
 }

@@ -1,23 +1,25 @@
 //! Shared query results, with cached encodings and change notification.
 
+mod budget;
 mod filtered;
 
 use std::{
     any::Any,
     fmt,
     hash::{DefaultHasher, Hasher},
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use raft::{
-    rt::channel::{OwnedSemaphorePermit, Semaphore},
-    watch::Registration,
-};
+use raft::watch::Registration;
 
-use self::filtered::FilteredResults;
+pub(crate) use self::budget::EncodingBudget;
+use self::{budget::Permit, filtered::FilteredResults};
 use crate::{RpcError, peers::StreamWatch};
 
 /// Maximum number of encodings cached per result. Further encodings are not cached.
@@ -243,27 +245,13 @@ impl ResultState {
     }
 }
 
-/// The memory that the cached encodings of all results may take, with one permit per byte. Clones
-/// share it.
-#[derive(Clone, Debug)]
-pub(crate) struct EncodingBudget(Arc<Semaphore>);
-
-impl EncodingBudget {
-    pub(crate) fn new(bytes: usize) -> Self {
-        Self(Arc::new(Semaphore::new(bytes)))
-    }
-
-    fn take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.0).try_acquire_many_owned(u32::try_from(bytes).ok()?).ok()
-    }
-}
-
 /// A watch that detects when a cached result is outdated. Its address also identifies that version
 /// of the result.
 #[derive(Debug)]
 pub(crate) struct ResultWatch {
     index: u64,
     source: WatchSource,
+    blocked_readers: AtomicU64,
 }
 
 enum WatchSource {
@@ -288,14 +276,16 @@ impl ResultWatch {
         registration: Registration,
         streams: Option<StreamWatch>,
     ) -> Self {
-        Self { index, source: WatchSource::Store { registration, streams } }
+        let source = WatchSource::Store { registration, streams };
+        Self { index, source, blocked_readers: AtomicU64::new(0) }
     }
 
     pub(crate) fn remote(
         index: u64,
         changed: impl Fn() -> BoxFuture<'static, ()> + Send + Sync + 'static,
     ) -> Self {
-        Self { index, source: WatchSource::Remote(Box::new(changed)) }
+        let source = WatchSource::Remote(Box::new(changed));
+        Self { index, source, blocked_readers: AtomicU64::new(0) }
     }
 
     fn is_current(&self) -> bool {
@@ -303,7 +293,13 @@ impl ResultWatch {
         !registration.has_changed() && streams.as_ref().is_none_or(StreamWatch::is_current)
     }
 
+    /// Returns `true` if the result is current, and a reader waits for it to change.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.blocked_readers.load(Ordering::Relaxed) > 0 && self.is_current()
+    }
+
     pub(crate) async fn changed(&self) {
+        let _blocked = BlockedReaderGuard::new(&self.blocked_readers);
         let changed: BoxFuture<'_, ()> = match &self.source {
             WatchSource::Store { registration, streams: None } => {
                 return registration.changed().await;
@@ -345,14 +341,14 @@ struct EncodingCache {
 struct RpcEncoding {
     digest: u64,
     /// `None` if it did not fit the budget.
-    body: Option<(Bytes, OwnedSemaphorePermit)>,
+    body: Option<(Bytes, Permit)>,
 }
 
 #[derive(Debug)]
 struct Encoding {
     name: Box<str>,
     bytes: Bytes,
-    _permit: OwnedSemaphorePermit,
+    _permit: Permit,
 }
 
 impl Encodings {
@@ -395,19 +391,36 @@ impl Encodings {
         entries.iter().find(|cached| *cached.name == *name).map(|cached| cached.bytes.clone())
     }
 
-    fn insert(&self, name: &str, bytes: Vec<u8>) -> Bytes {
+    fn insert(&self, name: &str, mut bytes: Vec<u8>) -> Bytes {
+        let Some(cache) = &self.0 else { return bytes.into() };
+        let fits = bytes.len() <= MAX_ENCODING_BYTES && name.len() <= MAX_NAME_BYTES;
+        let permit = fits.then(|| cache.budget.take(name.len() + bytes.len())).flatten();
+        let Some(permit) = permit else { return bytes.into() };
+        // `Bytes` would keep the unused capacity, which the budget does not count.
+        bytes.shrink_to_fit();
         let bytes = Bytes::from(bytes);
-        if let Some(cache) = &self.0
-            && bytes.len() <= MAX_ENCODING_BYTES
-            && name.len() <= MAX_NAME_BYTES
-            && let Some(permit) = cache.budget.take(bytes.len())
-        {
-            let mut entries = cache.entries.lock();
-            // Another reader may have inserted the same encoding meanwhile.
-            if entries.len() < MAX_ENCODINGS && entries.iter().all(|cached| *cached.name != *name) {
-                entries.push(Encoding { name: name.into(), bytes: bytes.clone(), _permit: permit });
-            }
+        let mut entries = cache.entries.lock();
+        // Another reader may have inserted the same encoding meanwhile.
+        if entries.len() < MAX_ENCODINGS && entries.iter().all(|cached| *cached.name != *name) {
+            entries.push(Encoding { name: name.into(), bytes: bytes.clone(), _permit: permit });
         }
         bytes
+    }
+}
+
+/// A guard that counts a blocked reader and decrements the count on drop, including when the query
+/// is cancelled.
+pub(super) struct BlockedReaderGuard<'e>(&'e AtomicU64);
+
+impl<'e> BlockedReaderGuard<'e> {
+    pub(super) fn new(count: &'e AtomicU64) -> Self {
+        count.fetch_add(1, Ordering::Relaxed);
+        Self(count)
+    }
+}
+
+impl Drop for BlockedReaderGuard<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }

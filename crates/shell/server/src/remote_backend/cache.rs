@@ -2,25 +2,36 @@
 //!
 //! The least recently used entries are evicted first. Entries with blocked readers are never
 //! evicted and come on top of the limits; the HTTP connection limits bound their number.
+//!
+//! A held result also takes memory on a server. After [`IDLE_TTL`] without a read it is *dormant*,
+//! and stays only if it lists instances or is among the last [`MAX_DORMANT`] others.
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use bytes::Bytes;
+use metrics::CacheSize;
 use raft::rt::{self, Instant};
 
-use super::entry::Entry;
+use super::entry::{Entry, Held};
+use crate::{
+    bounded_cache::IDLE_TTL,
+    read::{delta::Patchable, message::Target},
+};
 
 pub(super) const MAX_ENTRIES: usize = 4_096;
-/// Maximum total size of the keys and encoded results, in bytes.
-const MAX_BYTES: usize = 32 << 20;
+/// Approximate memory of an entry and its subscription, without the key and the result, in bytes.
+const ENTRY_BYTES: usize = 8 << 10;
+/// Maximum total size of the entries, with their results in encoded form, in bytes.
+const MAX_BYTES: usize = 48 << 20;
 /// Size from which a result that is updated by deltas counts towards [`MAX_LARGE_BYTES`] instead of
 /// `MAX_BYTES`.
 const MIN_LARGE_BYTES: usize = 1 << 20;
 /// Maximum total size of the large results that are updated by deltas. The limit is high, because
 /// evicting such a result makes the next lookup transfer a whole service.
 const MAX_LARGE_BYTES: usize = 256 << 20;
-/// Time after its last use at which an entry without a subscription expires.
-const IDLE_TTL: Duration = Duration::from_secs(60);
+/// Maximum number of dormant results that are not lists of instances. Nothing tells if the names in
+/// their queries still exist.
+pub(super) const MAX_DORMANT: usize = 256;
 
 #[derive(Default)]
 pub(super) struct Cache {
@@ -35,6 +46,12 @@ struct Slot {
     used_at: Instant,
 }
 
+impl Slot {
+    fn size(&self, key: &[u8]) -> usize {
+        ENTRY_BYTES + key.len() + self.entry.size()
+    }
+}
+
 impl Cache {
     pub(super) fn get(&mut self, key: &[u8]) -> Option<Arc<Entry>> {
         let slot = self.entries.get_mut(key)?;
@@ -44,7 +61,7 @@ impl Cache {
 
     pub(super) fn insert(&mut self, key: &[u8], entry: Entry) -> Arc<Entry> {
         self.added.0 += 1;
-        self.charge(key.len());
+        self.charge(ENTRY_BYTES + key.len());
         let slot = Slot { entry: Arc::new(entry), used_at: rt::now() };
         let entry = Arc::clone(&slot.entry);
         self.entries.insert(Bytes::copy_from_slice(key), slot);
@@ -60,6 +77,22 @@ impl Cache {
         }
     }
 
+    /// Removes the entries without blocked readers whose target `matches`.
+    pub(super) fn remove_unread(&mut self, matches: impl Fn(&Target) -> bool) {
+        self.entries.retain(|_, slot| {
+            let is_removed = !slot.entry.has_readers() && matches(&slot.entry.target);
+            if is_removed {
+                slot.entry.release();
+            }
+            !is_removed
+        });
+    }
+
+    pub(super) fn size(&self) -> CacheSize {
+        let bytes = self.entries.iter().map(|(key, slot)| slot.size(key)).sum();
+        CacheSize { entries: self.entries.len(), bytes }
+    }
+
     pub(super) fn sweep(&mut self) {
         let now = rt::now();
         let mut idle: Vec<_> =
@@ -68,9 +101,11 @@ impl Cache {
         idle.sort_by_cached_key(|(_, slot)| (!slot.entry.is_subscribed(), now - slot.used_at));
         let (mut count, mut bytes, mut evicted) = (0, 0, Vec::new());
         let mut large_bytes = 0;
+        let mut dormant = 0;
         for (key, slot) in idle {
-            let size = key.len() + slot.entry.size();
-            let is_expired = now - slot.used_at >= IDLE_TTL && !slot.entry.is_subscribed();
+            let size = slot.size(key);
+            let is_expired =
+                now - slot.used_at >= IDLE_TTL && !stays_when_idle(&slot.entry, &mut dormant);
             let (used, limit) =
                 if slot.entry.target.accepts_delta && slot.entry.size() >= MIN_LARGE_BYTES {
                     (&mut large_bytes, MAX_LARGE_BYTES)
@@ -92,6 +127,19 @@ impl Cache {
     }
 }
 
+/// Decides if an idle entry stays. `dormant` counts the entries that [`MAX_DORMANT`] limits.
+fn stays_when_idle(entry: &Entry, dormant: &mut usize) -> bool {
+    // A subscription without a server stays, because its result could not be read again.
+    let Some(Held { snapshot, interrupted_for: None }) = entry.held() else {
+        return entry.is_subscribed();
+    };
+    if let Some(list) = Patchable::of(snapshot.result.output()) {
+        return list.row_count() > 0;
+    }
+    *dormant += 1;
+    *dormant <= MAX_DORMANT
+}
+
 impl fmt::Debug for Cache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Cache").field("entries", &self.entries.len()).finish_non_exhaustive()
@@ -101,10 +149,7 @@ impl fmt::Debug for Cache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        Consistency, RpcError,
-        read::message::{Subject, Target},
-    };
+    use crate::{Consistency, RpcError, read::message::Subject};
 
     fn insert(cache: &mut Cache, key: &[u8]) -> Arc<Entry> {
         let target = Target::anonymous(Subject::Ping);

@@ -17,6 +17,8 @@ use std::{
 };
 
 use futures_util::FutureExt;
+use metrics::CacheSize;
+use model::Secret;
 use parking_lot::Mutex;
 use raft::rt::{self, channel::watch};
 
@@ -60,7 +62,7 @@ pub(super) struct Reads {
     view: Arc<View>,
     tasks: Tasks,
     cache: Mutex<Cache>,
-    budget: EncodingBudget,
+    pub(super) budget: EncodingBudget,
     subscriptions: AtomicU32,
 }
 
@@ -71,8 +73,15 @@ impl Reads {
         Arc::new(Self { upstream, view, tasks, cache, budget, subscriptions })
     }
 
-    pub(super) fn sweep(&self) {
-        self.cache.lock().sweep();
+    /// Drops the expired results, and those that were read with a token that `is_rejected`.
+    pub(super) fn sweep(&self, is_rejected: &dyn Fn(&Secret<String>) -> bool) {
+        let mut cache = self.cache.lock();
+        cache.remove_unread(|target| target.credentials.client_token().is_some_and(is_rejected));
+        cache.sweep();
+    }
+
+    pub(super) fn size(&self) -> CacheSize {
+        self.cache.lock().size()
     }
 
     pub(super) fn find(&self, target: &Target) -> Result<Option<Arc<Entry>>, RpcError> {

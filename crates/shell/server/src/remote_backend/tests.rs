@@ -14,6 +14,7 @@ use state::query::{KvGet, KvList};
 use super::*;
 use crate::{
     ClusterClient, QueryResult,
+    bounded_cache::IDLE_TTL,
     forward::Route,
     test_cluster::{TestCluster, wait_for},
 };
@@ -59,6 +60,11 @@ fn use_server(client: &ClusterClient, number: u8) {
 
 fn report_servers(cluster: &TestCluster, status: MemberStatus) {
     (0..3).for_each(|number| cluster.gossip.set_status(&TestCluster::name(number), status));
+}
+
+/// Returns the number of entries in one of the agent's caches.
+fn cached(client: &ClusterClient, cache: &str) -> usize {
+    client.remote_backend().upstream.metrics.cache_sizes()[cache].entries
 }
 
 fn from_json<T: DeserializeOwned>(value: Value) -> T {
@@ -349,6 +355,22 @@ async fn held_results_follow_changes_and_outlast_the_servers() {
     wait_for("the held result", || (held() == Ok(Some(10))).then_some(())).await;
     rt::sleep(LOOKUP_HOLD + 10 * SECOND).await;
     assert_eq!(held(), Err(RpcError::NotCached), "an unused subscription ends");
+    client.shutdown().await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_latest_dormant_results_stay_subscribed() {
+    let cluster = TestCluster::start(1).await;
+    let client = client_with(&cluster, |_| {});
+    for number in 0..cache::MAX_DORMANT + 10 {
+        client.fetch_stale(ANONYMOUS, &key(&number.to_string())).await.unwrap();
+        rt::sleep(SECOND / 100).await;
+    }
+    rt::sleep(IDLE_TTL + 2 * SWEEP_INTERVAL).await;
+    assert_eq!(cached(&client, "agent_results"), cache::MAX_DORMANT);
+    assert_eq!(client.query_stale(ANONYMOUS, &key("9")), Err(RpcError::NotCached));
+    assert_eq!(client.query_stale(ANONYMOUS, &key("10")), Ok(None));
     client.shutdown().await;
     cluster.shutdown().await;
 }

@@ -3,10 +3,14 @@
 //! A server sends a token's policies, which are compiled here and used for `acl.token_ttl`. They
 //! govern only what the agent answers itself: a server authorizes each request that it receives
 //! with the token's current rules. If no server answers, `acl.down_policy` applies.
+//!
+//! The rules of an unused token do not expire, because `extend-cache` may need them at any time. A
+//! server is instead asked, at growing intervals, if the token still exists.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
+use metrics::CacheSize;
 use model::{
     Caller, Secret, Str,
     acl::{ANONYMOUS_SECRET, Authorizer, DefaultPolicy, Rules, fingerprint},
@@ -27,12 +31,15 @@ use super::{
 use crate::{
     Consistency, Identity, RpcError,
     acl::{RuleCache, TokenRules, token_deadline},
+    bounded_cache::{BoundedCache, Cached, Charge, IDLE_TTL, SWEEP_INTERVAL, Usage},
     forward::decode,
     read::message::{Subject, Version},
 };
 
-/// Maximum number of cached tokens.
-const MAX_TOKENS: usize = 4_096;
+/// Approximate memory of a cache entry without its secret and its identity, in bytes.
+const ENTRY_BYTES: usize = 512;
+/// Maximum interval at which a server is asked if an unused token still exists.
+const MAX_RECHECK_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Maximum wait for a server before `acl.down_policy` applies. It allows for a second server.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time after a failure during which requests do not wait for another attempt.
@@ -51,6 +58,15 @@ enum DownPolicy {
     AsyncCache,
 }
 
+/// The reason for asking a server about a token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Purpose {
+    /// A request or a stream needs current permissions.
+    Use,
+    /// The token is unused. A failure changes nothing, and in particular applies no down policy.
+    Recheck,
+}
+
 #[derive(Debug)]
 pub(super) struct Tokens {
     upstream: Arc<Upstream>,
@@ -59,17 +75,20 @@ pub(super) struct Tokens {
     down_policy: DownPolicy,
     unrestricted: Arc<Identity>,
     recovery: Arc<Identity>,
-    rules: RuleCache,
+    pub(super) rules: RuleCache,
     /// The source of the registrations through which identities are invalidated.
     watchers: Watchers,
     /// The key is the fingerprint of the secret.
-    cache: Mutex<BTreeMap<Str, Arc<CachedToken>>>,
+    cache: Mutex<BoundedCache<Str, Arc<CachedToken>>>,
     refresh_wanted: Notify,
 }
 
 #[derive(Debug)]
 struct CachedToken {
+    key: Str,
     secret: Option<Secret<String>>,
+    /// Set if a rejection must not expire, because the down policy would allow the token.
+    retains_rejection: bool,
     /// Locked while a server is asked.
     turn: channel::Mutex<()>,
     state: Mutex<State>,
@@ -83,6 +102,8 @@ struct State {
     /// Time until which `outcome` is used without asking a server.
     fresh_until: Instant,
     used_at: Instant,
+    /// Time at which a server last confirmed the rules.
+    confirmed_at: Instant,
     is_wanted: bool,
     /// Set if an ACL write may have overtaken the last attempt.
     is_overtaken: bool,
@@ -150,7 +171,8 @@ impl Tokens {
         let (Caller::Client(secret), true) = (caller, self.is_enabled) else { return };
         let token = self.entry(secret.as_ref());
         let is_usable = {
-            let state = token.state.lock();
+            let mut state = token.state.lock();
+            state.used_at = rt::now();
             let is_async = self.down_policy == DownPolicy::AsyncCache && state.version.is_some();
             // A rejection is not reused, because the token may have been created since.
             state.outcome.is_ok() && (rt::now() < state.fresh_until || is_async)
@@ -160,7 +182,7 @@ impl Tokens {
         }
         self.upstream.metrics.count("acl.token.cache_miss");
         let start = rt::now();
-        self.refresh(&token).await;
+        self.refresh(&token, Purpose::Use).await;
         self.upstream.metrics.measure("acl.ResolveToken", rt::now() - start);
     }
 
@@ -183,48 +205,96 @@ impl Tokens {
         loop {
             drop(rt::timeout_at(rt::now() + SILENCE, self.refresh_wanted.notified()).await);
             let now = rt::now();
-            let is_due = |token: &&Arc<CachedToken>| {
-                let state = token.state.lock();
-                let is_held = state.outcome.as_ref().is_ok_and(|one| Arc::strong_count(one) > 1);
-                now >= state.fresh_until && (state.is_wanted || is_held)
+            let due = self.select(&|it| now >= it.fresh_until && (it.is_wanted || it.is_held()));
+            let refresh = |token: Arc<CachedToken>| async move {
+                self.refresh(&token, Purpose::Use).await;
             };
-            let due: Vec<_> = self.cache.lock().values().filter(is_due).cloned().collect();
-            let refresh = |token: Arc<CachedToken>| async move { self.refresh(&token).await };
             stream::iter(due).for_each_concurrent(MAX_REFRESHES, refresh).await;
             rt::sleep(SILENCE / 20).await;
         }
     }
 
-    fn entry(&self, secret: Option<&Secret<String>>) -> Arc<CachedToken> {
-        let (key, now) = (key(secret), rt::now());
-        let mut cache = self.cache.lock();
-        if cache.len() >= MAX_TOKENS && !cache.contains_key(&key) {
-            evict(&mut cache);
+    /// Drops the rules of deleted tokens, and later the records of their rejection. Nothing expires
+    /// unless the agent `is_connected`, so that an outage does not revive a token. Never returns.
+    pub(super) async fn drop_unused(&self, is_connected: impl Fn() -> bool) {
+        loop {
+            rt::sleep(SWEEP_INTERVAL).await;
+            if !is_connected() {
+                continue;
+            }
+            let removed = self.cache.lock().sweep();
+            invalidate(removed);
+            let now = rt::now();
+            let due = self.select(&|state| state.needs_recheck(now));
+            for token in due {
+                if !self.refresh(&token, Purpose::Recheck).await {
+                    break;
+                }
+            }
+            self.rules.sweep();
         }
-        Arc::clone(cache.entry(key).or_insert_with(|| {
-            let state = State {
-                outcome: Err(RpcError::NotCached),
-                version: None,
-                fresh_until: now,
-                used_at: now,
-                is_wanted: false,
-                is_overtaken: false,
-                attempts: (0, 0),
-            };
-            let (secret, turn) = (secret.cloned(), channel::Mutex::default());
-            Arc::new(CachedToken { secret, turn, state: Mutex::new(state) })
-        }))
     }
 
-    /// Asks a server for the token's rules. Concurrent callers share an attempt.
-    async fn refresh(&self, token: &CachedToken) {
+    /// Returns `true` if the last reply of a server was that the token does not exist.
+    pub(super) fn is_rejected(&self, secret: &Secret<String>) -> bool {
+        let key = key(Some(secret));
+        self.cache.lock().peek(&key).is_some_and(|token| token.state.lock().is_rejected())
+    }
+
+    pub(super) fn size(&self) -> CacheSize {
+        self.cache.lock().size()
+    }
+
+    /// Returns the tokens whose state `matches`, in an order that a simulation can repeat.
+    fn select(&self, matches: &dyn Fn(&State) -> bool) -> Vec<Arc<CachedToken>> {
+        let cache = self.cache.lock();
+        let selected = cache.values().filter(|token| matches(&token.state.lock()));
+        let mut tokens: Vec<_> = selected.cloned().collect();
+        drop(cache);
+        tokens.sort_unstable_by(|one, other| one.key.cmp(&other.key));
+        tokens
+    }
+
+    fn entry(&self, secret: Option<&Secret<String>>) -> Arc<CachedToken> {
+        let key = key(secret);
+        let mut cache = self.cache.lock();
+        if let Some(token) = cache.get(&key) {
+            return Arc::clone(token);
+        }
+        let now = rt::now();
+        let state = State {
+            outcome: Err(RpcError::NotCached),
+            version: None,
+            fresh_until: now,
+            used_at: now,
+            confirmed_at: now,
+            is_wanted: false,
+            is_overtaken: false,
+            attempts: (0, 0),
+        };
+        let token = Arc::new(CachedToken {
+            key: key.clone(),
+            secret: secret.cloned(),
+            retains_rejection: self.down_policy == DownPolicy::Allow,
+            turn: channel::Mutex::default(),
+            state: Mutex::new(state),
+        });
+        let removed = cache.insert(key, Arc::clone(&token));
+        drop(cache);
+        invalidate(removed);
+        token
+    }
+
+    /// Asks a server for the token's rules. Concurrent callers share an attempt. Returns `false` if
+    /// no server answered this call's own attempt.
+    async fn refresh(&self, token: &CachedToken, purpose: Purpose) -> bool {
         let arrival = token.state.lock().attempts;
         let _turn = token.turn.lock().await;
         let (attempt, known) = {
             let mut state = token.state.lock();
             let has_ended = state.attempts.1 > arrival.1;
             if state.attempts.1 > arrival.0 || has_ended && rt::now() < state.fresh_until {
-                return;
+                return true;
             }
             state.attempts.0 += 1;
             state.is_overtaken = false;
@@ -239,10 +309,15 @@ impl Tokens {
             let identity = fetched.body.map(|body| self.compile(decode(&body.0)?)).transpose()?;
             Ok((identity, fetched.meta.version))
         });
+        let is_answered = !resolved.as_ref().is_err_and(RpcError::is_retry_safe);
+        if !is_answered && purpose == Purpose::Recheck {
+            return false;
+        }
         let mut state = token.state.lock();
         (state.attempts.1, state.is_wanted) = (attempt, false);
         match resolved {
             Ok((identity, version)) => {
+                state.confirmed_at = start;
                 state.fresh_until = if state.is_overtaken { start } else { start + self.ttl };
                 if let Some(identity) = identity {
                     state.replace(Ok(identity), Some(version));
@@ -254,6 +329,10 @@ impl Tokens {
                 state.replace(Err(error), None);
             }
         }
+        drop(state);
+        let removed = self.cache.lock().update(&token.key, |_| {});
+        invalidate(removed);
+        is_answered
     }
 
     fn apply_down_policy(&self, state: &mut State, error: &RpcError) {
@@ -288,11 +367,55 @@ impl Tokens {
             token.as_ref().and_then(|token| token_deadline(token, self.upstream.now()));
         let registration = self.watchers.register(&[]);
         let identity = Identity::from_token(token, authorizer, index, expires_at, registration);
-        Ok(Arc::new(identity.confined_to(host_node)))
+        let rule_bytes = RuleCache::estimate_bytes(&policies);
+        Ok(Arc::new(identity.confined_to(host_node).with_rule_bytes(rule_bytes)))
+    }
+}
+
+impl Cached for Arc<CachedToken> {
+    /// Enough for about 5,000 tokens that each have small rules of their own.
+    const MAX_BYTES: usize = 24 << 20;
+    const MAX_EMPTY_BYTES: usize = 2 << 20;
+
+    fn charge(&self) -> Charge {
+        let state = self.state.lock();
+        let secret_bytes = self.secret.as_ref().map_or(0, |secret| secret.expose().len());
+        let identity_bytes = state.outcome.as_ref().map_or(0, |identity| identity.size());
+        let bytes = ENTRY_BYTES + secret_bytes + identity_bytes;
+        Charge { bytes, is_empty: state.version.is_none() }
+    }
+
+    fn usage(&self) -> Usage {
+        let state = self.state.lock();
+        if Self::strong_count(self) > 1 || state.is_held() {
+            Usage::InUse
+        } else if state.version.is_some() || self.retains_rejection && state.is_rejected() {
+            Usage::Retained
+        } else {
+            Usage::Idle
+        }
     }
 }
 
 impl State {
+    /// Returns `true` if a blocked reader or a stream holds the identity.
+    fn is_held(&self) -> bool {
+        self.outcome.as_ref().is_ok_and(|identity| Arc::strong_count(identity) > 1)
+    }
+
+    const fn is_rejected(&self) -> bool {
+        matches!(self.outcome, Err(RpcError::TokenNotFound { .. }))
+    }
+
+    /// Returns `true` if a server should be asked about an unused token. The interval doubles with
+    /// each confirmation.
+    fn needs_recheck(&self, now: Instant) -> bool {
+        let unused_for = self.confirmed_at.saturating_duration_since(self.used_at);
+        let interval = unused_for.clamp(IDLE_TTL, MAX_RECHECK_INTERVAL);
+        let due_at = self.confirmed_at.max(self.used_at) + interval;
+        self.version.is_some() && now >= due_at.max(self.fresh_until)
+    }
+
     fn replace(&mut self, outcome: Result<Arc<Identity>, RpcError>, version: Option<Version>) {
         self.version = version;
         if let Ok(previous) = std::mem::replace(&mut self.outcome, outcome) {
@@ -305,16 +428,9 @@ fn key(secret: Option<&Secret<String>>) -> Str {
     fingerprint(secret.map_or(ANONYMOUS_SECRET, |secret| secret.expose()))
 }
 
-/// Evicts a quarter of the tokens: first those without rules, then the least recently used.
-fn evict(cache: &mut BTreeMap<Str, Arc<CachedToken>>) {
-    let rank = |(key, token): (&Str, &Arc<CachedToken>)| {
-        let state = token.state.lock();
-        let is_in_request = Arc::strong_count(token) > 1;
-        (is_in_request, state.version.is_some(), state.used_at, key.clone())
-    };
-    let mut ranked: Vec<_> = cache.iter().map(rank).collect();
-    ranked.sort_unstable();
-    for token in ranked.iter().take(MAX_TOKENS / 4).filter_map(|(.., key)| cache.remove(key)) {
+/// Invalidates the identities of tokens that have left the cache, because nothing refreshes them.
+fn invalidate(removed: Vec<Arc<CachedToken>>) {
+    for token in removed {
         token.state.lock().replace(Err(RpcError::NotCached), None);
     }
 }

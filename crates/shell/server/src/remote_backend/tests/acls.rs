@@ -4,10 +4,10 @@ use model::{
     Secret,
     acl::{Access, AclSettings, DefaultPolicy, Names, Permission, Policy, Resource, Token},
 };
-use state::AclCommand;
+use state::{AclCommand, query::CaRootsGet};
 
 use super::*;
-use crate::{AclObject, SetAclObject, SetToken};
+use crate::{AclObject, RpcQuery, SetAclObject, SetToken};
 
 pub(super) fn settings(down_policy: &str) -> AclSettings {
     let (default_policy, down_policy) = (DefaultPolicy::Deny, down_policy.to_owned());
@@ -121,4 +121,63 @@ async fn the_down_policy_applies_once_the_ttl_has_passed() {
         client.shutdown().await;
     }
     cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_drops_deleted_and_idle_tokens_without_a_request() {
+    let cluster = TestCluster::start_with(1, |options| options.acl = settings("deny")).await;
+    let server = cluster.client(0);
+    let (idle, _) = create_token(&cluster, "a").await;
+    let (deleted, delete) = create_token(&cluster, "b").await;
+    let entries = || {
+        let sizes = cluster.server(0).options().metrics.cache_sizes();
+        ["identities", "rules"].map(|name| sizes[name].entries)
+    };
+    assert_eq!(can_read(&server, &idle, "a").await, Ok(true));
+    assert_eq!(can_read(&server, &deleted, "b").await, Ok(true));
+    assert_eq!(entries(), [2, 2]);
+    server.command(&Caller::Server, delete).await.unwrap();
+    rt::sleep(2 * SWEEP_INTERVAL).await;
+    assert_eq!(entries(), [1, 1]);
+    rt::sleep(IDLE_TTL).await;
+    assert_eq!(entries(), [0, 0]);
+    assert_eq!(can_read(&server, &idle, "a").await, Ok(true));
+    cluster.shutdown().await;
+}
+
+/// Leaves two tokens unused, deletes one, and later begins an outage. Returns the number of tokens
+/// that the agent still caches, and the outcome of a request with the deleted token.
+async fn outage_after_a_deletion(down_policy: &str) -> (usize, Result<bool, RpcError>) {
+    let cluster = TestCluster::start_with(1, |options| options.acl = settings("deny")).await;
+    let client = client_with(&cluster, |options| options.acl = settings(down_policy));
+    let (unused, _) = create_token(&cluster, "a").await;
+    let (deleted, delete) = create_token(&cluster, "b").await;
+    assert_eq!(can_read(&client, &unused, "a").await, Ok(true));
+    assert_eq!(can_read(&client, &deleted, "b").await, Ok(true));
+    // A server sends the roots to any token, so it never ends this subscription.
+    client.keep_cached(&deleted, CaRootsGet.erased());
+    cluster.client(0).command(&Caller::Server, delete).await.unwrap();
+    rt::sleep(3 * IDLE_TTL).await;
+    assert_eq!([cached(&client, "rules"), cached(&client, "agent_results")], [1, 0]);
+
+    report_servers(&cluster, MemberStatus::Failed);
+    rt::sleep(10 * IDLE_TTL).await;
+    let tokens = cached(&client, "agent_tokens");
+    assert!(!client.identify(&unused).unwrap().is_unresolved());
+    assert_eq!(can_read(&client, &unused, "a").await, Ok(true));
+    let outcome = can_read(&client, &deleted, "b").await;
+    client.shutdown().await;
+    cluster.shutdown().await;
+    (tokens, outcome)
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_drops_a_deleted_token_and_keeps_an_unused_one_for_an_outage() {
+    assert_eq!(outage_after_a_deletion("extend-cache").await, (1, Ok(false)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejection_does_not_expire_if_the_down_policy_allows_unknown_tokens() {
+    let (tokens, outcome) = outage_after_a_deletion("allow").await;
+    assert!(tokens == 2 && matches!(outcome, Err(RpcError::TokenNotFound { .. })), "{outcome:?}");
 }

@@ -238,3 +238,26 @@ async fn a_wrong_patch_is_counted_and_replaced_by_the_whole_result() {
     client.shutdown().await;
     cluster.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_quiet_subscription_still_gets_a_delta_and_an_empty_one_ends() {
+    let cluster = TestCluster::start_with(1, |options| options.acl = settings("deny")).await;
+    fill(&cluster, "", 0..4).await;
+    let (caller, _) = token_with_rules(&cluster, "all", READ_ALL).await;
+    let client = client_with(&cluster, |options| options.acl = settings("extend-cache"));
+    let query = lookup("");
+    let empty = ServiceInstances(ServiceQuery { tags: vec!["v0".into()], ..lookup("").0 });
+    client.fetch_stale(&caller, &query).await.unwrap();
+    client.fetch_stale(&caller, &empty).await.unwrap();
+    assert_eq!(cached(&client, "agent_results"), 2);
+
+    rt::sleep(3 * IDLE_TTL).await;
+    assert_eq!(cached(&client, "agent_results"), 1);
+    let histories = cluster.server(0).options().metrics.cache_sizes()["histories"].entries;
+    assert_eq!(histories, 2, "the list has one history with the token's rules, and one without");
+    register(&cluster, "", 0, "v1", "critical").await;
+    converge(&cluster, &client, &caller, query.erased()).await;
+    assert_eq!(deltas(&client), [1, 0]);
+    client.shutdown().await;
+    cluster.shutdown().await;
+}

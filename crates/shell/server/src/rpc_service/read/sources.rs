@@ -106,7 +106,10 @@ impl QuerySource {
     ) -> LazyBody<'a> {
         let histories = &backend.queries.histories;
         if let Some(identity) = &identity {
-            histories.with(&*self.query, identity.authorizer(), |history| history.record(&output));
+            histories.with(&*self.query, identity.authorizer(), |history| {
+                history.follow(result.state());
+                history.record(&output);
+            });
         }
         Box::new(move |known| {
             // Send a delta only if the agent's version is from after the last restore and the last
