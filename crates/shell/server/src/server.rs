@@ -140,6 +140,7 @@ impl Server {
             saver: SnapshotSaver::new(replica.clone()),
             restorer: restorer.clone(),
         });
+        backend.maintain_caches(&tasks);
         let client = ClusterClient::local(backend.clone());
         let rpc_service =
             Arc::new(RpcService { backend, pages: client.pages(), probe: probe.clone() });

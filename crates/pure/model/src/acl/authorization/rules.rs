@@ -45,7 +45,8 @@ pub(super) struct Block {
     /// `intentions` setting.
     weak: BTreeMap<Resource, LabelRules>,
     /// Lowercased copy of `named`, for resources whose names the catalog compares
-    /// case-insensitively. Built only after all policies are merged.
+    /// case-insensitively. It omits the resources whose labels are all lowercase, as most are.
+    /// Built only after all policies are merged.
     folded: BTreeMap<Resource, LabelRules>,
 }
 
@@ -259,7 +260,11 @@ impl Block {
             });
         }
         let named = self.named.iter().filter(|(resource, _)| ignores_case(**resource));
-        self.folded = named.map(|(resource, labels)| (*resource, labels.lowercased())).collect();
+        let folded = named.filter_map(|(resource, labels)| {
+            let lowercased = labels.lowercased();
+            (lowercased != *labels).then_some((*resource, lowercased))
+        });
+        self.folded = folded.collect();
         self
     }
 
@@ -305,8 +310,11 @@ impl Block {
     }
 
     fn denies_ignoring_case(&self, resource: Resource, name: &str, access: Access) -> bool {
-        let level =
-            self.folded.get(&resource).and_then(|rules| rules.level_for(&unicode_key(name)));
+        if !ignores_case(resource) {
+            return false;
+        }
+        let rules = self.folded.get(&resource).or_else(|| self.named.get(&resource));
+        let level = rules.and_then(|rules| rules.level_for(&unicode_key(name)));
         level.is_some_and(|level| !level.grants(access))
     }
 
