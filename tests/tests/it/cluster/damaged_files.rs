@@ -245,6 +245,44 @@ fn server_without_data_after_its_recovery_never_elects_itself() {
     wait_until_whole(&dc, &["key"]);
 }
 
+/// Without an agent CA, the server's certificate and node ID do not keep it out.
+#[test]
+fn removed_server_returns_after_a_wipe_but_not_after_damage() {
+    let scratch = Scratch::new("damaged-removed").unwrap();
+    let token = "7b1f0c52-93ad-4c1e-8f60-2d5a4e9b7c31";
+    let hcl = format!(
+        "acl {{ enabled = true  default_policy = \"allow\"  \
+         tokens {{ initial_management = \"{token}\" }} }}\n"
+    );
+    let mut dc = Datacenter::start(&scratch, &consul_binary(), "dc1", 3, &hcl);
+    dc.set_token(token);
+    for node in SERVERS {
+        dc.wait_for_log(node, "server admission is enforced", 1);
+    }
+    put(&dc, "key", "x");
+    wait_until_whole(&dc, &["key"]);
+    dc.leader().wait_for("/v1/agent/self", "the apply version has records of removals", |info| {
+        info["Stats"]["raft"]["apply_version"] == info["Stats"]["raft"]["apply_version_max"]
+    });
+    let node = dc.followers()[0].spec.node.clone();
+    dc.kill(&node);
+    let path = format!("/v1/cluster/host/{node}?force");
+    dc.wait("the host is removed", || dc.leader().request_json("DELETE", &path, ""));
+
+    damage_and_recover(&mut dc, &node, flip_header, "it is corrupt");
+    dc.wait("the leader rejects the server", || {
+        let rejection = "was removed from the cluster; stop it";
+        let is_logged = dc.servers().any(|server| server.process.log().contains(rejection));
+        is_logged.then_some(()).ok_or_else(String::new)
+    });
+    assert_eq!(dc.agent(&node).request_json("GET", "/v1/status/peers", ""), Ok(json!([])));
+
+    dc.kill(&node);
+    fs::remove_dir_all(raft_dir(&dc, &node)).unwrap();
+    dc.launch(&node);
+    wait_until_whole(&dc, &["key"]);
+}
+
 #[test]
 fn cluster_of_two_and_a_newer_format_are_not_recovered() {
     let scratch = Scratch::new("damaged-refused").unwrap();

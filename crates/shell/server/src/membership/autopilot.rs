@@ -40,7 +40,7 @@ use crate::{
     membership::server_probe::{Description, ServerProbe, other_servers},
     replica::Replica,
 };
-use admission::{Admission, Cluster, admit};
+use admission::{Admission, Cluster, admit, replaces_removed_log};
 use observer::Observer;
 use plan::{Step, next_step};
 
@@ -215,7 +215,9 @@ impl Autopilot {
                 alive: &alive,
             };
             let (id, name, address) = (&server.node_id, &server.name, &server.address);
-            let admission = if removed.contains(&server.raft_id) {
+            let is_removed = removed.contains(&server.raft_id)
+                || replaces_removed_log(candidate, &servers, &self.replica.store());
+            let admission = if is_removed {
                 Admission::Reject(format!(
                     "server {name:?} was removed from the cluster; stop it, or let it join anew \
                      with an empty data_dir"

@@ -1,6 +1,7 @@
 //! Decides if a server that responded to the leader may enter the Raft configuration.
 
 use raft::{ClusterId, ServerInfo};
+use state::{Store, removals};
 
 use crate::membership::server_probe::Description;
 
@@ -25,6 +26,22 @@ pub(super) enum Admission {
     Update,
     /// The server must not be used. Holds the cause and the remedy.
     Reject(String),
+}
+
+/// Returns `true` if a removed host has replaced its damaged log, which gave it a new Raft ID
+/// without any operator's decision. Unlike a wiped server it has a log, but no configuration.
+pub(super) fn replaces_removed_log(
+    candidate: &Description,
+    servers: &[(ServerInfo, bool)],
+    store: &Store,
+) -> bool {
+    let server = &candidate.server;
+    // A wiped server looks the same between its addition as a learner and its first entries.
+    let is_added = servers.iter().any(|(known, _)| known.raft_id == server.raft_id);
+    candidate.has_log
+        && candidate.configuration.is_empty()
+        && !is_added
+        && removals::of_member(store, &server.name, &server.node_id).is_some()
 }
 
 pub(super) fn admit(candidate: &Description, cluster: Cluster<'_>) -> Admission {
