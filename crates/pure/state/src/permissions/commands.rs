@@ -35,12 +35,10 @@ impl Command {
             Self::KvDelete { tenancy, key, recurse: true, .. } => {
                 Permission::prefixed(Resource::Key, Write, tenancy, key)
             }
-            Self::SessionCreate(session) => Permission::named(
-                Resource::Session,
-                Write,
-                &session.tenancy(),
-                session.node.as_shared(),
-            ),
+            Self::SessionCreate(session) => {
+                let node = session.node.as_shared();
+                Permission::named(Resource::Session, Write, &session.tenancy(), node)
+            }
             Self::SessionDestroy { tenancy, id } => session_destroy_permission(tenancy, id, store),
             Self::PreparedQueryDelete { partition, id } => {
                 stored_query_permission(partition, id, store)

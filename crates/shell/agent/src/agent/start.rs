@@ -73,102 +73,98 @@ impl Agent {
         config: AgentConfig,
     ) -> BoxFuture<'static, Result<(Self, ApiListeners), StartError>> {
         Box::pin(async move {
-            let error = match Self::start_once(args.clone(), config.clone()).await {
+            let error = match start_once(args.clone(), config.clone()).await {
                 Ok(started) => return Ok(started),
                 Err(error) => error,
             };
             Box::pin(damaged_files::recover(&config, error)).await?;
-            Self::start_once(args, config).await
+            start_once(args, config).await
         })
     }
+}
 
-    fn start_once(
-        args: AgentArgs,
-        config: AgentConfig,
-    ) -> BoxFuture<'static, Result<(Self, ApiListeners), StartError>> {
-        Box::pin(async move {
-            let config = Box::pin(auto_config::complete(&args, config)).await?;
-            // Create the watcher before reading the TLS files, so that no change to them is missed.
-            let watcher = config.auto_reload.then(|| FileWatcher::new(&args, &config.tls));
-            let definitions = FileDefinitions::read(&config)?;
-            let tls = TlsFiles::read(&config)?;
-            let rpc_tls =
-                RpcTls::open(&config, &tls).map_err(|error| StartError::Tls(error.to_string()))?;
-            let mut managed = ManagedFiles::read(&config, &rpc_tls)?;
-            let data_dir = config.data_dir.clone();
-            let bound = Listeners::bind(&config);
-            let Listeners { api, dns, grpc, grpc_tls, cluster } =
-                bound.map_err(|error| explain_bind_error(error, data_dir.as_deref()))?;
-            let socket_files = SocketFiles::new(&config.listeners);
-            let data_dir_lock = data_dir.as_deref().map(DataDir::acquire).transpose()?;
-            if let Some(directory) = config.state_dir().filter(|_| config.server) {
-                last_seen::check(
-                    directory,
-                    config.raft.rejoin_age_max,
-                    background::unix_seconds(),
-                )?;
-            }
-            let resolved_id = node_id::resolve(&config.node.id, data_dir.as_deref())?;
-            let node_id = resolved_id.id.clone();
-            let former = FormerPartitions::load(&config.node.partition, data_dir.as_deref())?;
-            let metrics = Arc::default();
-            let agent_tokens =
-                AgentTokens::open(&config.agent_tokens, data_dir.as_deref(), config.server)?;
-            let node = ClusterNode::open(
-                &config,
-                &node_id,
-                cluster,
-                rpc_tls,
-                managed.as_mut(),
-                &agent_tokens,
-                &metrics,
-            );
-            let node = Box::pin(node).await?;
-            if let Some(server) = node.server.as_ref().filter(|it| it.standby().is_serving()) {
-                resolved_id.warn_of_missing_files(server.has_new_log(), data_dir.as_deref());
-            }
-            let agent = match assemble(
-                &node,
-                Prepared { args, config, node_id, metrics, agent_tokens, dns, tls },
-            ) {
-                Ok(agent) => agent,
-                Err(error) => {
-                    node.shutdown().await;
-                    return Err(error);
-                }
-            };
-            node.doctor.attach(&agent);
-            background::spawn_agent_ca(&agent, managed);
-            super::doctor::stored_data::check_at_startup(&agent);
-            *agent.shared.data_dir.lock() = data_dir_lock;
-            *agent.shared.socket_files.lock() = Some(socket_files);
-            if let Err(error) = start_local_state(&agent, definitions).await {
-                agent.shutdown().await;
+fn start_once(
+    args: AgentArgs,
+    config: AgentConfig,
+) -> BoxFuture<'static, Result<(Agent, ApiListeners), StartError>> {
+    Box::pin(async move {
+        let config = Box::pin(auto_config::complete(&args, config)).await?;
+        // Create the watcher before reading the TLS files, so that no change to them is missed.
+        let watcher = config.auto_reload.then(|| FileWatcher::new(&args, &config.tls));
+        let definitions = FileDefinitions::read(&config)?;
+        let tls = TlsFiles::read(&config)?;
+        let rpc_tls =
+            RpcTls::open(&config, &tls).map_err(|error| StartError::Tls(error.to_string()))?;
+        let mut managed = ManagedFiles::read(&config, &rpc_tls)?;
+        let data_dir = config.data_dir.clone();
+        let bound = Listeners::bind(&config);
+        let Listeners { api, dns, grpc, grpc_tls, cluster } =
+            bound.map_err(|error| explain_bind_error(error, data_dir.as_deref()))?;
+        let socket_files = SocketFiles::new(&config.listeners);
+        let data_dir_lock = data_dir.as_deref().map(DataDir::acquire).transpose()?;
+        if let Some(directory) = config.state_dir().filter(|_| config.server) {
+            last_seen::check(directory, config.raft.rejoin_age_max, background::unix_seconds())?;
+        }
+        let resolved_id = node_id::resolve(&config.node.id, data_dir.as_deref())?;
+        let node_id = resolved_id.id.clone();
+        let former = FormerPartitions::load(&config.node.partition, data_dir.as_deref())?;
+        let metrics = Arc::default();
+        let agent_tokens =
+            AgentTokens::open(&config.agent_tokens, data_dir.as_deref(), config.server)?;
+        let node = ClusterNode::open(
+            &config,
+            &node_id,
+            cluster,
+            rpc_tls,
+            managed.as_mut(),
+            &agent_tokens,
+            &metrics,
+        );
+        let node = Box::pin(node).await?;
+        if let Some(server) = node.server.as_ref().filter(|it| it.standby().is_serving()) {
+            resolved_id.warn_of_missing_files(server.has_new_log(), data_dir.as_deref());
+        }
+        let agent = match assemble(
+            &node,
+            Prepared { args, config, node_id, metrics, agent_tokens, dns, tls },
+        ) {
+            Ok(agent) => agent,
+            Err(error) => {
+                node.shutdown().await;
                 return Err(error);
             }
-            // Serve gRPC only after the local state is loaded, because a running Envoy reconnects
-            // at once and must find its proxy, which a configuration file may define.
-            serve_grpc(&agent, grpc, grpc_tls);
-            background::deregister_from_former_partitions(&agent, former);
-            background::spawn_auto_reload(&agent, watcher);
-            background::spawn_sync_triggers(&agent);
-            background::spawn_auto_encrypt(&agent);
-            background::spawn_cluster_choice(&agent);
-            background::spawn_expiry_warnings(&agent);
-            background::spawn_leaf_cert_renewal(&agent);
-            background::spawn_token_rotation(&agent);
-            background::spawn_last_seen_updates(&agent);
-            damaged_files::spawn_voter_updates(&agent);
-            background::spawn_coordinate_updates(&agent);
-            background::spawn_proxy_reports(&agent);
-            background::spawn_backups(&agent);
-            background::spawn_cutover(&agent);
-            background::spawn_event_delivery(&agent);
-            agent.pool().start_joining(leads_alone(&agent));
-            agent.spawn_metric_sinks();
-            Ok((agent, api))
-        })
-    }
+        };
+        node.doctor.attach(&agent);
+        background::spawn_agent_ca(&agent, managed);
+        super::doctor::stored_data::check_at_startup(&agent);
+        *agent.shared.data_dir.lock() = data_dir_lock;
+        *agent.shared.socket_files.lock() = Some(socket_files);
+        if let Err(error) = start_local_state(&agent, definitions).await {
+            agent.shutdown().await;
+            return Err(error);
+        }
+        // Serve gRPC only after the local state is loaded, because a running Envoy reconnects
+        // at once and must find its proxy, which a configuration file may define.
+        serve_grpc(&agent, grpc, grpc_tls);
+        background::deregister_from_former_partitions(&agent, former);
+        background::spawn_auto_reload(&agent, watcher);
+        background::spawn_sync_triggers(&agent);
+        background::spawn_auto_encrypt(&agent);
+        background::spawn_cluster_choice(&agent);
+        background::spawn_expiry_warnings(&agent);
+        background::spawn_leaf_cert_renewal(&agent);
+        background::spawn_token_rotation(&agent);
+        background::spawn_last_seen_updates(&agent);
+        damaged_files::spawn_voter_updates(&agent);
+        background::spawn_coordinate_updates(&agent);
+        background::spawn_proxy_reports(&agent);
+        background::spawn_backups(&agent);
+        background::spawn_cutover(&agent);
+        background::spawn_event_delivery(&agent);
+        agent.pool().start_joining(leads_alone(&agent));
+        agent.spawn_metric_sinks();
+        Ok((agent, api))
+    })
 }
 
 /// Returns `true` for a server that needs no other server to become the leader.

@@ -42,6 +42,7 @@ const NOT_EXERCISED: &[&str] = &[
     "peering.usage.calls",
     "peering.usage.received_bytes",
     "peering.usage.sent_bytes",
+    "raft.comparison.age",
     "raft.leader.lastContact",
     "raft.state.follower",
     "rpc.consistentRead",

@@ -8,7 +8,7 @@
 //! pass for a complete log, so startup finishes an interrupted move before it opens any:
 //!
 //! 1. `damaged.tmp/` is created with the new log. A full disk fails here, and changes nothing.
-//! 2. It is renamed to `damaged.new/`, which commits the decision.
+//! 2. It is renamed to `damaged.new/`, which commits the move.
 //! 3. The old files move into it, and then the new log moves out.
 //! 4. It replaces `damaged/`, so that only the latest set of files takes disk space.
 
