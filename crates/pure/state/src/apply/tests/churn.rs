@@ -18,7 +18,7 @@ fn from_json<T: serde::de::DeserializeOwned>(value: serde_json::Value) -> T {
 }
 
 fn uuid(round: usize) -> String {
-    format!("00000000-0000-0000-0000-{round:012}")
+    format!("aaaaaaaa-0000-0000-0000-{round:012}")
 }
 
 fn apply_all(store: &mut Store, commands: impl IntoIterator<Item = Command>) {
