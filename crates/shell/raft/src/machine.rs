@@ -154,7 +154,12 @@ impl StateMachine {
     }
 
     fn stopped_error(&self) -> io::Error {
-        self.health.record_fatal(io::Error::other("the state machine has stopped"))
+        let error = io::Error::other("the state machine has stopped");
+        // Raft may still be applying entries during a shutdown, which is no failure.
+        if self.worker.is_closed() && !self.applier.is_poisoned() {
+            return error;
+        }
+        self.health.record_fatal(error)
     }
 }
 

@@ -64,6 +64,14 @@ fn machine_on_disk(directory: &Path) -> StateMachine {
 }
 
 #[tokio::test]
+async fn shutdown_during_a_replay_is_no_failure() {
+    let mut machine = machine();
+    machine.close().await;
+    apply(&mut machine, [put_entry(1, "a"), put_entry(2, "b")]).await.unwrap_err();
+    assert_eq!(machine.health.fatal_reason(), None);
+}
+
+#[tokio::test]
 async fn undecodable_entry_halts_apply() {
     for (bytes, expected) in [
         (b"nonsense".to_vec(), "it is corrupt"),

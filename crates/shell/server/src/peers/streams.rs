@@ -320,9 +320,15 @@ impl StreamRegistry {
     /// term `term` sets that time to `now`.
     pub(super) fn observe(&self, id: &Str, term: u64, now: u64) -> u64 {
         let mut entries = self.entries();
-        let since = &mut entries.entry(id.clone()).or_default().observed_since;
-        since.take_if(|(earlier, _)| *earlier != term);
-        since.get_or_insert((term, now)).1
+        let entry = entries.entry(id.clone()).or_default();
+        if entry.observed_since.take_if(|(earlier, _)| *earlier != term).is_some()
+            && let Some(down_since) = &mut entry.record.down_since
+        {
+            // The stream ended with the earlier term, and another leader may have had one since.
+            *down_since = now;
+            entry.changed_at = self.notify_readers();
+        }
+        entry.observed_since.get_or_insert((term, now)).1
     }
 
     pub(super) fn observed_since(&self, id: &str) -> Option<u64> {
@@ -469,6 +475,19 @@ mod tests {
         let _new = registry.begin(&id, 2);
         registry.update(&id, 2, &status_with_proof(3_000));
         assert_eq!(registry.record("id").unwrap().verified.unwrap().at, 3_000);
+    }
+
+    #[test]
+    fn outage_does_not_include_the_terms_of_other_leaders() {
+        let (registry, id) = (StreamRegistry::default(), Str::from("id"));
+        registry.observe(&id, 1, 0);
+        let _control = registry.begin(&id, 1);
+        registry.update(&id, 1, &status_with_proof(1_000));
+        registry.end(&id, 1, None, 2_000);
+        for (term, now, expected) in [(1, 3_000, 2_000), (3, 90_000, 90_000), (3, 95_000, 90_000)] {
+            registry.observe(&id, term, now);
+            assert_eq!(registry.record("id").unwrap().down_since, Some(expected));
+        }
     }
 
     #[test]
