@@ -26,6 +26,10 @@ impl Clocks {
         std::fs::write(dir.join("offset.c"), SOURCE).map_err(failed)?;
         let mut compiler = Command::new("cc");
         compiler.args(["-O2", "-shared", "-fPIC", "-o", LIBRARY, "offset.c", "-ldl"]);
+        // A newer compiler's warning should fail a test, but not a long run.
+        if cfg!(test) {
+            compiler.args(["-Wall", "-Wextra", "-Werror"]);
+        }
         let output = compiler.current_dir(dir).output();
         let output = output.map_err(|e| format!("clock jumps need the C compiler `cc`: {e}"))?;
         if !output.status.success() {
