@@ -268,6 +268,19 @@ pub struct TrafficList {
     pub proxies_not_reporting: usize,
 }
 
+impl TrafficList {
+    /// Returns `true` if a pair is broken whatever the peers report. A connection that a peer
+    /// closes is not, because the source sees a deliberate denial of TCP calls in the same way.
+    pub fn has_certain_fault(&self) -> bool {
+        let may_be_denied = |pair: &PairTraffic| {
+            pair.reason == Some(Reason::Reset)
+                && pair.failed_at != Some(Hop::Destination)
+                && pair.ends.1.as_ref().is_some_and(|end| !end.peer.is_local())
+        };
+        self.pairs.iter().any(|pair| pair.status == Status::Broken && !may_be_denied(pair))
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct PairTraffic {
@@ -433,5 +446,43 @@ impl Query for TrafficQuery {
 
     fn row_count(list: &TrafficList) -> usize {
         list.pairs.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connection_that_a_peer_closes_is_no_certain_fault() {
+        let is_certain = |peer: &PeerName, reason, hop| {
+            let pair = PairTraffic {
+                source: None,
+                destination: None,
+                status: Status::Broken,
+                state: FlowState::Failing,
+                summary: String::new(),
+                measured_at: Hop::Source,
+                is_http: false,
+                calls: 1,
+                failures: BTreeMap::new(),
+                calls_per_second: 1.0,
+                success: None,
+                latency_microseconds: None,
+                last_call_seconds: 0,
+                reason: Some(reason),
+                failed_at: Some(hop),
+                finding: None,
+                blind_spots: None,
+                ends: (None, Some(FlowEnd::new(peer, "default", "default", "db"))),
+            };
+            TrafficList { pairs: vec![pair], ..TrafficList::default() }.has_certain_fault()
+        };
+        let east = PeerName::of("east");
+        assert!(!is_certain(&east, Reason::Reset, Hop::Source));
+        assert!(!is_certain(&east, Reason::Reset, Hop::Gateway));
+        assert!(is_certain(&east, Reason::Reset, Hop::Destination));
+        assert!(is_certain(&east, Reason::ConnectFailed, Hop::Source));
+        assert!(is_certain(&PeerName::local(), Reason::Reset, Hop::Source));
     }
 }

@@ -207,7 +207,7 @@ impl Survey<'_> {
             // A TCP proxy does not see every failure at a peer, and the first read has made the
             // server ask. If other calls are known to fail, their traces need the time instead.
             let unanswered = facts.traffic.pairs_without_peer_reply.min(MAX_AWAITED_INQUIRIES);
-            if unanswered > 0 && facts.traffic.pairs.iter().all(|it| it.status != Status::Broken) {
+            if unanswered > 0 && !facts.traffic.has_certain_fault() {
                 sleep(INQUIRY_TIME * (unanswered + 1)).await;
                 facts = self.read().await?;
             }
