@@ -60,7 +60,18 @@ impl LocalBackend {
     }
 
     pub(crate) fn identify(&self, caller: &Caller) -> Result<Arc<Identity>, RpcError> {
-        self.acl.resolve(caller)
+        // Read this before the token, because the server may catch up in between.
+        let is_behind = self.barrier.is_behind();
+        match self.acl.resolve(caller) {
+            // The token may be in the missing entries, and callers take a rejection as final.
+            Err(RpcError::TokenNotFound { .. }) if is_behind => {
+                Err(RpcError::Unavailable(format!(
+                    "server {} is behind the leader and cannot check the token; use another agent",
+                    self.replica.options().node_name
+                )))
+            }
+            result => result,
+        }
     }
 
     pub(crate) fn query<'a>(
@@ -203,7 +214,7 @@ impl LocalBackend {
             && matches!(caller, Caller::Client(Some(_)))
             && !self.replica.consensus().is_ready()
             && !self.replica.is_alone()
-            && matches!(self.identify(caller), Err(RpcError::TokenNotFound { .. }))
+            && matches!(self.acl.resolve(caller), Err(RpcError::TokenNotFound { .. }))
     }
 
     fn token_override(&self, query: &dyn ErasedQuery) -> Option<Caller> {

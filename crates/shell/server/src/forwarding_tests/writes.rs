@@ -221,6 +221,34 @@ async fn only_tokens_carry_permissions_to_the_leader() {
     cluster.shutdown().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn server_that_cannot_catch_up_does_not_call_a_new_token_unknown() {
+    let disks: Vec<_> = (0..3).map(|_| raft::SimulatedDisk::default()).collect();
+    let mounted = disks.clone();
+    let cluster = TestCluster::start_with(3, move |options| {
+        with_acls(options);
+        let number = (0..3).position(|number| TestCluster::name(number) == options.node_name);
+        let data_dir = std::path::Path::new("/simulated").join(&options.node_name);
+        mounted[number.unwrap()].mount(options.data_dir.insert(data_dir).clone());
+    })
+    .await;
+    let (leader, follower) = (cluster.leader().await, cluster.followers().await[0]);
+    let (client, disk) = (cluster.client(follower), &disks[usize::from(follower)]);
+    disk.set_full();
+    let token = cluster.client(leader).operate(&root(), new_token()).await.unwrap();
+    let caller = Caller::Client(Some(token.secret_id.clone()));
+    client.prepare(&caller).await;
+    let error = client.identify(&caller).unwrap_err();
+    assert!(matches!(error, RpcError::Unavailable(_)), "{error}");
+
+    disk.free_space();
+    wait_for("the token", || client.identify(&caller).ok()).await;
+    let unknown = Caller::Client(Some(Secret::new("unknown".to_owned())));
+    client.prepare(&unknown).await;
+    assert!(matches!(client.identify(&unknown), Err(RpcError::TokenNotFound { .. })));
+    cluster.shutdown().await;
+}
+
 /// Covers acl/A-45.
 #[tokio::test(start_paused = true)]
 async fn follower_knows_a_token_as_soon_as_it_can_be_presented() {

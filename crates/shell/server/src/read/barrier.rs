@@ -10,7 +10,7 @@
 mod batch;
 
 use std::{
-    sync::atomic::{AtomicBool, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::Duration,
 };
 
@@ -49,13 +49,23 @@ pub(crate) struct ReadBarrier {
     /// Raft's own flag is not enough. Raft may learn only from a later heartbeat that it has caught
     /// up, and stale reads must not wait for an election until then.
     has_confirmed: AtomicBool,
+    /// The highest read index that this server has failed to apply in time.
+    overdue_index: AtomicU64,
     started_at: rt::Instant,
 }
 
 impl ReadBarrier {
     pub(crate) fn new(replica: Replica, forwarder: Forwarder) -> Self {
-        let (lease_reads, quorum_reads, has_confirmed) = Default::default();
-        Self { replica, forwarder, lease_reads, quorum_reads, has_confirmed, started_at: rt::now() }
+        let (lease_reads, quorum_reads, has_confirmed, overdue_index) = Default::default();
+        Self {
+            replica,
+            forwarder,
+            lease_reads,
+            quorum_reads,
+            has_confirmed,
+            overdue_index,
+            started_at: rt::now(),
+        }
     }
 
     /// Waits until the local store may serve a read.
@@ -85,6 +95,11 @@ impl ReadBarrier {
     pub(crate) fn pass_stale_now(&self) -> Result<(), RpcError> {
         self.replica.check_not_quarantined()?;
         self.check(Consistency::Stale).map(drop).ok_or(RpcError::NoLeader)
+    }
+
+    /// Returns `true` while this server lacks entries that a read has waited for in vain.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.replica.consensus().applied_index() < self.overdue_index.load(Ordering::Acquire)
     }
 
     /// Passes the barrier if that needs no waiting.
@@ -163,7 +178,11 @@ impl ReadBarrier {
         let index = rt::timeout_at(deadline, batch.join(self.fetch(hold, needs_quorum))).await;
         let index = index.map_err(|_| RpcError::NoLeader)??;
         if !(needs_quorum && rt::PlantedBug::StaleConsistentRead.is_planted()) {
-            self.replica.wait_applied(index, deadline.max(rt::now() + MIN_APPLY_WAIT)).await?;
+            let deadline = deadline.max(rt::now() + MIN_APPLY_WAIT);
+            if let Err(error) = self.replica.wait_applied(index, deadline).await {
+                self.overdue_index.fetch_max(index, Ordering::AcqRel);
+                return Err(error);
+            }
             self.has_confirmed.store(true, Ordering::Release);
         }
         if needs_quorum {
