@@ -478,7 +478,7 @@ mod tests {
             };
             TrafficList { pairs: vec![pair], ..TrafficList::default() }.has_certain_fault()
         };
-        let east = PeerName::of("east");
+        let east: PeerName = "east".into();
         assert!(!is_certain(&east, Reason::Reset, Hop::Source));
         assert!(!is_certain(&east, Reason::Reset, Hop::Gateway));
         assert!(is_certain(&east, Reason::Reset, Hop::Destination));

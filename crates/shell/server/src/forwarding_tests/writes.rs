@@ -228,7 +228,7 @@ async fn server_that_cannot_catch_up_does_not_call_a_new_token_unknown() {
     let cluster = TestCluster::start_with(3, move |options| {
         with_acls(options);
         let number = (0..3).position(|number| TestCluster::name(number) == options.node_name);
-        let data_dir = std::path::Path::new("/simulated").join(&options.node_name);
+        let data_dir = std::path::Path::new("/simulated").join(&*options.node_name);
         mounted[number.unwrap()].mount(options.data_dir.insert(data_dir).clone());
     })
     .await;
