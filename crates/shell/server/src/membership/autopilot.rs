@@ -27,7 +27,7 @@ use model::{
 };
 use parking_lot::Mutex;
 use raft::{
-    ServerInfo,
+    MembershipError, ServerInfo,
     rt::{self, Instant, channel::watch},
 };
 use state::Command;
@@ -329,7 +329,11 @@ impl Autopilot {
     /// Fails if the remaining voters could not elect a leader.
     pub(crate) async fn remove_server(&self, server: &ServerInfo) -> Result<(), RpcError> {
         self.removed.lock().insert(server.raft_id, rt::now());
-        self.replica.consensus().remove_server(server.raft_id).await?;
+        match self.replica.consensus().remove_server(server.raft_id).await {
+            // Autopilot may have removed a failed server while this change waited for its turn.
+            Err(MembershipError::UnknownServer { .. }) => return Ok(()),
+            removed => removed?,
+        }
         tracing::warn!(id = %server.node_id, name = %server.name, "removed Raft peer at an operator's request");
         Ok(())
     }

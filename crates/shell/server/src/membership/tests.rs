@@ -262,6 +262,16 @@ async fn operator_transfers_leadership_and_removes_a_peer_that_later_returns() {
 
 /// Covers cluster/C-21.
 #[tokio::test(start_paused = true)]
+async fn removal_succeeds_if_another_has_just_removed_the_server() {
+    let cluster = TestCluster::start(3).await;
+    let client = cluster.client(cluster.leader().await);
+    let id = TestCluster::node_id(cluster.followers().await[0]);
+    let remove = || client.operate(OPERATOR, RemoveServer::ById(id.clone()));
+    assert_eq!(tokio::join!(remove(), remove()), (Ok(()), Ok(())));
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn node_that_gossip_forgot_fails_and_is_removed_after_reconnect_timeout() {
     let mut cluster = TestCluster::start_with(3, |it| it.reconnect_timeout = 2 * SETTLE).await;
     cluster.gossip.insert(client_member("client", 9));

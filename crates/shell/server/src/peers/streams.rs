@@ -483,8 +483,8 @@ mod tests {
         registry.observe(&id, 1, 0);
         let _control = registry.begin(&id, 1);
         registry.update(&id, 1, &status_with_proof(1_000));
-        registry.end(&id, 1, None, 2_000);
-        for (term, now, expected) in [(1, 3_000, 2_000), (3, 90_000, 90_000), (3, 95_000, 90_000)] {
+        registry.end(&id, 1, Some("reset".into()), 2_000);
+        for (term, now, expected) in [(1, 3_000, 1_000), (3, 90_000, 90_000), (3, 95_000, 90_000)] {
             registry.observe(&id, term, now);
             assert_eq!(registry.record("id").unwrap().down_since, Some(expected));
         }
