@@ -27,8 +27,9 @@ use super::{disk, inventory, process, selection};
 use crate::step;
 use crate::tidy::files::{self, SourceFile};
 
-/// Twice the timeout of a poll, so that a failing poll reports its own cause.
-const TEST_TIMEOUT: Duration = Duration::from_mins(10);
+/// Exceeds the timeout of a poll, so that a failing poll reports its own cause. The slowest test
+/// needs three minutes of CPU time, and gets a third of a core.
+const TEST_TIMEOUT: Duration = Duration::from_mins(15);
 const SUITE_TIMEOUT: Duration = Duration::from_mins(45);
 
 /// Greater than one because many tests mostly wait for timers or other processes. With many more,
