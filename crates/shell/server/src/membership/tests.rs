@@ -260,7 +260,6 @@ async fn operator_transfers_leadership_and_removes_a_peer_that_later_returns() {
     cluster.shutdown().await;
 }
 
-/// Covers cluster/C-21.
 #[tokio::test(start_paused = true)]
 async fn removal_succeeds_if_another_has_just_removed_the_server() {
     let cluster = TestCluster::start(3).await;
@@ -271,6 +270,7 @@ async fn removal_succeeds_if_another_has_just_removed_the_server() {
     cluster.shutdown().await;
 }
 
+/// Covers cluster/C-21.
 #[tokio::test(start_paused = true)]
 async fn node_that_gossip_forgot_fails_and_is_removed_after_reconnect_timeout() {
     let mut cluster = TestCluster::start_with(3, |it| it.reconnect_timeout = 2 * SETTLE).await;
