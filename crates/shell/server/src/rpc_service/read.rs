@@ -81,7 +81,7 @@ pub(crate) fn serve_read(
         };
         let request = ReadRequest { target: (&*source, &caller), consistency, floor, known, wait };
         let replied = reply(&backend, request).await;
-        // Of all errors, only `NoLeader` makes a client agent of any release try another server.
+        // Return `NoLeader`: client agents, including those of 0.4.0, retry it at another server.
         backend.replica.check_not_quarantined().map_err(|_| RpcError::NoLeader).and(replied)
     };
     unary_up_to(body, MAX_READ_BYTES, serve).boxed()
