@@ -184,12 +184,13 @@ impl HttpApi {
         } else {
             Caller::Client(token)
         };
+        // This handler checks the token itself, so that it can explain a denial.
+        let is_standby_restore = matches!(endpoint.body_type, BodyType::Archive)
+            && self.agent().server().is_some_and(|it| !it.standby().is_serving());
         // A server that knows the token needs no help from the cluster to resolve it.
         let is_resolved = !cluster.acls_enabled()
             || endpoint.skips_token_check
-// Skip the token check for a restore on a standby. That handler checks the token itself, so that it
-// can explain a denial.
-|| matches!(endpoint.body_type, BodyType::Archive) && self.agent().server().is_some_and(|it| !it.standby().is_serving())
+            || is_standby_restore
             || self.agent().server().is_some() && cluster.identify(&caller).is_ok();
         let call = Call {
             api: self.clone(),
