@@ -20,7 +20,7 @@ use futures_util::future::BoxFuture;
 use state::{Command, Reply, RequestId, Store, TableId};
 
 use crate::{
-    Health, Leadership, NotReady, OpenError, Options, ProposeError, Subscription,
+    Health, Leadership, NotReady, OpenError, Options, ProposeError, Subscription, TableWatch,
     clock::Clock,
     rt::{self, AbortHandle, Instant, channel::watch},
     start::{self, RaftNode},
@@ -168,6 +168,11 @@ impl Consensus {
     /// Subscribes to the batches that modify any of `tables`.
     pub fn subscribe_to(&self, tables: &'static [TableId]) -> Subscription {
         self.inner.machine.publisher().subscribe(Some(tables))
+    }
+
+    /// Watches for writes to any of `tables`, and for a replacement of the store.
+    pub fn watch_tables(&self, tables: &'static [TableId]) -> TableWatch {
+        self.inner.machine.publisher().watch_tables(tables)
     }
 
     /// Returns the watch registry for blocking queries.

@@ -6,7 +6,7 @@
 //!
 //! 1. The pointer that [`Consensus::store`] loads is swapped.
 //! 2. The [`watch`] registrations of blocking queries are woken.
-//! 3. Each [`Subscription`] is notified.
+//! 3. Each [`Subscription`] and [`TableWatch`] is notified.
 //! 4. The proposer receives its reply.
 //!
 //! A woken reader therefore always sees the change that woke it, and a client always reads its own
@@ -92,7 +92,7 @@ pub use log::simulated_disk::SimulatedDisk;
 pub use membership::ReplicationStatus;
 pub use options::{COMMAND_OVERHEAD_BYTES, MAX_COMMAND_BYTES, STANDBY_DIRECTORY};
 pub use options::{Options, SnapshotSchedule, Storage};
-pub use published::{Change, CommittedBatch, Subscription};
+pub use published::{Change, CommittedBatch, Subscription, TableWatch};
 pub use transport::{Channel, Transport, TransportError};
 
 #[cfg(test)]

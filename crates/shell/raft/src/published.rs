@@ -9,7 +9,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use state::{Store, TableId, Touched};
 
 use crate::{
@@ -43,6 +43,9 @@ pub enum Change {
 }
 
 /// Stream of the batches committed after subscribing, optionally filtered by table.
+///
+/// Each unread batch keeps its version of the store in memory, so the owner must keep reading. A
+/// task that only needs to be woken uses a [`TableWatch`].
 #[derive(Debug)]
 pub struct Subscription(broadcast::Receiver<Change>);
 
@@ -64,6 +67,18 @@ impl Subscription {
             Err(broadcast::error::TryRecvError::Lagged(_)) => Some(Change::Rescan),
             Err(_) => None,
         }
+    }
+}
+
+/// A signal that some tables have changed. It holds no data, however long it goes unread.
+#[derive(Debug)]
+pub struct TableWatch(watch::Receiver<()>);
+
+impl TableWatch {
+    /// Waits until a table has changed since the previous call, or since the watch was created.
+    /// Returns `None` once Raft has stopped.
+    pub async fn next(&mut self) -> Option<()> {
+        self.0.changed().await.ok()
     }
 }
 
@@ -90,17 +105,20 @@ struct SubscriberGroup {
     /// Table filter; `None` matches all tables.
     tables: Option<&'static [TableId]>,
     changes: broadcast::Sender<Change>,
+    watches: watch::Sender<()>,
 }
 
 impl SubscriberGroup {
     fn matches(&self, touched: &TouchedTables) -> bool {
         let touches_any = |tables: &[TableId]| tables.iter().any(|table| touched.contains(*table));
-        self.changes.receiver_count() > 0 && self.tables.is_none_or(touches_any)
+        let has_receivers = self.changes.receiver_count() > 0 || !self.watches.is_closed();
+        has_receivers && self.tables.is_none_or(touches_any)
     }
 
     fn notify(&self, change: &Change) {
         // Fails only if there are no receivers.
         let _ = self.changes.send(change.clone());
+        self.watches.send_replace(());
     }
 }
 
@@ -183,13 +201,24 @@ impl Publisher {
     /// Subscribes to the batches that change any of `tables`, or to all batches if `tables` is
     /// `None`.
     pub(crate) fn subscribe(&self, tables: Option<&'static [TableId]>) -> Subscription {
-        let mut groups = self.groups();
-        if let Some(group) = groups.iter().find(|group| group.tables == tables) {
-            return Subscription(group.changes.subscribe());
-        }
-        let (changes, subscription) = broadcast::channel(MAX_LAG_BATCHES);
-        groups.push(SubscriberGroup { tables, changes });
-        Subscription(subscription)
+        Subscription(self.group(tables).changes.subscribe())
+    }
+
+    pub(crate) fn watch_tables(&self, tables: &'static [TableId]) -> TableWatch {
+        TableWatch(self.group(Some(tables)).watches.subscribe())
+    }
+
+    /// Returns the group with the filter `tables`, and creates it if there is none.
+    fn group(&self, tables: Option<&'static [TableId]>) -> MappedMutexGuard<'_, SubscriberGroup> {
+        MutexGuard::map(self.groups(), |groups| {
+            let position = groups.iter().position(|group| group.tables == tables);
+            let position = position.unwrap_or_else(|| {
+                let changes = broadcast::Sender::new(MAX_LAG_BATCHES);
+                groups.push(SubscriberGroup { tables, changes, watches: watch::Sender::new(()) });
+                groups.len() - 1
+            });
+            &mut groups[position]
+        })
     }
 
     /// Subscribes to the term of the last entry whose watchers have fired.

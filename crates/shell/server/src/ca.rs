@@ -171,7 +171,7 @@ impl CaManager {
     /// Issues this server's certificate once the CA exists, and again before it expires and after a
     /// rotation. Runs on followers too, because a peer may connect to any server.
     pub(crate) async fn maintain_certificate(&self, tasks: &Tasks) {
-        let mut changes = self.replica.consensus().subscribe_to(&[TableId::Ca]);
+        let mut changes = self.replica.consensus().watch_tables(&[TableId::Ca]);
         loop {
             let result = self.renew_certificate_if_due();
             if let Err(error) = &result {
@@ -207,7 +207,7 @@ impl CaManager {
     }
 
     async fn prune_periodically(&self, term: &Term) {
-        let mut changes = self.replica.consensus().subscribe_to(&[TableId::Ca]);
+        let mut changes = self.replica.consensus().watch_tables(&[TableId::Ca]);
         loop {
             let result = self.prune_old_roots(rt::unix_millis()).await;
             if let Err(error) = &result {
@@ -239,7 +239,7 @@ impl CaManager {
     /// Returns the CA, waiting up to `rpc_hold_timeout` for a new cluster's leader to initialize
     /// it.
     pub(crate) async fn wait_for_ca(&self) -> Result<Arc<CaState>, RpcError> {
-        let mut changes = self.replica.consensus().subscribe_to(&[TableId::Ca]);
+        let mut changes = self.replica.consensus().watch_tables(&[TableId::Ca]);
         let initialized = async {
             while self.replica.store().ca_state().is_none() && changes.next().await.is_some() {}
         };
@@ -401,7 +401,7 @@ pub(crate) async fn wait_for_vault_certificate(replica: &Replica) -> Option<Stri
         let ca = replica.store().ca_state().filter(|_| replica.options().connect);
         ca.is_some_and(|ca| ca.vault.is_some() && stored_leaf(&ca).is_none())
     };
-    let mut changes = replica.consensus().subscribe_to(&[TableId::Ca]);
+    let mut changes = replica.consensus().watch_tables(&[TableId::Ca]);
     let stored = async { while is_missing() && changes.next().await.is_some() {} };
     drop(rt::timeout_at(rt::now() + replica.options().rpc_hold_timeout, stored).await);
     is_missing().then(|| {

@@ -21,7 +21,7 @@ const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Applies the stored records before it returns, and later ones from a background task.
 pub(crate) fn start(replica: &Replica, tasks: &Tasks) {
     const TABLES: &[TableId] = &[TableId::Removals, TableId::AgentCa, TableId::JoinedHosts];
-    let mut changes = replica.consensus().subscribe_to(TABLES);
+    let mut changes = replica.consensus().watch_tables(TABLES);
     let mut leadership = replica.consensus().leadership();
     // The log that replaces a damaged one exists before this start, but has no entries either.
     let is_new =

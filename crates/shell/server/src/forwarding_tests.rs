@@ -2,6 +2,7 @@
 
 mod guards;
 mod leadership;
+mod memory;
 mod messages;
 mod quarantine;
 mod reads;

@@ -275,7 +275,7 @@ impl ProxyStatuses {
     /// Notifies readers of changes, prunes the table, samples the history, and copies the leader's
     /// table while this server is a follower and proxies exist. Returns when the server stops.
     pub(crate) async fn run(&self, forwarder: &Forwarder, tasks: &Tasks) {
-        let mut proxies = self.replica.consensus().subscribe_to(&[TableId::ServicesByKind]);
+        let mut proxies = self.replica.consensus().watch_tables(&[TableId::ServicesByKind]);
         let mut leadership = self.replica.consensus().leadership();
         let following = async {
             let mut cursor = Cursor::default();

@@ -253,7 +253,7 @@ impl Shared {
             let mut facts = self.facts.lock();
             (facts.import_index, facts.reported_leader) = (None, None);
         }
-        let mut changes = self.replica.consensus().subscribe_to(&[TableId::Migration]);
+        let mut changes = self.replica.consensus().watch_tables(&[TableId::Migration]);
         while self.phase() != ServerPhase::Exported {
             let is_pending = self.advance_rollback().await;
             self.set_problem(is_pending.clone().err());

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use raft::{Subscription, rt};
+use raft::{TableWatch, rt};
 use tokio_util::{
     sync::{CancellationToken, DropGuard},
     task::TaskTracker,
@@ -87,8 +87,8 @@ impl Term {
     }
 
     /// Waits for the next change. If `has_failed` is set, waits at most [`RETRY_INTERVAL`]. Returns
-    /// `false` if the term or the subscription ends first.
-    pub(crate) async fn next_change(&self, changes: &mut Subscription, has_failed: bool) -> bool {
+    /// `false` if the term or Raft ends first.
+    pub(crate) async fn next_change(&self, changes: &mut TableWatch, has_failed: bool) -> bool {
         let retry_at = rt::now() + RETRY_INTERVAL;
         tokio::select! {
             change = changes.next() => change.is_some(),

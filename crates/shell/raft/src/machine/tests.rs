@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use futures_util::stream;
+use futures_util::{FutureExt, stream};
 use model::{KvEntry, Tenancy};
 use openraft::RaftSnapshotBuilder;
 use state::{Command, Envelope, FORMAT, RequestId, Store, query};
@@ -146,6 +146,22 @@ async fn lagging_subscriber_gets_rescan() {
     assert!(matches!(subscription.next().await, Some(Change::Rescan)));
     let Some(Change::Batch(next)) = subscription.next().await else { panic!("expected a batch") };
     assert!(next.store.index() > 700);
+}
+
+#[tokio::test]
+async fn table_watch_merges_changes_and_holds_no_store() {
+    let mut machine = machine();
+    let mut keys = machine.publisher().watch_tables(&[state::TableId::Kv]);
+    let mut sessions = machine.publisher().watch_tables(&[state::TableId::Sessions]);
+    apply(&mut machine, [put_entry(1, "a")]).await.unwrap();
+    let first = Arc::downgrade(&machine.publisher().version().store);
+    apply(&mut machine, [put_entry(2, "b")]).await.unwrap();
+    assert_eq!(first.strong_count(), 0);
+    assert_eq!(keys.next().now_or_never(), Some(Some(())));
+    assert_eq!(keys.next().now_or_never(), None);
+    assert_eq!(sessions.next().now_or_never(), None);
+    machine.publisher().replace((*machine.publisher().version()).clone());
+    assert_eq!(sessions.next().now_or_never(), Some(Some(())));
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ const VERSION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Writes the built-in ACL objects and deletes expired tokens until this server loses leadership.
 pub(crate) async fn maintain_acls(replica: &Replica, term: &Term) {
-    let mut changes = replica.consensus().subscribe_to(&[TableId::AclTokenEnds]);
+    let mut changes = replica.consensus().watch_tables(&[TableId::AclTokenEnds]);
     // Newly started servers agree on an apply version shortly after startup.
     while replica.store().apply_version() < WALL_CLOCK_VERSION {
         if !term.sleep(VERSION_POLL_INTERVAL).await {

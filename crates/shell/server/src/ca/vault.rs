@@ -133,7 +133,7 @@ impl VaultProvider {
     /// Leader task: checks Vault periodically, after a change of the CA, and on request.
     pub(super) fn maintain(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let mut changes = self.replica.consensus().subscribe_to(&[TableId::Ca]);
+            let mut changes = self.replica.consensus().watch_tables(&[TableId::Ca]);
             *self.status.lock() = VaultStatus::default();
             let mut test_at = rt::now();
             loop {

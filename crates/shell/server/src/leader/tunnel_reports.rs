@@ -46,7 +46,7 @@ impl TunnelReports {
         // Another leader may have received reports since this server's last term.
         self.received_at.lock().clear();
         loop {
-            let mut changes = replica.consensus().subscribe_to(&[TableId::GatewayTunnels]);
+            let mut changes = replica.consensus().watch_tables(&[TableId::GatewayTunnels]);
             let gateways = tunnels::reporting_gateways(&replica.store());
             let is_idle = gateways.is_empty();
             for gateway in self.silent(gateways, rt::now()) {

@@ -79,14 +79,14 @@ pub(crate) async fn reconcile_members(
         let current = Members::clone(&members.borrow_and_update());
         // Without other members no write can need a correction, so writes do not wake this task.
         let mut rows =
-            (current.len() > 1).then(|| replica.consensus().subscribe_to(WATCHED_TABLES));
+            (current.len() > 1).then(|| replica.consensus().watch_tables(WATCHED_TABLES));
         let next = reconciler.reconcile(&current, &servers).await;
         rt::sleep(MIN_PAUSE).await;
         tokio::select! {
             biased;
             Ok(()) = members.changed() => {}
             Ok(()) = roster.changed() => {}
-            Some(_) = async { rows.as_mut()?.next().await } => {}
+            Some(()) = async { rows.as_mut()?.next().await } => {}
             () = rt::sleep_until(next) => {}
         }
     }

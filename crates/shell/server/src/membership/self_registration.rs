@@ -111,7 +111,7 @@ impl SelfRegistration {
         if **partition == *DEFAULT {
             return;
         }
-        let mut changes = self.replica.consensus().subscribe_to(&[TableId::Partitions]);
+        let mut changes = self.replica.consensus().watch_tables(&[TableId::Partitions]);
         loop {
             let mut has_failed = false;
             if self.replica.store().require_partition(partition).is_ok()

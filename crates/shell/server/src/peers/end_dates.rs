@@ -21,7 +21,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3_600);
 const WATCHED_TABLES: [TableId; 1] = [TableId::PeeringTerms];
 
 pub(super) async fn enforce(peerings: &PeeringManager, term: &Term) {
-    let mut changes = peerings.replica.consensus().subscribe_to(&WATCHED_TABLES);
+    let mut changes = peerings.replica.consensus().watch_tables(&WATCHED_TABLES);
     let mut warned = BTreeSet::new();
     let mut repeat_at = rt::now() + WARNING_INTERVAL;
     loop {

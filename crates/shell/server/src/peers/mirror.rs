@@ -209,7 +209,7 @@ impl StreamMirror {
 
     /// Follows the leader while this server is a follower and peerings exist, until it stops.
     pub(super) async fn run(&self, forwarder: &Forwarder, streams: &StreamRegistry, tasks: &Tasks) {
-        let mut peerings = self.replica.consensus().subscribe_to(&[TableId::Peerings]);
+        let mut peerings = self.replica.consensus().watch_tables(&[TableId::Peerings]);
         let mut leadership = self.replica.consensus().leadership();
         let mut requested = self.requested.subscribe();
         let following = async {

@@ -47,7 +47,7 @@ async fn wait_until_needed(replica: &Replica, term: &Term) -> bool {
     if is_needed() {
         return true;
     }
-    let mut changes = replica.consensus().subscribe_to(&WATCHED_TABLES);
+    let mut changes = replica.consensus().watch_tables(&WATCHED_TABLES);
     is_needed() || term.next_change(&mut changes, false).await
 }
 

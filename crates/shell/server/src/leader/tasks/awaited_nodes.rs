@@ -21,7 +21,7 @@ const MAX_LOGGED_NODES: usize = 20;
 
 /// Removes restored nodes as their rejoin deadlines pass, until this server loses leadership.
 pub(super) async fn expire_awaited_nodes(replica: &Replica, term: &Term) {
-    let mut changes = replica.consensus().subscribe_to(&[TableId::AwaitedNodes]);
+    let mut changes = replica.consensus().watch_tables(&[TableId::AwaitedNodes]);
     loop {
         let expired = remove_overdue_nodes(replica).await;
         if let Err(error) = &expired {

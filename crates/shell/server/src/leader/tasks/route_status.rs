@@ -6,7 +6,7 @@ use state::{TableId, route_status};
 use crate::{RpcError, replica::Replica, tasks::Term};
 
 pub(super) async fn check_pending_routes(replica: &Replica, term: &Term) {
-    let mut changes = replica.consensus().subscribe_to(&[TableId::Config]);
+    let mut changes = replica.consensus().watch_tables(&[TableId::Config]);
     loop {
         let checked = check(replica).await;
         if let Err(error) = &checked {

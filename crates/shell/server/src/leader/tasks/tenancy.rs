@@ -12,7 +12,7 @@ const WATCHED_TABLES: [TableId; 3] = [TableId::Partitions, TableId::Namespaces, 
 /// Purges partitions and namespaces that are marked for deletion, until this server loses
 /// leadership.
 pub(super) async fn purge_deleted_tenancies(replica: &Replica, term: &Term) {
-    let mut changes = replica.consensus().subscribe_to(&WATCHED_TABLES);
+    let mut changes = replica.consensus().watch_tables(&WATCHED_TABLES);
     loop {
         let purged = purge_pending_tenancies(replica).await;
         if let Err(error) = &purged {

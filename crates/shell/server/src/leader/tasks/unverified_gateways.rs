@@ -9,7 +9,7 @@ use throttle::KeyedLogThrottle;
 use crate::{replica::Replica, tasks::Term};
 
 pub(super) async fn watch_unverified_gateways(replica: &Replica, term: &Term) {
-    let mut changes = replica.consensus().subscribe_to(&[TableId::UnverifiedGateways]);
+    let mut changes = replica.consensus().watch_tables(&[TableId::UnverifiedGateways]);
     let acl = &replica.options().acl;
     let log = KeyedLogThrottle::default();
     loop {

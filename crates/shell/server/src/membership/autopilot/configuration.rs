@@ -7,7 +7,7 @@ use crate::{replica::Replica, tasks::Term};
 
 /// Seeds the autopilot configuration whenever none is stored, until this server loses leadership.
 pub(crate) async fn maintain_autopilot_config(replica: &Replica, term: &Term) {
-    let mut changes = replica.consensus().subscribe_to(&[TableId::Autopilot]);
+    let mut changes = replica.consensus().watch_tables(&[TableId::Autopilot]);
     loop {
         let has_failed = !seed_autopilot_config(replica).await;
         if !term.next_change(&mut changes, has_failed).await {
