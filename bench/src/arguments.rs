@@ -93,7 +93,9 @@ fn parse_plan(args: &[String]) -> Result<BenchPlan, String> {
         // One round of these takes minutes, so they run only on request.
         cases: Case::ALL
             .into_iter()
-            .filter(|case| ![Case::SlowSync, Case::Reports, Case::ConsulClients].contains(case))
+            .filter(|case| {
+                ![Case::SlowSync, Case::Reports, Case::Churn, Case::ConsulClients].contains(case)
+            })
             .collect(),
         rounds: 5,
         window: Duration::from_secs(3),

@@ -80,6 +80,8 @@ pub enum Case {
     Failover,
     /// Write latency while three servers compare their state.
     Compare,
+    /// Memory after many names have come and gone.
+    Churn,
     /// Duration of `consul doctor` with many client agents.
     Doctor,
     /// Duration of the quick start on six hosts.
@@ -93,7 +95,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 43] = [
+    pub const ALL: [Self; 44] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -132,6 +134,7 @@ impl Case {
         Self::Cluster,
         Self::Failover,
         Self::Compare,
+        Self::Churn,
         Self::Doctor,
         Self::Setup,
         Self::Connections,
@@ -148,6 +151,7 @@ impl Case {
                 | Self::Removals
                 | Self::Failover
                 | Self::Compare
+                | Self::Churn
                 | Self::Doctor
                 | Self::Setup
                 | Self::Connections
@@ -203,6 +207,7 @@ impl Case {
             Self::Cluster => "cluster",
             Self::Failover => "failover",
             Self::Compare => "compare",
+            Self::Churn => "churn",
             Self::Doctor => "doctor",
             Self::Setup => "setup",
             Self::Connections => "connections",

@@ -2,6 +2,7 @@
 //! under the IDs in [`crate::metric::METRICS`].
 
 mod calls;
+mod churn;
 mod cluster;
 mod compare;
 mod connections;
@@ -104,6 +105,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::Cluster => cluster::run(harness, target).await,
             Case::Failover => failover::run(harness, target).await,
             Case::Compare => Box::pin(compare::run(harness, target)).await,
+            Case::Churn => Box::pin(churn::run(harness, target)).await,
             Case::ConsulClients => Box::pin(consul_clients::run(harness, target)).await,
             Case::ConsulQueries => Box::pin(consul_queries::run(harness, target)).await,
             Case::Doctor => Box::pin(doctor::run(harness, target)).await,
@@ -113,7 +115,11 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
     });
     // Each wait within a case has a separate timeout. This overall timeout catches a case that
     // hangs for another reason.
-    let waits = if case == Case::SlowSync { 4 } else { 2 };
+    let waits = match case {
+        Case::Churn => 8,
+        Case::SlowSync => 4,
+        _ => 2,
+    };
     let timeout = waits * WAIT_TIMEOUT + 12 * harness.window;
     let outcome = tokio::time::timeout(timeout, work).await;
     outcome.unwrap_or_else(|_| Err(format!("timed out after {timeout:?}")))

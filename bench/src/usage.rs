@@ -74,8 +74,18 @@ pub fn cpu_time_by_thread(pid: u32) -> Result<Vec<(String, Duration)>, String> {
 
 /// Returns the resident memory, in bytes.
 pub fn resident_bytes(pid: u32) -> Result<u64, String> {
+    status_bytes(pid, "VmRSS")
+}
+
+/// Returns the resident memory without the pages of files, such as the executable, in bytes.
+pub(crate) fn anonymous_bytes(pid: u32) -> Result<u64, String> {
+    status_bytes(pid, "RssAnon")
+}
+
+fn status_bytes(pid: u32, field: &str) -> Result<u64, String> {
     let path = format!("/proc/{pid}/status");
-    parse_resident(&read_proc_file(&path)?).ok_or_else(|| format!("{path} has no VmRSS field"))
+    parse_bytes(&read_proc_file(&path)?, field)
+        .ok_or_else(|| format!("{path} has no {field} field"))
 }
 
 /// Returns the number of bytes that the process has caused to be written to disk, including pending
@@ -116,8 +126,8 @@ fn parse_ticks(stat: &str) -> Option<u64> {
     user.checked_add(system)
 }
 
-fn parse_resident(status: &str) -> Option<u64> {
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+fn parse_bytes(status: &str, field: &str) -> Option<u64> {
+    let line = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
     parse_first_number(line)?.checked_mul(1024)
 }
 
@@ -139,8 +149,8 @@ mod tests {
 
     #[test]
     fn parses_resident_memory_in_bytes() {
-        assert_eq!(parse_resident("VmPeak:\t 9 kB\nVmRSS:\t    12 kB\n"), Some(12 * 1024));
-        assert_eq!(parse_resident("VmPeak:\t 9 kB\n"), None);
+        assert_eq!(parse_bytes("VmPeak:\t 9 kB\nVmRSS:\t    12 kB\n", "VmRSS"), Some(12 * 1024));
+        assert_eq!(parse_bytes("VmPeak:\t 9 kB\n", "VmRSS"), None);
     }
 
     #[test]
