@@ -103,6 +103,7 @@ impl Churn<'_> {
         let mut objects = Vec::new();
         let mut outcome = self.create(&unique_name(), &mut objects);
         self.live.push_back(objects);
+        outcome = outcome.and(self.change_health());
         if self.live.len() > LIVE_NAMES {
             for (object, id) in self.live.pop_front().into_iter().flatten() {
                 let deleted = object.delete(self.testbed, self.cluster, &id);
@@ -158,6 +159,18 @@ impl Churn<'_> {
             read(&format!("/v1/agent/connect/ca/leaf/{name}"))?;
         }
         self.look_up_at_peer(name)
+    }
+
+    /// Gives the check of a live service a random status.
+    fn change_health(&mut self) -> Result<(), String> {
+        let objects = &self.live[self.random.below(self.live.len() as u64) as usize];
+        // A fault may have prevented its registration.
+        let Some((_, name)) = objects.iter().find(|it| matches!(it.0, Object::Service)) else {
+            return Ok(());
+        };
+        let action = ["pass", "warn", "fail"][self.random.below(3) as usize];
+        let path = format!("/v1/agent/check/{action}/service:{name}");
+        self.testbed.send(self.cluster.client(), "PUT", &path, "").map(drop)
     }
 
     /// The service may not have arrived yet, so any result will do.

@@ -72,6 +72,7 @@ fn run_on(testbed: &Testbed) -> Result<bool, String> {
         seeds,
         schedule,
         usage: Usage::default(),
+        doctor_failures: Vec::new(),
         rounds_start: Instant::now(),
     };
     let rounds = load::during(workers, || catch_panic(|| run.upgrade_and_run_rounds()));
@@ -82,6 +83,11 @@ fn run_on(testbed: &Testbed) -> Result<bool, String> {
     let mut has_passed = report("rounds", rounds);
     println!("        faults: {}", run.schedule.summary());
     println!("        load: {}", tally.summary());
+    if !run.doctor_failures.is_empty() {
+        has_passed &= report("doctor", Err(run.doctor_failures.join("\n")));
+    } else if is_complete {
+        report("doctor", Ok("no finding after any recovery".to_owned()));
+    }
     for load in loads {
         let subject = format!("history of {}", load.cluster);
         has_passed &= report(&subject, check_history(testbed, load, is_complete));
@@ -136,6 +142,8 @@ struct Run<'a> {
     seeds: Random,
     schedule: Schedule,
     usage: Usage,
+    /// Findings that outlasted their deadline. They fail the run, but do not end it.
+    doctor_failures: Vec<String>,
     rounds_start: Instant,
 }
 
@@ -153,9 +161,8 @@ impl Run<'_> {
             instances += self.check_at_rest()?;
         }
         Ok(format!(
-            "the upgrade and {rounds} rounds ended with equal replicas, equal catalogs \
-             ({instances} instances in all) and no finding of `consul doctor`; the slowest \
-             recovery took {slowest:.1?}"
+            "the upgrade and {rounds} rounds ended with equal replicas and equal catalogs \
+             ({instances} instances in all); the slowest recovery took {slowest:.1?}"
         ))
     }
 
@@ -251,7 +258,7 @@ impl Run<'_> {
     }
 
     /// Runs the checks for which the churn must pause. Returns the number of instances compared.
-    fn check_at_rest(&self) -> Result<usize, String> {
+    fn check_at_rest(&mut self) -> Result<usize, String> {
         let testbed = self.testbed;
         self.arrivals.check_none_forbidden()?;
         testbed.check_logs()?;
@@ -267,8 +274,15 @@ impl Run<'_> {
             testbed.wait("only permanent peerings", || peerings::clean_up(testbed, cluster))?;
         }
         let start = Instant::now();
-        testbed.clusters().iter().try_for_each(|cluster| doctor::require_ok(testbed, *cluster))?;
-        progress::print(&format!("  doctor has no finding after {:.1?}", start.elapsed()));
+        match testbed.clusters().iter().try_for_each(|it| doctor::require_ok(testbed, *it)) {
+            Ok(()) => {
+                progress::print(&format!("  doctor has no finding after {:.1?}", start.elapsed()))
+            }
+            Err(error) => {
+                progress::print(&format!("FAILED: {error}"));
+                self.doctor_failures.push(error);
+            }
+        }
         Ok(instances)
     }
 }
