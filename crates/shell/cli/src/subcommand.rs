@@ -152,6 +152,7 @@ fn flag_docs<V: Subcommand>() -> Vec<FlagDoc> {
     set.docs()
 }
 
+/// Runs a subcommand. This function is compiled for each of them, so its steps are not generic.
 fn parse_and_run<V: Subcommand>(
     argv: Vec<String>,
     environment: &mut Environment,
@@ -160,42 +161,66 @@ fn parse_and_run<V: Subcommand>(
         let mut command = V::default();
         let mut set = FlagSet::default();
         command.flags(&mut set);
-        let parsed = match V::ARGUMENTS {
-            PositionalArgs::Interspersed => set.parse_interspersed(argv),
-            _ => set.parse(argv),
-        };
-        let args = parsed.map_err(|error| {
-            let path = V::PAGE.path;
-            let text = match error {
-                FlagError::Undefined { suggestion: Some(_), .. } => error.to_string(),
-                _ => format!("{error} (`consul {path} -h` lists the flags)"),
-            };
-            Failure::new(text).exit(V::FLAG_ERROR_EXIT)
-        })?;
+        let args = parse_flags(&mut set, argv, V::ARGUMENTS, V::PAGE.path)
+            .map_err(|failure| failure.exit(V::FLAG_ERROR_EXIT))?;
         let is_name_unset = set.is_unset("name");
         let mut call = Invocation { args, environment };
-        let ignored = match (V::ARGUMENTS, call.args.as_slice()) {
-            (PositionalArgs::Accepted | PositionalArgs::Interspersed, _) | (_, []) => None,
-            (PositionalArgs::Ignored, [name]) if is_name_unset => Some(name.clone()),
-            (PositionalArgs::Ignored, words) => {
-                let words = words.join(" ");
-                call.print_stderr(&format!("Warning: ignoring the positional arguments: {words}"));
-                None
-            }
-            (PositionalArgs::Rejected, words) => {
-                let text = format!("Too many arguments (expected 0, got {})", words.len());
-                return Err(Failure::new(text));
-            }
-        };
+        let stray_name = check_arguments(&mut call, V::ARGUMENTS, is_name_unset)?;
         let outcome = command.run(&mut call).await;
-        let outcome = outcome.map_err(|failure| with_advice(failure, call.environment));
-        let Some(name) = ignored else { return outcome };
-        // The stray argument was probably meant for `-name`, which most commands require.
-        match outcome {
-            Ok(report) => {
-                Ok(report.notice(format!("Warning: ignored {name}; did you mean -name {name}?")))
-            }
-            Err(failure) => Err(failure.append(&format!("; did you mean -name {name}?"))),
-        }
+        add_hints(outcome, &call, stray_name)
     })
+}
+
+/// Returns the positional arguments.
+fn parse_flags(
+    set: &mut FlagSet<'_>,
+    argv: Vec<String>,
+    policy: PositionalArgs,
+    path: &str,
+) -> Result<Vec<String>, Failure> {
+    let parsed = match policy {
+        PositionalArgs::Interspersed => set.parse_interspersed(argv),
+        _ => set.parse(argv),
+    };
+    parsed.map_err(|error| {
+        Failure::new(match error {
+            FlagError::Undefined { suggestion: Some(_), .. } => error.to_string(),
+            _ => format!("{error} (`consul {path} -h` lists the flags)"),
+        })
+    })
+}
+
+/// Returns a stray argument that was probably meant for `-name`, which most commands require.
+fn check_arguments(
+    call: &mut Invocation<'_>,
+    policy: PositionalArgs,
+    is_name_unset: bool,
+) -> Result<Option<String>, Failure> {
+    match (policy, call.args.as_slice()) {
+        (PositionalArgs::Accepted | PositionalArgs::Interspersed, _) | (_, []) => Ok(None),
+        (PositionalArgs::Ignored, [name]) if is_name_unset => Ok(Some(name.clone())),
+        (PositionalArgs::Ignored, words) => {
+            let words = words.join(" ");
+            call.print_stderr(&format!("Warning: ignoring the positional arguments: {words}"));
+            Ok(None)
+        }
+        (PositionalArgs::Rejected, words) => {
+            Err(Failure::new(format!("Too many arguments (expected 0, got {})", words.len())))
+        }
+    }
+}
+
+fn add_hints(
+    outcome: Result<Report, Failure>,
+    call: &Invocation<'_>,
+    stray_name: Option<String>,
+) -> Result<Report, Failure> {
+    let outcome = outcome.map_err(|failure| with_advice(failure, call.environment));
+    let Some(name) = stray_name else { return outcome };
+    match outcome {
+        Ok(report) => {
+            Ok(report.notice(format!("Warning: ignored {name}; did you mean -name {name}?")))
+        }
+        Err(failure) => Err(failure.append(&format!("; did you mean -name {name}?"))),
+    }
 }
