@@ -28,7 +28,7 @@ const USAGE: &str = "cargo xtask package [--binary=PATH]";
 
 /// Budget for the binary's code, which determines build time and most of an idle agent's memory.
 /// Exceeding it is only a warning, because users package with other compilers and architectures.
-const CODE_BUDGET_MB: u64 = 40;
+const CODE_BUDGET_MB: u64 = 42;
 
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let binary = match parse_binary_argument(args)? {

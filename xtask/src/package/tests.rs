@@ -210,6 +210,6 @@ fn accepts_only_binary_option() {
 
 #[test]
 fn warns_about_code_above_the_budget() {
-    assert_eq!(describe_code_size(40_000_000), "The binary has 40 MB of code.");
-    assert!(describe_code_size(40_000_001).starts_with("Warning: the binary has 41 MB"));
+    assert_eq!(describe_code_size(42_000_000), "The binary has 42 MB of code.");
+    assert!(describe_code_size(42_000_001).starts_with("Warning: the binary has 43 MB"));
 }
