@@ -103,7 +103,8 @@ impl Churn<'_> {
         let mut objects = Vec::new();
         let mut outcome = self.create(&unique_name(), &mut objects);
         self.live.push_back(objects);
-        outcome = outcome.and(self.change_health());
+        let changed = self.change_health();
+        outcome = outcome.and(changed);
         if self.live.len() > LIVE_NAMES {
             for (object, id) in self.live.pop_front().into_iter().flatten() {
                 let deleted = object.delete(self.testbed, self.cluster, &id);

@@ -274,15 +274,14 @@ impl Run<'_> {
             testbed.wait("only permanent peerings", || peerings::clean_up(testbed, cluster))?;
         }
         let start = Instant::now();
-        match testbed.clusters().iter().try_for_each(|it| doctor::require_ok(testbed, *it)) {
-            Ok(()) => {
-                progress::print(&format!("  doctor has no finding after {:.1?}", start.elapsed()))
-            }
-            Err(error) => {
-                progress::print(&format!("FAILED: {error}"));
-                self.doctor_failures.push(error);
-            }
+        let outcomes = testbed.clusters().iter().map(|it| doctor::require_ok(testbed, *it));
+        let failures: Vec<String> = outcomes.filter_map(Result::err).collect();
+        if failures.is_empty() {
+            progress::print(&format!("  doctor has no finding after {:.1?}", start.elapsed()));
+        } else {
+            progress::print(&format!("FAILED: {}", failures.join("\n")));
         }
+        self.doctor_failures.extend(failures);
         Ok(instances)
     }
 }
