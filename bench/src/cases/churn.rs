@@ -85,6 +85,7 @@ impl Agents {
             let request = format!(
                 "GET {path}?cached HTTP/1.1\r\nHost: 127.0.0.1\r\nX-Consul-Token: {secret}\r\n\r\n"
             );
+            // Either result may still be empty, which takes an entry in the caches too.
             client.exchange_with_timeout(request.as_bytes()).await?.ensure_success()?;
             send(&mut importer, "GET", &format!("{path}?{IMPORTED}"), None).await?;
             if let Some(earlier) = round.checked_sub(CLIENTS) {
