@@ -69,9 +69,9 @@ impl RouteTable {
         }
         // The root endpoint "/" never matches as a prefix. An untrusted path may have thousands of
         // slashes, so try only prefixes up to the length of the longest endpoint path.
-        let ends = path.match_indices('/').map(|(index, _)| index + 1).skip_while(|end| *end == 1);
-        let ends: Vec<usize> = ends.take_while(|end| *end <= self.max_path_len).collect();
-        for (prefix, rest) in ends.into_iter().rev().map(|end| path.split_at(end)) {
+        let ends = (2..=path.len().min(self.max_path_len)).rev();
+        let ends = ends.filter(|end| path.as_bytes().get(end - 1) == Some(&b'/'));
+        for (prefix, rest) in ends.map(|end| path.split_at(end)) {
             if let Some(endpoint) = self.by_path.get(prefix) {
                 return RouteMatch::Endpoint(endpoint, rest);
             }
@@ -111,6 +111,8 @@ mod tests {
         assert_eq!(lookup("/v1/peering/tokens"), "/v1/peering/ + tokens");
         assert_eq!(lookup("/v1/peering/"), "/v1/peering/ + ");
         assert_eq!(lookup("/v1/kv//a/%2F"), "/v1/kv/ + /a/%2F");
+        let long_key = "é/".repeat(100);
+        assert_eq!(lookup(&format!("/v1/kv/{long_key}")), format!("/v1/kv/ + {long_key}"));
         assert_eq!(lookup("/v1/config"), "/v1/config + ");
         assert_eq!(lookup("/v1/kv"), "to /v1/kv/");
         assert_eq!(lookup("/v1/nosuch"), "nothing");

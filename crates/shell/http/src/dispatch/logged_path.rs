@@ -25,7 +25,7 @@ impl HttpApi {
     }
 
     /// Returns the path without a secret in the position of a token's ID.
-    fn path_without_ids<B>(&self, request: &Request<B>) -> String {
+    fn path_without_ids<'r, B>(&self, request: &'r Request<B>) -> Cow<'r, str> {
         let raw = request.uri().path();
         // Normalize as routing does, which tolerates redundant slashes and escapes.
         let normalized = decode_unreserved(raw);
@@ -33,13 +33,13 @@ impl HttpApi {
         if let Some(id) = normalized.strip_prefix("/v1/cluster/join-token/")
             && !model::join::JoinTokenInfo::is_id(id)
         {
-            return "/v1/cluster/join-token/…".to_owned();
+            return "/v1/cluster/join-token/…".into();
         }
         let Some((resource, rest)) =
             normalized.strip_prefix("/v1/acl/").and_then(|rest| rest.split_once('/'))
         else {
             let is_api = normalized.starts_with("/v1/");
-            return if is_api { raw.to_owned() } else { self.redacted_ui_path(raw) };
+            return if is_api { raw.into() } else { self.redacted_ui_path(raw).into() };
         };
         let is_public = match resource {
             "auth-method" | "binding-rule" | "policy" | "role" | "templated-policy" => true,
@@ -49,7 +49,7 @@ impl HttpApi {
             }
             _ => false,
         };
-        if is_public { normalized.into_owned() } else { format!("/v1/acl/{resource}/…") }
+        if is_public { normalized } else { format!("/v1/acl/{resource}/…").into() }
     }
 
     /// Returns `true` if `id` is the accessor ID of a token in the request's tenancy.

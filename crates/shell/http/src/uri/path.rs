@@ -39,9 +39,10 @@ pub(crate) fn canonical_redirect(raw: &str) -> Option<String> {
 fn needs_normalization(raw: &str) -> bool {
     let inner = raw.strip_prefix('/').unwrap_or(raw);
     let inner = inner.strip_suffix('/').unwrap_or(inner);
+    let mut segments = inner.as_bytes().split(|byte| *byte == b'/');
     !raw.starts_with('/')
         || raw == "//"
-        || (!inner.is_empty() && inner.split('/').any(|part| matches!(part, "" | "." | "..")))
+        || (!inner.is_empty() && segments.any(|part| matches!(part, b"" | b"." | b"..")))
 }
 
 /// Decodes and validates the path suffix after the endpoint prefix.
