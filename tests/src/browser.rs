@@ -6,7 +6,9 @@ use std::process::Command;
 
 use crate::agent::{Agent, AgentSpec};
 use crate::print_notice;
-use crate::programs::{find_in_path, install_as_root, install_node_modules, is_installed, run};
+use crate::programs::{
+    find_in_path, install_as_root, install_node_modules, is_installed, lock, run,
+};
 use crate::project;
 use crate::scratch::Scratch;
 
@@ -27,6 +29,8 @@ pub struct Browser {
 /// Locates the browser, installing missing packages when running as root on Debian. The one-line
 /// error explains how to install anything still missing.
 pub fn prepare() -> Result<Browser, String> {
+    let dir = project::path("tests/browser");
+    let _lock = lock(&dir)?;
     install_as_root(&missing_packages())?;
     let chromium = find_chromium().ok_or(
         "the web UI tests need Chromium: on Debian, apt-get install chromium; elsewhere, set \
@@ -39,7 +43,6 @@ pub fn prepare() -> Result<Browser, String> {
                 .to_owned(),
         );
     }
-    let dir = project::path("tests/browser");
     install_node_modules(&dir)?;
     Ok(Browser { chromium, dir })
 }

@@ -7,9 +7,9 @@ use std::sync::OnceLock;
 
 use crate::agent::{Agent, AgentSpec};
 use crate::poll::{self, WAIT_TIMEOUT};
-use crate::programs::{self, Program, run};
+use crate::programs::{self, Program, run, run_quietly};
 use crate::scratch::Scratch;
-use crate::{http, ports, print_notice, project, serve_http};
+use crate::{http, ports, prerequisite, print_notice, project, serve_http};
 
 /// The installed third-party clients.
 #[derive(Debug, Clone)]
@@ -50,9 +50,23 @@ pub fn build_dataplane() -> Result<PathBuf, String> {
         let path = project::path("target/clients/dataplane");
         let mut go = Command::new("go");
         go.args(["build", "-buildvcs=false", "-o"]).arg(&path);
-        run(go.current_dir(project::path("tests/clients/dataplane"))).map(|()| path)
+        run_quietly(go.current_dir(project::path("tests/clients/dataplane"))).map(|()| path)
     };
     PATH.get_or_init(build).clone()
+}
+
+/// Like [`build_dataplane`], but skips the calling test without Go or the program's modules.
+/// Panics if the program does not compile.
+pub fn dataplane() -> PathBuf {
+    prerequisite::program("go");
+    build_dataplane().unwrap_or_else(|error| {
+        let mut download = Command::new("go");
+        download.args(["mod", "download"]).current_dir(project::path("tests/clients/dataplane"));
+        match run_quietly(&mut download) {
+            Ok(()) => panic!("{error}"),
+            Err(cause) => project::skip(&format!("Go's modules are unavailable: {cause}")),
+        }
+    })
 }
 
 impl Clients {

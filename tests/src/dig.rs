@@ -24,7 +24,7 @@ pub struct Reply {
 }
 
 /// Returns `true` if `dig` is installed.
-pub fn is_installed() -> bool {
+fn is_installed() -> bool {
     let version = Command::new("dig").arg("-v").stdin(Stdio::null()).output();
     version.is_ok_and(|output| output.status.success())
 }
@@ -40,8 +40,10 @@ pub fn prepare() -> Result<(), String> {
 }
 
 /// Queries the loopback server on `port`. `question` holds dig's arguments, such as
-/// `web.service.consul SRV +tcp`. Fails if there is no response.
+/// `web.service.consul SRV +tcp`. Fails if there is no response, and skips the calling test
+/// without `dig`.
 pub fn query(port: u16, question: &str) -> Result<Reply, String> {
+    crate::prerequisite::program("dig");
     let port = port.to_string();
     let output = Command::new("dig")
         // `-r` ignores the user's ~/.digrc.

@@ -24,7 +24,7 @@ pub use job::{Job, Output};
 /// Timeout of a command, and of a wait for its output.
 pub const TIMEOUT: Duration = job::TIMEOUT;
 
-/// Runs the calling test in namespaces of its own. Fails if the machine cannot create them.
+/// Runs the calling test in namespaces of its own. Skips it if the machine cannot create them.
 pub fn test(body: impl FnOnce(&Network)) {
     let consul = binary::path(Build::Plain).unwrap_or_else(|error| panic!("{error}"));
     namespace::isolate_unprivileged(|| {

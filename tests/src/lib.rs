@@ -16,6 +16,7 @@
 //!   behind a firewall.
 //! - `failover` kills the leaders of two peered clusters under traffic.
 //! - `browser`, `clients`, `ecosystem`, `lint` and `promtool` drive external programs.
+//! - `prerequisite` skips a test that the machine cannot run.
 
 pub use project;
 
@@ -43,6 +44,7 @@ pub mod outbound;
 pub mod peers;
 pub mod poll;
 pub mod ports;
+pub mod prerequisite;
 pub mod process;
 pub mod promtool;
 pub mod quick_start;

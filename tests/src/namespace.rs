@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::{notice, programs};
+use crate::{prerequisite, programs};
 
 /// Environment variable that holds the network namespace which the test process has left.
 const OUTER_NAMESPACE_ENV: &str = "PRODUCT_TESTS_OUTER_NAMESPACE";
@@ -37,44 +37,43 @@ fn missing_packages() -> Vec<&'static str> {
 fn check_isolation() -> Result<(), String> {
     let missing = missing_packages().join(" ");
     if !missing.is_empty() {
-        return Err(format!("the transparent proxy tests need these packages: {missing}"));
+        return Err(format!("tests that filter packets need these packages: {missing}"));
     }
     probe(&ROOT_FLAGS, "ip link set lo up && iptables -t nat -S").map_err(|cause| {
-        format!("the transparent proxy tests need root, to use iptables in a namespace: {cause}")
+        format!("tests that filter packets need root, to use iptables in a namespace: {cause}")
     })
 }
 
 /// Runs the calling test again in a new process and new namespaces, where `body` is called with
-/// only the loopback interface up. If the machine does not allow this, fails in CI and skips the
-/// test elsewhere.
+/// only the loopback interface up. Skips the test if the machine does not allow this.
 pub fn isolate(body: impl FnOnce()) {
     if is_isolated() {
         return body();
     }
     match check_isolation() {
         Ok(()) => run_again(unshare(&ROOT_FLAGS)),
-        Err(cause) => notice::skip(&cause),
+        Err(cause) => project::skip(&cause),
     }
 }
 
-/// Like [`isolate`], but needs no privileges where user namespaces are allowed, and fails if the
-/// machine cannot create namespaces and veth links.
+/// Like [`isolate`], but needs no privileges where user namespaces are allowed.
 pub fn isolate_unprivileged(body: impl FnOnce()) {
     if is_isolated() {
         return body();
     }
-    run_again(unprivileged_launcher().unwrap_or_else(|error| panic!("{error}")));
+    run_again(unprivileged_launcher().unwrap_or_else(|cause| project::skip(&cause)));
 }
 
 /// Returns a command that runs its arguments in the namespaces of [`isolate_unprivileged`].
 pub fn unprivileged_launcher() -> Result<Command, String> {
     const USER_FLAGS: [&str; 4] = ["--user", "--map-root-user", "--net", "--mount"];
-    const SCRIPT: &str = "nsenter --net --target $$ ip link add type veth";
+    const SCRIPT: &str = "nsenter --net --target $$ ip link add type veth \
+                          && ip link add type bridge && mount -t tmpfs probe /tmp";
     match probe(&USER_FLAGS, SCRIPT) {
         Ok(()) => Ok(unshare(&USER_FLAGS)),
         Err(_) if probe(&ROOT_FLAGS, SCRIPT).is_ok() => Ok(unshare(&ROOT_FLAGS)),
         Err(cause) => Err(format!(
-            "this test needs user namespaces (or root), veth, unshare, nsenter and ip: {cause}"
+            "this test needs user namespaces (or root), veth, util-linux, mount and ip: {cause}"
         )),
     }
 }
@@ -113,14 +112,37 @@ fn run_again(mut launcher: Command) {
     });
     let output = output.unwrap_or_else(|error| panic!("cannot start {test} again: {error}"));
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|out| String::from_utf8_lossy(out));
+    if let Some(reason) = find_skip_reason(&stderr) {
+        project::skip(reason);
+    }
     assert!(output.status.success() && stdout.contains(" 1 passed"), "{stdout}\n{stderr}");
+}
+
+/// Returns the reason of a skip if that is the first panic in a test's output.
+fn find_skip_reason(stderr: &str) -> Option<&str> {
+    let (_, panic) = stderr.split_once(" panicked at ")?;
+    panic.lines().nth(1)?.strip_prefix(project::SKIP_PREFIX)
 }
 
 /// Runs a script that must succeed, and returns its output.
 #[track_caller]
 pub fn shell(script: &str) -> String {
+    prerequisite::programs_in(script);
     match Command::new("sh").args(["-ec", script]).output() {
         Ok(output) if output.status.success() => String::from_utf8_lossy(&output.stdout).into(),
         outcome => panic!("{script}: {outcome:?}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skip_does_not_hide_an_earlier_failure() {
+        let skip = format!("thread 'a' panicked at a.rs:1:1:\n{}no jq\n", project::SKIP_PREFIX);
+        let failure = "thread 'b' panicked at b.rs:1:1:\nassertion failed\n";
+        assert_eq!(find_skip_reason(&format!("{skip}{failure}")), Some("no jq"));
+        assert_eq!(find_skip_reason(&format!("{failure}{skip}")), None);
     }
 }

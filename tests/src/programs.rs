@@ -1,5 +1,6 @@
 //! Locates and, where possible, installs the external programs that tests need.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -23,6 +24,26 @@ pub(crate) fn run(command: &mut Command) -> Result<(), String> {
     }
 }
 
+/// Runs a command without printing its output. The one-line error has the end of that output.
+pub(crate) fn run_quietly(command: &mut Command) -> Result<(), String> {
+    let name = command.get_program().to_string_lossy().into_owned();
+    let output = command.output().map_err(|e| format!("cannot start {name}: {e}"))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let printed = if output.stderr.is_empty() { &output.stdout } else { &output.stderr };
+    let tail = crate::log::tail(&String::from_utf8_lossy(printed), 5);
+    let words: Vec<&str> = tail.split_whitespace().collect();
+    Err(format!("{name} failed ({}): {}", output.status, words.join(" ")))
+}
+
+/// Locks an existing file or directory until the result is dropped, so that tests in different
+/// processes do not install the same thing at once.
+pub(crate) fn lock(path: &Path) -> Result<File, String> {
+    let locked = File::open(path).and_then(|file| file.lock().map(|()| file));
+    locked.map_err(|e| format!("cannot lock {}: {e}", path.display()))
+}
+
 /// Returns `true` if both files exist and `file` is at least as new as `reference`.
 pub(crate) fn is_at_least_as_new(file: &Path, reference: &Path) -> bool {
     let modified = |path: &Path| path.metadata().and_then(|metadata| metadata.modified()).ok();
@@ -37,9 +58,11 @@ pub(crate) fn install_node_modules(dir: &Path) -> Result<(), String> {
     if is_at_least_as_new(&installed, &dir.join("package-lock.json")) {
         return Ok(());
     }
-    run(Command::new("npm")
-        .args(["ci", "--no-progress", "--no-audit", "--no-fund"])
-        .current_dir(dir))
+    run_quietly(
+        Command::new("npm")
+            .args(["ci", "--no-progress", "--no-audit", "--no-fund"])
+            .current_dir(dir),
+    )
 }
 
 /// Returns the path of the Python interpreter in the virtualenv `dir`. Creates the virtualenv from
@@ -48,9 +71,9 @@ pub(crate) fn prepare_virtualenv(lock: &Path, dir: &Path) -> Result<PathBuf, Str
     let python = dir.join("bin/python");
     let marker = dir.join("installed");
     if !is_at_least_as_new(&marker, lock) {
-        run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(dir))?;
+        run_quietly(Command::new("python3").args(["-m", "venv", "--clear"]).arg(dir))?;
         let pip = ["-m", "pip", "install", "--quiet", "--require-hashes", "--requirement"];
-        run(Command::new(&python).args(pip).arg(lock))?;
+        run_quietly(Command::new(&python).args(pip).arg(lock))?;
         std::fs::write(&marker, "").map_err(|e| format!("{}: {e}", marker.display()))?;
     }
     Ok(python)
@@ -62,14 +85,12 @@ pub(crate) fn install_as_root(packages: &[&str]) -> Result<(), String> {
         return Ok(());
     }
     crate::print_notice(&format!("Installing {} …", packages.join(", ")));
-    run(apt_command().arg("update"))?;
-    run(apt_command().args(["install", "--yes", "--no-install-recommends"]).args(packages))
+    run_quietly(apt_command().arg("update"))?;
+    run_quietly(apt_command().args(["install", "--yes", "--no-install-recommends"]).args(packages))
 }
 
 fn can_install() -> bool {
-    let id = Command::new("id").arg("-u").output();
-    let is_root = id.is_ok_and(|output| output.stdout.trim_ascii() == b"0");
-    is_root && is_installed("apt-get")
+    rustix::process::geteuid().is_root() && is_installed("apt-get")
 }
 
 fn apt_command() -> Command {
@@ -139,7 +160,7 @@ pub(crate) fn find_or_unpack_alone(
             output.is_ok_and(|output| output.status.success())
         };
         if !packages.iter().any(download) {
-            run(apt_command().arg("update"))?;
+            run_quietly(apt_command().arg("update"))?;
             if !packages.iter().any(download) {
                 return Err(format!("apt-get can download none of {packages:?}"));
             }
@@ -161,11 +182,13 @@ fn unpack(package: &str, root: &Path) -> Result<(), String> {
     let packages = match packages_to_install(package)? {
         packages if !packages.is_empty() => packages,
         _ => {
-            run(Command::new("apt-get").args(["--quiet=2", "update"]))?;
+            run_quietly(Command::new("apt-get").args(["--quiet=2", "update"]))?;
             packages_to_install(package)?
         }
     };
-    run(Command::new("apt-get").args(["--quiet=2", "download"]).args(packages).current_dir(root))?;
+    run_quietly(
+        Command::new("apt-get").args(["--quiet=2", "download"]).args(packages).current_dir(root),
+    )?;
     extract_packages(root)
 }
 
@@ -174,7 +197,7 @@ fn extract_packages(root: &Path) -> Result<(), String> {
     let files = std::fs::read_dir(root).map_err(|e| e.to_string())?;
     for file in files.filter_map(Result::ok).map(|file| file.path()) {
         if file.extension().is_some_and(|extension| extension == "deb") {
-            run(Command::new("dpkg-deb").arg("--extract").arg(&file).arg(root))?;
+            run_quietly(Command::new("dpkg-deb").arg("--extract").arg(&file).arg(root))?;
         }
     }
     Ok(())

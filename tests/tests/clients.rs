@@ -1,20 +1,25 @@
 //! Clients that are not written in Rust: a browser with the web UI, and Consul's published clients.
 
 use product_tests::binary::{self, Build};
-use product_tests::{browser, clients, notice};
+use product_tests::{browser, clients};
+
+fn run_in_browser(script: &str) {
+    let browser = browser::prepare().unwrap_or_else(|missing| project::skip(&missing));
+    browser.run(script, &[], &binary::path(Build::Plain).unwrap()).unwrap();
+}
+
+#[test]
+fn peering_tutorials_work_in_a_browser() {
+    run_in_browser("tutorials.js");
+}
 
 #[test]
 fn web_ui_works_in_a_browser() {
-    match browser::prepare() {
-        Ok(browser) => browser.run("test.js", &[], &binary::path(Build::Plain).unwrap()).unwrap(),
-        Err(missing) => notice::skip(&missing),
-    }
+    run_in_browser("test.js");
 }
 
 #[test]
 fn published_clients_work_unchanged() {
-    match clients::prepare() {
-        Ok(clients) => clients.run(&binary::path(Build::Plain).unwrap()).unwrap(),
-        Err(missing) => notice::skip(&missing),
-    }
+    let clients = clients::prepare().unwrap_or_else(|missing| project::skip(&missing));
+    clients.run(&binary::path(Build::Plain).unwrap()).unwrap();
 }

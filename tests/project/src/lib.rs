@@ -4,6 +4,8 @@
 //! learns the inputs from this crate, so a test must get every path in the repository here. A
 //! directory stands for all files below it: ask for the narrowest path, and do not leave it with
 //! `..`.
+//!
+//! A test that the machine cannot run ends with [`skip`].
 
 use std::fs::File;
 use std::io::Write;
@@ -12,6 +14,20 @@ use std::path::{Path, PathBuf};
 /// Environment variable with the file to which a test appends its inputs. Each line is a path
 /// relative to the project root, or `$` and the name of a variable that names a file.
 pub const INPUTS_ENV: &str = "PRODUCT_TESTS_INPUTS";
+
+/// Text that precedes the reason in the panic message of [`skip`].
+pub const SKIP_PREFIX: &str = "test skipped: ";
+
+/// Ends the calling test because the machine lacks a program or a privilege. The behaviour of the
+/// product must never lead here.
+///
+/// # Panics
+/// Always panics, with one line. If that is the test's first panic, `cargo xtask test` counts the
+/// test as skipped. In CI, with `--release` and under plain `cargo test`, the test fails.
+#[track_caller]
+pub fn skip(reason: &str) -> ! {
+    panic!("{SKIP_PREFIX}{}", reason.trim().replace('\n', "; "))
+}
 
 /// Returns the absolute form of a path that is relative to the project root.
 pub fn path(relative: impl AsRef<Path>) -> PathBuf {

@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -16,7 +16,7 @@ use super::job::{Job, Output, TIMEOUT};
 use crate::http::{self, HttpReply};
 use crate::process::Process;
 use crate::scratch::Scratch;
-use crate::{log, namespace, poll, serve_http};
+use crate::{log, namespace, poll, prerequisite, serve_http};
 
 /// Script of the process that keeps a host's namespaces alive. It hides the directories through
 /// which a command could reach the machine's systemd or an installed agent.
@@ -45,6 +45,7 @@ pub struct Host {
 
 impl Host {
     pub(super) fn create(scratch: &Scratch, name: &str, address: Ipv4Addr) -> Self {
+        prerequisite::program("hostname");
         let number = address.octets()[3];
         let home = scratch.path(&format!("home{number}"));
         fs::create_dir(&home).unwrap();
@@ -74,6 +75,7 @@ impl Host {
 
     /// Returns the command that runs a shell line on this host.
     pub fn command(&self, line: &str) -> Command {
+        prerequisite::programs_in(line);
         let path = std::env::var("PATH").unwrap_or_default();
         let mut command = Command::new("nsenter");
         command.args(["--net", "--uts", "--mount", "--target", &self.holder.id().to_string()]);
@@ -93,6 +95,7 @@ impl Host {
 
     fn spawn(&self, line: &str) -> Job {
         static NEXT_JOB: AtomicUsize = AtomicUsize::new(0);
+        prerequisite::programs_in(line);
         let name = format!("{}-{:04}", self.name, NEXT_JOB.fetch_add(1, Ordering::Relaxed));
         let stdout = self.scratch.path(&format!("{name}.out"));
         let mut command =
@@ -222,9 +225,16 @@ impl Host {
         self.iptables("-F");
     }
 
+    /// Runs `iptables`, and skips the test if the kernel does not offer it in this namespace.
     #[track_caller]
     pub fn iptables(&self, arguments: &str) -> String {
-        self.ok(&format!("XTABLES_LOCKFILE=.xtables.lock iptables {arguments}"))
+        const IPTABLES: &str = "XTABLES_LOCKFILE=.xtables.lock iptables";
+        static PROBE: OnceLock<Output> = OnceLock::new();
+        let probe = PROBE.get_or_init(|| self.run(&format!("{IPTABLES} -S")));
+        if probe.code != Some(0) {
+            project::skip(&format!("iptables does not work in a namespace: {}", probe.stderr));
+        }
+        self.ok(&format!("{IPTABLES} {arguments}"))
     }
 
     /// Calls `body` on a thread in the host's network. Its sockets stay in that network.

@@ -11,7 +11,7 @@ use super::page::{self, Action, Page, Step};
 use super::shell::{Output, Shell};
 use crate::process::Process;
 use crate::scratch::Scratch;
-use crate::{log, poll};
+use crate::{log, poll, prerequisite};
 
 /// Parameters of a walkthrough run.
 #[derive(Debug, Clone)]
@@ -62,10 +62,16 @@ impl fmt::Display for Failure {
 impl std::error::Error for Failure {}
 
 /// Runs the walkthrough and writes a transcript to `out`. All background processes are killed on
-/// return, unless the run succeeds and `keep_running` is set.
+/// return, unless the run succeeds and `keep_running` is set. Skips the calling test if a command
+/// needs a program that is not installed.
 pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Outcome, Failure> {
     let setup_failure = |reason: String| Failure { section: String::new(), reason, logs: None };
     let page = page::parse(&settings.page).map_err(setup_failure)?;
+    for step in &page.steps {
+        if let Action::Process { text, .. } | Action::Command { text, .. } = &step.action {
+            prerequisite::programs_in(text);
+        }
+    }
     let mut runner = Runner::prepare(settings, &page, out).map_err(setup_failure)?;
     let listing = runner.names.summary();
     runner.print(&listing);

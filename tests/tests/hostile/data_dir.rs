@@ -125,10 +125,9 @@ fn permission_enforcing_prelude(dir: &Path) -> Option<&'static str> {
 fn rejects_unwritable_data_dir() {
     let scratch = Scratch::new("hostile-read-only").unwrap();
     let Some(prelude) = permission_enforcing_prelude(scratch.dir()) else {
-        product_tests::notice::skip(
+        project::skip(
             "this user bypasses file permissions and cannot drop that privilege on this machine",
         );
-        return;
     };
     let data = scratch.path("data");
     fs::create_dir(&data).unwrap();

@@ -72,8 +72,7 @@ fn full_disk_rejects_writes_serves_reads_and_loses_nothing() {
     let spec = AgentSpec::new(&consul_binary(), "subject", "dc1");
     let agent = start_with_size_limit(&scratch, spec, 12_000);
     if let Err(error) = lift_size_limit(std::process::id()) {
-        product_tests::notice::skip(&format!("limits cannot be raised here: {error}"));
-        return;
+        project::skip(&format!("limits cannot be raised here: {error}"));
     }
     let subject = SeededAgent::from_agent(scratch, agent);
     let (acknowledged, (status, message)) = fill_disk(&subject.agent, "full");

@@ -6,13 +6,11 @@ use std::net::{Ipv4Addr, TcpStream};
 
 use product_tests::agent::{Agent, AgentSpec};
 use product_tests::poll::{self, WAIT_TIMEOUT};
-use product_tests::ports;
 use product_tests::scratch::Scratch;
+use product_tests::{ports, prerequisite};
 
 use crate::consul_binary;
-use crate::sockets::{
-    connect, connect_from, raise_open_file_limit, read_until_closed, send_raw_request,
-};
+use crate::sockets::{connect, connect_from, read_until_closed, send_raw_request};
 use crate::subject::{SeededAgent, probe_read};
 
 /// Default of `limits.http_max_conns_per_client`, as in Consul.
@@ -143,21 +141,12 @@ fn logs_client_at_connection_limit_and_serves_local_cli() {
 /// starts with the common soft limit of 1024 open files.
 #[test]
 fn ten_thousand_partial_heads_use_bounded_memory() {
-    let file_limit = raise_open_file_limit();
-    let source_count = usize::try_from(file_limit.saturating_sub(500)).unwrap_or(usize::MAX)
-        / MAX_CONNS_PER_CLIENT;
-    let source_count = source_count.min(50);
-    if source_count < 50 {
-        product_tests::print_notice(&format!(
-            "using only {source_count} source addresses, because this machine allows {file_limit} \
-             open files"
-        ));
-    }
+    prerequisite::open_files(10_500);
     let subject = start_with_ulimit("idle", "ulimit -S -n 1024");
     let port = subject.agent.spec.http_port;
     let before = count_open_files(&subject);
     let mut connections = Vec::new();
-    for source in (0..source_count).map(source_address) {
+    for source in (0..50).map(source_address) {
         connections
             .extend((0..MAX_CONNS_PER_CLIENT).map(|_| send_partial(source, port, PARTIAL_HEAD)));
         probe_read(port).unwrap();
@@ -183,7 +172,7 @@ fn ten_thousand_partial_heads_use_bounded_memory() {
 /// acknowledged write. It accepts new connections once descriptors are freed.
 #[test]
 fn serves_existing_connections_when_out_of_descriptors() {
-    raise_open_file_limit();
+    prerequisite::open_files(2_000);
     let subject = start_with_ulimit("descriptors", "ulimit -n 128");
     let port = subject.agent.spec.http_port;
     let mut connected = connect(port);
@@ -244,7 +233,7 @@ fn non_reading_clients_do_not_block_others() {
 
 #[test]
 fn closes_idle_grpc_connections() {
-    raise_open_file_limit();
+    prerequisite::open_files(2_000);
     let plain = ports::free_port();
     let subject = SeededAgent::start_with_config("grpc", &format!("ports {{ grpc = {plain} }}"));
     let tls = subject.agent.spec.grpc_tls_port;
@@ -274,7 +263,7 @@ fn closes_idle_grpc_connections() {
 
 #[test]
 fn closes_idle_dns_connections() {
-    raise_open_file_limit();
+    prerequisite::open_files(2_000);
     let port = ports::free_port();
     let subject = SeededAgent::start_with_config("dns-idle", &format!("ports {{ dns = {port} }}"));
     // Each connection sends either nothing or only the start of a 64 KiB DNS message.

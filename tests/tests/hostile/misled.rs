@@ -134,10 +134,7 @@ async fn dials_server_addresses_received_from_peer() {
 /// peering/T-17 and peering/I-35 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dials_ipv6_with_and_without_brackets() {
-    if let Err(error) = std::net::TcpListener::bind("[::1]:0") {
-        product_tests::notice::skip(&format!("IPv6 is unavailable: {error}"));
-        return;
-    }
+    product_tests::prerequisite::ipv6();
     let guarded = GuardedCluster::start("ipv6");
     let mut acceptor = MockAcceptor::start_at("[::1]:0", None).await;
     let port = acceptor.address.port();

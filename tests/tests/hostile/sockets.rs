@@ -4,7 +4,6 @@ use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 
 use product_tests::poll::WAIT_TIMEOUT;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{Domain, Socket, Type};
 
 pub(crate) fn connect(port: u16) -> TcpStream {
@@ -49,11 +48,4 @@ pub(crate) fn flood(stream: &mut TcpStream, chunk: &[u8], max_bytes: u64) -> (u6
         sent += chunk.len() as u64;
     }
     (sent, read_until_closed(stream))
-}
-
-/// Raises this process's open file limit to the hard limit and returns the resulting limit.
-pub(crate) fn raise_open_file_limit() -> u64 {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }

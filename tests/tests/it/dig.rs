@@ -14,7 +14,7 @@ mod tenancy;
 use product_tests::agent::{Agent, AgentSpec};
 use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
-use product_tests::{dig, notice, ports};
+use product_tests::{dig, ports, prerequisite};
 
 use crate::consul_binary;
 use crate::peers::Cluster;
@@ -44,6 +44,7 @@ impl Resolver {
 
     /// Starts an agent and waits for a leader.
     fn launch(scratch: &Scratch, node: &str, datacenter: &str, extra_hcl: &str) -> Self {
+        prerequisite::program("dig");
         let mut spec = AgentSpec::new(&consul_binary(), node, datacenter);
         spec.extra_hcl = format!("node_meta {{ rack = \"r7\" }}\n{extra_hcl}");
         let port = ports::free_port();
@@ -66,20 +67,8 @@ impl Resolver {
     }
 }
 
-/// Returns `true` and skips the test if `dig` is not installed.
-fn skip_without_dig() -> bool {
-    let is_missing = !dig::is_installed();
-    if is_missing {
-        notice::skip("dig is not installed");
-    }
-    is_missing
-}
-
 #[test]
 fn resolves_every_name_form() {
-    if skip_without_dig() {
-        return;
-    }
     let scratch = Scratch::new("dig-forms").unwrap();
     let resolver = Resolver::start(&scratch, "server-1", "dc1", "");
     let catalog = Catalog::randomized();
@@ -94,9 +83,6 @@ fn resolves_every_name_form() {
 
 #[test]
 fn resolves_imported_services_under_peer_label() {
-    if skip_without_dig() {
-        return;
-    }
     let scratch = Scratch::new("dig-peer").unwrap();
     let remote = Resolver::start(&scratch, "far", "dc2", "");
     let local = Resolver::start(&scratch, "near", "dc1", "");
@@ -125,9 +111,6 @@ fn resolves_imported_services_under_peer_label() {
 
 #[test]
 fn forwards_external_names_to_recursors() {
-    if skip_without_dig() {
-        return;
-    }
     let scratch = Scratch::new("dig-recursors").unwrap();
     let recursor = Recursor::start();
     let dead_port = ports::free_port();
@@ -147,9 +130,6 @@ fn forwards_external_names_to_recursors() {
 
 #[test]
 fn answers_follow_health_check_status() {
-    if skip_without_dig() {
-        return;
-    }
     let scratch = Scratch::new("dig-health").unwrap();
     let resolver = Resolver::start(&scratch, "server-1", "dc1", "");
     let body = r#"{ "Name": "web", "Port": 80, "Check": { "TTL": "10m", "Status": "passing" } }"#;

@@ -79,6 +79,9 @@ fn socket_gets_its_permissions_or_the_agent_does_not_start() {
     let _agent = Agent::start(&scratch, with_user(&directory.uid().to_string())).unwrap();
     let metadata = fs::metadata(&socket).unwrap();
     assert_eq!((metadata.mode() & 0o7777, metadata.gid()), (0o620, group));
+    if directory.uid() != 0 {
+        project::skip("only root can give a socket to another group");
+    }
 }
 
 #[test]

@@ -10,7 +10,7 @@ use product_tests::{
     binary::{self, Build},
     clients,
     mesh::{self, MANAGEMENT_TOKEN, Traffic},
-    notice, ports,
+    ports,
 };
 use serde_json::{Value, json};
 use wire::{
@@ -33,10 +33,11 @@ use crate::{
 
 const XDS: &str = "/envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources";
 
-/// Returns the binary under test, or reports a skipped test if the Go client is not available.
-fn prepare() -> Option<PathBuf> {
-    clients::build_dataplane().inspect_err(|error| notice::skip(error)).ok()?;
-    Some(binary::path(Build::Plain).unwrap())
+/// Returns the binary under test. Skips the test without Envoy or the Go client.
+fn prepare() -> PathBuf {
+    mesh::envoy::binary();
+    clients::dataplane();
+    binary::path(Build::Plain).unwrap()
 }
 
 /// `web`, which calls `db`.
@@ -100,7 +101,7 @@ fn login_tokens(servers: &Servers) -> Vec<Value> {
 
 #[test]
 fn no_call_fails_while_servers_die_move_restart_and_leave() {
-    let Some(consul) = prepare() else { return };
+    let consul = prepare();
     let mut servers = Servers::start(&consul, 3, Some(Issuer::new()));
     let workloads = Workloads::start(&servers);
     let web = &workloads.web;
@@ -141,7 +142,7 @@ fn no_call_fails_while_servers_die_move_restart_and_leave() {
 
 #[test]
 fn only_a_valid_login_gets_and_keeps_a_configuration() {
-    let Some(consul) = prepare() else { return };
+    let consul = prepare();
     let mut servers = Servers::start(&consul, 1, Some(Issuer::new()));
     check_bad_logins(&servers);
     check_unreachable_key_set(&servers);
@@ -274,7 +275,7 @@ fn start_without_acls_and_tls(binary: &Path) -> (Servers, Workloads) {
 
 #[test]
 fn one_server_without_acls_and_tls_returns_at_a_new_address() {
-    let Some(consul) = prepare() else { return };
+    let consul = prepare();
     let (mut servers, workloads) = start_without_acls_and_tls(&consul);
     workloads.assert_unaffected_by(|| {
         servers.renumber();
@@ -300,7 +301,7 @@ mod ecosystem {
     #[test]
     #[ignore = "release: ecosystem"]
     fn no_call_fails_while_balancing_moves_a_stream() {
-        let Some(consul) = prepare() else { return };
+        let consul = prepare();
         let servers = Servers::start(&consul, 3, None);
         let workloads = Workloads::start(&servers);
         let web = &workloads.web;

@@ -48,6 +48,8 @@ fn trace_agrees_with_calls_within_ten_seconds() {
 
 /// Runs the seeds concurrently, because each of them mostly waits.
 fn run_seeds(seeds: &[u64], changes: u64, timing: Timing, log: fn(&str)) {
+    // Skip before the threads start, so that the skip of one cannot hide the failure of another.
+    product_tests::mesh::envoy::binary();
     let mut tally = Tally::default();
     std::thread::scope(|scope| {
         let start = |&seed: &u64| (seed, scope.spawn(move || run_seed(seed, changes, timing, log)));

@@ -283,6 +283,7 @@ fn gateways_are_the_only_route_between_clusters_with_acls() {
 fn hosts_with_only_ipv6_peer_and_call_directly_and_through_a_gateway() {
     namespace::isolate_unprivileged(|| {
         let scratch = Scratch::new("mesh-ipv6").unwrap();
+        product_tests::prerequisite::ipv6();
         let mut east = Host::current(&scratch, "east", "[fd00::1]");
         let mut west = Host::create(&scratch, "west", "[fd00::2]");
         east.shell(&format!("ip link add six type veth peer name six netns {}", west.pid));

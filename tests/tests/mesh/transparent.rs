@@ -247,6 +247,7 @@ fn check_rule_replacement(oracle: Option<&std::path::Path>) {
 #[test]
 fn neither_family_bypasses_the_proxy_with_iptables_or_nftables() {
     namespace::isolate(|| {
+        product_tests::prerequisite::ipv6();
         let scratch = Scratch::new("redirect-families").unwrap();
         let neighbour = set_up_network(&scratch);
         let only_nft = scratch.dir().display().to_string();

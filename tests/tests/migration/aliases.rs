@@ -51,7 +51,6 @@ fn an_alias_serves_discovery_from_the_peer_and_nothing_else() {
         assert_eq!(get(&format!("/v1/query/{name}/execute"))["Nodes"][0]["Service"]["Port"], 8080);
         assert_eq!(get(&format!("/v1/query/{name}/execute?connect=true"))["Failovers"], 0);
     }
-    dig::prepare().unwrap();
     for (name, count) in [
         ("web.service.dc2", 1),
         ("web.service.dc2.dc", 1),

@@ -4,22 +4,17 @@
 use std::net::{Ipv4Addr, TcpStream};
 
 use product_tests::poll::{self, WAIT_TIMEOUT};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use product_tests::prerequisite;
 
 use super::{MeshFixture, call_upstream};
 
-const IDLE_CONNECTIONS: usize = 10_000;
+const IDLE_CONNECTIONS: u64 = 10_000;
 /// Maximum anonymous memory of the proxy with all idle connections open, in kB. Total resident
 /// memory would mostly measure the debug executable's pages, which vary with the page cache.
 const MAX_ANONYMOUS_KB: u64 = 50_000;
 
-/// Opens `IDLE_CONNECTIONS` connections, or as many as the open file limit allows.
 fn open_idle_connections(port: u16) -> Vec<TcpStream> {
-    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
-    let reserved = 500;
-    let file_limit = maximum.and_then(|max| usize::try_from(max).ok()).unwrap_or(usize::MAX);
-    (0..IDLE_CONNECTIONS.min(file_limit.saturating_sub(reserved)))
+    (0..IDLE_CONNECTIONS)
         .map(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap())
         .collect()
 }
@@ -35,8 +30,8 @@ fn idle_connections_do_not_lock_out_callers() {
     let mesh = MeshFixture::start("crowd");
     mesh.create_allow_intention();
     let mut established = mesh.wait_for_successful_call();
+    prerequisite::open_files(IDLE_CONNECTIONS + 500);
     let idle = open_idle_connections(mesh.public_port);
-    assert!(idle.len() >= 1_000, "this system allows too few open files for the test");
     poll::until(WAIT_TIMEOUT, || call_upstream(mesh.upstream_port))
         .unwrap_or_else(|error| panic!("{error}"));
     super::check_echo(&mut established, b"still there?").unwrap();

@@ -3,13 +3,10 @@
 
 use product_tests::scratch::Scratch;
 
-use super::{Resolver, catalog::Catalog, skip_without_dig};
+use super::{Resolver, catalog::Catalog};
 
 #[test]
 fn always_echoes_edns_and_rejects_unknown_versions() {
-    if skip_without_dig() {
-        return;
-    }
     let scratch = Scratch::new("dig-edns").unwrap();
     let resolver = Resolver::start(&scratch, "server-1", "dc1", "");
     let catalog = Catalog::randomized();
@@ -31,9 +28,6 @@ fn always_echoes_edns_and_rejects_unknown_versions() {
 
 #[test]
 fn names_and_classes_that_differ_from_consul() {
-    if skip_without_dig() {
-        return;
-    }
     let scratch = Scratch::new("dig-better").unwrap();
     let resolver = Resolver::start(&scratch, "server-1", "dc1", "alt_domain = \"alt\"");
     let catalog = Catalog::randomized();

@@ -5,7 +5,7 @@ use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 use serde_json::json;
 
-use super::{Resolver, skip_without_dig};
+use super::Resolver;
 use crate::consul_binary;
 
 /// Starts a cluster with `web` on `port`, peers it with the local cluster and exports the service.
@@ -35,9 +35,6 @@ fn wait_for_ports(local: &Resolver, ports: &[&str]) {
 
 #[test]
 fn query_prefers_local_then_first_live_peer() {
-    if skip_without_dig() {
-        return;
-    }
     let scratch = Scratch::new("dig-queries").unwrap();
     let local = Resolver::start(&scratch, "near", "dc1", "");
     let mut east = start_exporter(&scratch, &local, "east", 8081);
@@ -63,9 +60,6 @@ fn query_prefers_local_then_first_live_peer() {
 
 #[test]
 fn suggests_correct_name_for_peer_service() {
-    if skip_without_dig() {
-        return;
-    }
     let scratch = Scratch::new("dig-guess").unwrap();
     let local = Resolver::start(&scratch, "near", "dc1", "");
     let _remote = start_exporter(&scratch, &local, "far", 9001);

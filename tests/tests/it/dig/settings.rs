@@ -2,13 +2,10 @@
 
 use product_tests::scratch::Scratch;
 
-use super::{Resolver, catalog::Catalog, skip_without_dig};
+use super::{Resolver, catalog::Catalog};
 
 #[test]
 fn honors_domain_ttl_soa_and_health_settings() {
-    if skip_without_dig() {
-        return;
-    }
     let scratch = Scratch::new("dig-settings").unwrap();
     let settings = r#"
 domain = "Corp.Example"
@@ -37,9 +34,6 @@ dns_config {
 
 #[test]
 fn a_record_limit_caps_shuffled_addresses() {
-    if skip_without_dig() {
-        return;
-    }
     let scratch = Scratch::new("dig-limit").unwrap();
     let extra_hcl = "dns_config { a_record_limit = 2 }";
     let resolver = Resolver::start(&scratch, "server-1", "dc1", extra_hcl);

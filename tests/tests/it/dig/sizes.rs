@@ -2,7 +2,7 @@
 
 use product_tests::scratch::Scratch;
 
-use super::{Resolver, catalog::Catalog, skip_without_dig};
+use super::{Resolver, catalog::Catalog};
 
 /// A test case for DNS response sizes. `answers` is the expected number of answer records, or
 /// `None` for as many as fit in the datagram.
@@ -67,9 +67,6 @@ fn assert_sizes(resolver: &Resolver, sizes: &[SizeCase], truncated: bool) {
 
 #[test]
 fn responses_fit_client_buffer_size() {
-    if skip_without_dig() {
-        return;
-    }
     let scratch = Scratch::new("dig-sizes").unwrap();
     let resolver = start_with_many_instances(&scratch, "");
     assert_sizes(&resolver, DEFAULT_CASES, false);
@@ -83,9 +80,6 @@ fn responses_fit_client_buffer_size() {
 
 #[test]
 fn enable_truncate_sets_tc_flag() {
-    if skip_without_dig() {
-        return;
-    }
     let scratch = Scratch::new("dig-truncate").unwrap();
     let settings = "dns_config { enable_truncate = true, udp_answer_limit = 5 }";
     let resolver = start_with_many_instances(&scratch, settings);
@@ -105,9 +99,6 @@ fn enable_truncate_sets_tc_flag() {
 
 #[test]
 fn caps_non_edns_answers_at_eight_and_can_disable_compression() {
-    if skip_without_dig() {
-        return;
-    }
     let scratch = Scratch::new("dig-compression").unwrap();
     let settings = "dns_config { disable_compression = true, udp_answer_limit = 20 }";
     let plain = start_with_many_instances(&scratch, settings);

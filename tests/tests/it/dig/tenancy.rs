@@ -4,7 +4,7 @@ use product_tests::agent::Agent;
 use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 
-use super::{Resolver, catalog::Catalog, skip_without_dig};
+use super::{Resolver, catalog::Catalog};
 
 /// Creates the partition `team`, and a namespace `dev` in both `default` and `team`. Registers
 /// `web` in all four combinations of partition and namespace.
@@ -29,9 +29,6 @@ fn seed_tenancies(agent: &Agent) -> Catalog {
 
 #[test]
 fn resolves_partition_and_namespace_labels() {
-    if skip_without_dig() {
-        return;
-    }
     let scratch = Scratch::new("dig-tenancy").unwrap();
     let resolver = Resolver::start(&scratch, "server-1", "dc1", "");
     let catalog = seed_tenancies(&resolver.agent);
@@ -50,9 +47,6 @@ fn resolves_partition_and_namespace_labels() {
 
 #[test]
 fn defaults_to_the_agents_partition() {
-    if skip_without_dig() {
-        return;
-    }
     let scratch = Scratch::new("dig-partition").unwrap();
     let resolver = Resolver::launch(&scratch, "server-1", "dc1", "partition = \"team\"");
     let catalog = seed_tenancies(&resolver.agent);

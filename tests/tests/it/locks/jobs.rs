@@ -109,6 +109,7 @@ fn job_can_read_from_terminal() {
     let (scratch, agent) = setup_with_worker_script("lock-terminal");
     scratch.write("job", "read one; read two < /dev/tty; echo $one $two > typed").unwrap();
     // The `script` program from util-linux provides a pseudo-terminal.
+    product_tests::prerequisite::program("script");
     let line = r#"printf 'a\nb\n' | script -qec '"$CONSUL" lock -pass-stdin x sh job' /dev/null"#;
     let mut command = agent::consul_command(Path::new("sh"));
     command.args(["-c", line]).env("CONSUL", consul_binary()).env("SHELL", "/bin/sh");

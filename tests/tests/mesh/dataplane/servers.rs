@@ -145,7 +145,7 @@ impl Servers {
 
     /// Returns a command for the Go client. Further flags override the ones set here.
     pub(super) fn client(&self) -> Command {
-        let mut command = Command::new(clients::build_dataplane().unwrap());
+        let mut command = Command::new(clients::dataplane());
         command.current_dir(self.scratch.dir());
         command.args(["-addresses", "exec=cat addresses", "-port", &self.port.to_string()]);
         if self.issuer.is_some() {

@@ -208,4 +208,7 @@ fn faulty_key_set_admits_no_token_and_recovers() {
         });
         assert!(!target.backend.has_received(&path));
     }
+    if !has_system_roots {
+        project::skip("ca-certificates is not installed");
+    }
 }

@@ -5,10 +5,10 @@ use std::time::Instant;
 
 use product_tests::mesh::{self, ClusterSpec, MeshCluster};
 use product_tests::scratch::Scratch;
-use product_tests::{binary, print_notice};
+use product_tests::{binary, prerequisite, print_notice};
 use serde_json::json;
 
-use super::case::{AgentKind, Ca, Case, Certificate, Event, Peer};
+use super::case::{AgentKind, Ca, Case, Certificate, Event, Peer, Sidecar};
 use super::hosts::{CLIENT, Hosts, SERVER, ours};
 use super::workloads::{Open, Workloads};
 use crate::ecosystem::vault::server::Vault;
@@ -35,6 +35,13 @@ impl Drop for Steps {
 }
 
 pub(super) fn run(case: Case) {
+    // Skip before the hosts exist, because any panic makes them keep their files.
+    if case.sidecar == Sidecar::Envoy {
+        mesh::envoy::binary();
+    }
+    if case.event == Event::Rotation {
+        prerequisite::program("openssl");
+    }
     let mut steps = Steps { started: Instant::now(), lines: Vec::new() };
     steps.begin("start the clusters and proxies");
     let mut system = System::start(case);

@@ -14,7 +14,7 @@ use product_tests::ecosystem::DATAPLANE_ENV;
 use product_tests::mesh::{
     self, GatewaySpec, MeshCluster, Proxy, RunningProxy, ServiceSpec, Token, envoy,
 };
-use product_tests::{binary, ports};
+use product_tests::{binary, ports, prerequisite};
 use serde_json::{Value, json};
 
 use super::case::{AgentKind, Case, Peer, Route, Sidecar};
@@ -202,6 +202,7 @@ impl Workload {
 
     /// Returns the leaf certificate that the sidecar presents to its callers.
     fn presented_certificate(&self) -> Result<String, String> {
+        prerequisite::program("openssl");
         let mut command = Command::new("openssl");
         command.args(["s_client", "-connect", &format!("127.0.0.1:{}", self.sidecar.port)]);
         let output = command.stdin(Stdio::null()).output().map_err(|e| format!("openssl: {e}"))?;

@@ -69,16 +69,21 @@ mod tests {
 
     use super::*;
 
+    fn require_ipv6() {
+        if let Err(error) = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)) {
+            project::skip(&format!("IPv6 is unavailable: {error}"));
+        }
+    }
+
     #[test]
     fn falls_back_to_ipv4_when_ipv6_port_is_taken() {
+        require_ipv6();
         let other = Socket::new(Domain::IPV6, Type::STREAM, Some(Protocol::TCP)).unwrap();
         other.set_only_v6(true).unwrap();
-        // The test is skipped on hosts without IPv6.
-        if other.bind(&SocketAddr::from((Ipv6Addr::LOCALHOST, 0)).into()).is_ok() {
-            other.listen(1).unwrap();
-            let port = other.local_addr().unwrap().as_socket().unwrap().port();
-            assert!(listen((Ipv4Addr::UNSPECIFIED, port).into()).is_ok());
-        }
+        other.bind(&SocketAddr::from((Ipv6Addr::LOCALHOST, 0)).into()).unwrap();
+        other.listen(1).unwrap();
+        let port = other.local_addr().unwrap().as_socket().unwrap().port();
+        assert!(listen((Ipv4Addr::UNSPECIFIED, port).into()).is_ok());
     }
 
     #[test]
@@ -92,10 +97,8 @@ mod tests {
         let accepted = SockRef::from(&accepted);
         assert!(accepted.keepalive().unwrap());
         assert_eq!(accepted.tcp_keepalive_time().unwrap(), KEEPALIVE_INTERVAL);
-        // Test IPv6 only if the host supports it; otherwise the listener has fallen back to IPv4.
-        if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
-            TcpStream::connect((Ipv6Addr::LOCALHOST, port)).unwrap();
-            assert_eq!(listener.accept().unwrap().1.ip(), Ipv6Addr::LOCALHOST);
-        }
+        require_ipv6();
+        TcpStream::connect((Ipv6Addr::LOCALHOST, port)).unwrap();
+        assert_eq!(listener.accept().unwrap().1.ip(), Ipv6Addr::LOCALHOST);
     }
 }

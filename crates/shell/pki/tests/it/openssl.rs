@@ -1,6 +1,6 @@
-//! Interoperability tests with OpenSSL, which must be installed.
+//! Interoperability tests with OpenSSL.
 
-use std::{env, fs, path::PathBuf, process::Command, time::Duration};
+use std::{env, fs, io::ErrorKind, path::PathBuf, process::Command, time::Duration};
 
 use model::{Secret, connect::CaSettings};
 use pki::{attach_cross_signed, issue_server_leaf, new_root, trust_domain};
@@ -32,10 +32,13 @@ impl Drop for TempDir {
 
 /// Runs `openssl` and returns its combined stdout and stderr.
 fn run_openssl(arguments: &[&str]) -> String {
-    let output = Command::new("openssl")
-        .args(arguments)
-        .output()
-        .expect("these tests need the openssl program");
+    let output = match Command::new("openssl").args(arguments).output() {
+        // The search reports a denial if `PATH` has a directory that this user cannot read.
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
+            project::skip("openssl is not installed")
+        }
+        output => output.unwrap(),
+    };
     let text = [output.stdout, output.stderr].concat();
     let text = String::from_utf8_lossy(&text).into_owned();
     assert!(output.status.success(), "openssl {arguments:?}: {text}");
@@ -67,7 +70,7 @@ fn openssl_verifies_root_and_leaf() {
 }
 
 /// Generates a key and a root certificate with `openssl`, and returns CA settings that contain
-/// them. Returns `None` if `openssl` is not installed.
+/// them.
 fn generate_openssl_root(dir: &TempDir, subject: &str, extra_args: &[&str]) -> CaSettings {
     let key_file = dir.write("key.pem", "");
     let root_file = dir.write("root.pem", "");

@@ -149,13 +149,12 @@ async fn replies_from_queried_address() {
         );
     }
     let v6 = UdpSocket::bind((std::net::Ipv6Addr::LOCALHOST, 0)).await;
-    if let Ok(client) = v6 {
-        client.connect((std::net::Ipv6Addr::LOCALHOST, port)).await.unwrap();
-        client.send(&packet).await.unwrap();
-        let mut buffer = vec![0; 512];
-        let length = timeout(WAIT_TIMEOUT, client.recv(&mut buffer)).await.unwrap().unwrap();
-        assert_eq!(answer_addresses(&buffer[..length]), ["10.1.0.1"]);
-    }
+    let client = v6.unwrap_or_else(|error| project::skip(&format!("IPv6 is unavailable: {error}")));
+    client.connect((std::net::Ipv6Addr::LOCALHOST, port)).await.unwrap();
+    client.send(&packet).await.unwrap();
+    let mut buffer = vec![0; 512];
+    let length = timeout(WAIT_TIMEOUT, client.recv(&mut buffer)).await.unwrap().unwrap();
+    assert_eq!(answer_addresses(&buffer[..length]), ["10.1.0.1"]);
     TestServer { dns, address: LOOPBACK, tasks, stopping }.stop().await;
 }
 
