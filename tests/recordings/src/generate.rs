@@ -19,6 +19,8 @@ const MAX_RUNS: usize = 300_000;
 const MAX_DEPTH: usize = 16;
 /// Strings to try in turn for a field that parses its text.
 const TEXTS: [&str; 5] = ["text", "1s", "2026-01-02T03:04:05Z", "127.0.0.1", "127.0.0.1:1"];
+/// serde's description of an untagged enum.
+const UNTAGGED: &str = "any value";
 
 /// A type's name, with the name of a variant if the subject is that variant's fields.
 type Subject = (&'static str, &'static str);
@@ -182,6 +184,12 @@ impl Deserializer<'static> for &mut Generator {
     }
 
     fn deserialize_any<V: Visitor<'static>>(self, visitor: V) -> Result<V::Value> {
+        // All untagged enums have one description. Offer a number first, which a host ID needs, and
+        // the examples only to a field that has rejected it.
+        let description: &dyn Expected = &visitor;
+        if description.to_string() == UNTAGGED && !self.rejections.contains_key(&self.site) {
+            return self.deserialize_u64(visitor);
+        }
         match self.example(type_name::<V>(), &visitor) {
             Some(example) => example.deserialize_any(visitor),
             None => self.deserialize_str(visitor),
@@ -327,4 +335,16 @@ impl de::VariantAccess<'static> for Variant<'_> {
     fn struct_variant<V: Visitor<'static>>(self, fields: &[&str], visitor: V) -> Result<V::Value> {
         self.tuple_variant(fields.len(), visitor)
     }
+}
+
+#[test]
+fn generates_untagged_enums_of_numbers_and_of_structs_in_one_type() {
+    #[derive(Deserialize, PartialEq)]
+    #[serde(untagged)]
+    enum Untagged<T> {
+        Only(T),
+    }
+    let pairs = samples::<(Untagged<u64>, Untagged<BTreeMap<String, Value>>)>();
+    assert_eq!(pairs.len(), 2);
+    assert!(pairs.iter().all(|(number, _)| *number == Untagged::Only(1 << 32)));
 }

@@ -5,6 +5,7 @@ mod cluster;
 mod difference;
 mod fixed_ports;
 mod growth;
+mod other_peers;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -23,6 +24,7 @@ const FORMAT_1: &str = "1-3a3cf76";
 const FORMAT_2: &str = "2-c70ea10";
 const FORMAT_3: &str = "3-31a8f01";
 const FORMAT_4: &str = "4-beb8d39f";
+const FORMAT_5: &str = "5-bf8ff7c7";
 
 /// Maximum time for an agent to sync its services and fetch its proxy configurations.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -33,7 +35,7 @@ fn every_sample_has_a_test() {
     let dirs = entries.map(Result::unwrap).filter(|entry| entry.path().is_dir());
     let mut names: Vec<_> = dirs.map(|entry| entry.file_name()).collect();
     names.sort();
-    assert_eq!(names, [FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4]);
+    assert_eq!(names, [FORMAT_1, FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5]);
 }
 
 #[test]

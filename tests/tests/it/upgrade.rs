@@ -154,21 +154,15 @@ impl Upgrade {
             self.writes[side].verify(cluster);
             for agent in cluster.datacenter.agents() {
                 assert_eq!(log::find_panic_line(&agent.process.log()), None);
-                cluster.datacenter.wait("a comparison has an expected outcome", || compare(agent));
+                cluster.datacenter.wait("the servers compare their state", || compare(agent));
             }
         }
     }
 }
 
-/// Panics if a comparison finds a difference. An agent of the last release lacks the endpoint, and
-/// one of this build must explain that a server is too old.
+/// Panics if a comparison finds a difference.
 fn compare(agent: &Agent) -> Result<(), String> {
-    let reply = agent.request("PUT", "/v1/operator/raft/compare", "")?;
-    assert_ne!(reply.json()["Status"], "different", "{reply:?}");
-    let is_expected = match reply.status {
-        200 => true,
-        404 => agent.spec.binary != consul_binary(),
-        _ => reply.body.contains("upgrade all servers first"),
-    };
-    is_expected.then_some(()).ok_or_else(|| format!("{reply:?}"))
+    let comparison = agent.request_json("PUT", "/v1/operator/raft/compare", "")?;
+    assert_ne!(comparison["Status"], "different", "{comparison}");
+    Ok(())
 }

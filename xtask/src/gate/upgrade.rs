@@ -8,8 +8,8 @@ use product_tests::project;
 
 use crate::step::{self, execute};
 
-/// The commit of the last release, 0.4.0.
-const LAST_RELEASE: &str = "beb8d39f35ade5b78658c523109418d54929b0cd";
+/// The commit of the last release, 0.5.0.
+const LAST_RELEASE: &str = "bf8ff7c79dcb07062b03991cfef4d51d074c0428";
 
 pub(crate) fn last_release() -> Result<PathBuf, String> {
     binary::path_from_env(LAST_RELEASE_ENV)

@@ -10,7 +10,9 @@ use product_tests::process::Process;
 use product_tests::scratch::Scratch;
 use product_tests::{http, serve_http};
 
-use super::{FORMAT_3, FORMAT_4, ReleaseSample, difference, to_hcl, wait_for_peering};
+use super::{
+    FORMAT_3, FORMAT_4, FORMAT_5, ReleaseSample, difference, other_peers, to_hcl, wait_for_peering,
+};
 use crate::consul_binary;
 use crate::peers::Cluster;
 
@@ -31,6 +33,11 @@ fn opens_format_4_cluster_carries_calls_and_survives_its_leader() {
 }
 
 #[test]
+fn opens_format_5_cluster_carries_calls_and_survives_its_leader() {
+    open_call_and_kill_leader(FORMAT_5);
+}
+
+#[test]
 fn restores_format_3_archive_into_three_servers() {
     restore_into_three_servers(FORMAT_3);
 }
@@ -38,6 +45,11 @@ fn restores_format_3_archive_into_three_servers() {
 #[test]
 fn restores_format_4_archive_into_three_servers() {
     restore_into_three_servers(FORMAT_4);
+}
+
+#[test]
+fn restores_format_5_archive_into_three_servers() {
+    restore_into_three_servers(FORMAT_5);
 }
 
 fn open_call_and_kill_leader(format: &str) {
@@ -65,6 +77,8 @@ fn open_call_and_kill_leader(format: &str) {
         });
         assert_eq!(status, 403);
 
+        other_peers::verify(&sample, &a, &b);
+
         a.kill_leader();
         a.leader();
         for (verb, status) in [("fail", "critical"), ("warn", "warning")] {
@@ -87,7 +101,8 @@ fn restore_into_three_servers(format: &str) {
         a.launch_all();
         a.wait_for_voters(3);
         sample.restore(a.leader());
-        start_and_compare(&scratch, &sample, &mut a);
+        let b = start_and_compare(&scratch, &sample, &mut a);
+        other_peers::verify(&sample, &a, &b);
     });
 }
 
@@ -133,7 +148,8 @@ fn agent_spec(sample: &ReleaseSample, name: &str) -> AgentSpec {
     }
 }
 
-/// Starts the remaining agents, checks the peering, responses, locks and logins, and returns `b`.
+/// Starts the remaining agents, checks the peering, responses, locks, logins and the servers'
+/// state, and returns `b`.
 fn start_and_compare(scratch: &Scratch, sample: &ReleaseSample, a: &mut Datacenter) -> Cluster {
     a.launch_all();
     let agent = Agent::start(scratch, agent_spec(sample, "b")).unwrap();
@@ -151,6 +167,7 @@ fn start_and_compare(scratch: &Scratch, sample: &ReleaseSample, a: &mut Datacent
     });
     sample.assert_locks_and_logins(&first);
     a.put_back(first.agent);
+    a.assert_equal_state();
     b
 }
 

@@ -15,8 +15,6 @@ use model::{
 };
 use parking_lot::Mutex;
 use raft::rt::channel::watch;
-use recordings::Format;
-use serde::{Serialize, de::DeserializeOwned};
 use serde_json::json;
 
 use super::{
@@ -25,9 +23,9 @@ use super::{
 };
 use crate::{
     AgentCaLink, Gossip, IssueHostTokens, RemoveHost, Server, SetToken,
-    forward::{decode, encode},
     key_confirmations::{AgentName, CONFIRMATIONS, Confirmation},
     test_cluster::{TestCluster, wait_for},
+    test_recordings::{check_message, check_method},
 };
 
 fn first_key() -> GossipKey {
@@ -267,21 +265,7 @@ async fn exposed_rotation_is_a_gap_until_the_next_one_even_if_the_agent_is_gone(
 }
 
 #[test]
-fn messages_can_keep_their_released_format() {
-    fn check<T: Serialize + DeserializeOwned>(method: &str, part: &str) {
-        let write = |message: T| encode(&message).unwrap().into();
-        let reencode = |bytes: &[u8]| {
-            let message: T = decode(bytes).map_err(|error| error.to_string())?;
-            Ok(encode(&message).unwrap().into())
-        };
-        recordings::check_unreleased(
-            &format!("{method}.{part}"),
-            Format::MessagePack,
-            write,
-            reencode,
-        );
-    }
-    check::<FetchKeyring>(rpc::KEYRING_METHOD, "request");
-    check::<Result<KeyringOffer, RpcError>>(rpc::KEYRING_METHOD, "response");
-    check::<Result<Vec<(AgentName, Confirmation)>, RpcError>>(CONFIRMATIONS, "response");
+fn messages_keep_their_released_format() {
+    check_method::<FetchKeyring, KeyringOffer>(rpc::KEYRING_METHOD);
+    check_message::<Result<Vec<(AgentName, Confirmation)>, RpcError>>(CONFIRMATIONS, "response");
 }

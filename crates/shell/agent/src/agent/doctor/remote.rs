@@ -300,12 +300,6 @@ fn request_keeps_its_released_format() {
 }
 
 #[test]
-fn mesh_survey_can_be_recorded() {
-    let write = |survey: MeshSurvey| (serde_json::to_string(&survey).unwrap() + "\n").into_bytes();
-    let reencode = |bytes: &[u8]| {
-        let survey: MeshSurvey = serde_json::from_slice(bytes).map_err(|it| it.to_string())?;
-        Ok((serde_json::to_string(&survey).unwrap() + "\n").into_bytes())
-    };
-    let name = format!("{MESH_METHOD}.response");
-    recordings::check_unreleased(&name, recordings::Format::JsonLine, write, reencode);
+fn mesh_survey_keeps_its_released_format() {
+    recordings::check_json::<MeshSurvey>(&format!("{MESH_METHOD}.response"));
 }
