@@ -1,4 +1,4 @@
-//! Fuzz targets for every parser that reads untrusted input (see README.md).
+//! Fuzz targets for parsers that read untrusted input (see README.md).
 //!
 //! A target is a `fn(&[u8])` that panics when an invariant is violated, such as a failed round trip
 //! or an unbounded error message. [`TARGETS`] lists them all.

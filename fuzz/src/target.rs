@@ -5,8 +5,7 @@ use crate::targets;
 /// A fuzz target and its replay parameters.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
-    /// Name of the target, which is also the name of its module, corpus directory and libFuzzer
-    /// binary.
+    /// Name of the target, which is also the name of its module, corpus and libFuzzer binary.
     pub name: &'static str,
     /// Entry point, which panics if the input violates an invariant.
     pub run: fn(&[u8]),

@@ -77,15 +77,14 @@ fn check_target(target: &Target, fragments: usize) -> Vec<String> {
     let mut rng = Rng::from_name(target.name);
     let mut problems = Vec::new();
     for _ in 0..fragments {
-        let Input { path, bytes } = &inputs[rng.next_below(inputs.len())];
+        let Input { name, bytes } = &inputs[rng.next_below(inputs.len())];
         let start = rng.next_below(bytes.len() - 1) + 1;
         let end = start + 1 + rng.next_below((bytes.len() - start).min(40));
         let end = end.min(bytes.len());
         let short = repeat_fragment(bytes, start, end, SHORT_INPUT_LEN);
         let long = repeat_fragment(bytes, start, end, SHORT_INPUT_LEN * LENGTH_FACTOR);
         if let Some(text) = detect_superlinear_growth(target.run, &short, &long) {
-            let location = path.display();
-            problems.push(format!("{}: {location}, {start}..{end}: {text}", target.name));
+            problems.push(format!("{}: {name}, {start}..{end}: {text}", target.name));
         }
     }
     problems

@@ -66,9 +66,9 @@ fn replay(target: &Target) -> Result<(), String> {
     if inputs.is_empty() {
         return Err(format!("{}: the corpus is empty", target.name));
     }
-    for Input { path, bytes } in &inputs {
+    for Input { name, bytes } in &inputs {
         if let Some(text) = panic_message(target, bytes) {
-            return Err(format!("{}: {}: {text}", target.name, path.display()));
+            return Err(format!("{}: {name}: {text}", target.name));
         }
     }
     let mut rng = Rng::from_name(target.name);
@@ -177,6 +177,25 @@ fn every_target_has_corpus_and_libfuzzer_entry() {
         let call = format!("fuzz::targets::{name}::run(data)");
         assert!(fs::read_to_string(entry).unwrap().contains(&call), "{name}");
     }
+}
+
+#[test]
+fn repacking_an_unpacked_corpus_changes_nothing() {
+    // This target has both seeds and regression inputs.
+    let target = "filter";
+    let name = format!("unpacked-{}", std::process::id());
+    let scratch = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
+    let directory = scratch.join(target);
+    let output = scratch.join("repacked.txt");
+    fs::create_dir_all(&directory).unwrap();
+    assert!(corpus::pack(target, &directory, &output).unwrap_err().contains("has no seeds"));
+
+    corpus::unpack(target, &directory).unwrap();
+    assert!(directory.join("regression-deep-groups").is_file());
+    corpus::pack(target, &directory, &output).unwrap();
+    let committed = fs::read_to_string(corpus::packed_path(target)).unwrap();
+    assert_eq!(fs::read_to_string(output).unwrap(), committed);
+    fs::remove_dir_all(scratch).unwrap();
 }
 
 #[test]
