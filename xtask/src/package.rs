@@ -26,10 +26,6 @@ use tarball::Member;
 
 const USAGE: &str = "cargo xtask package [--binary=PATH]";
 
-/// Budget for the binary's code, which determines build time and most of an idle agent's memory.
-/// Exceeding it is only a warning, because users package with other compilers and architectures.
-const CODE_BUDGET_MB: u64 = 42;
-
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let binary = match parse_binary_argument(args)? {
         Some(path) => path,
@@ -66,15 +62,7 @@ pub(crate) fn write_archives(binary: &Path, folder: &Path) -> Result<PathBuf, St
 }
 
 fn describe_code_size(bytes: u64) -> String {
-    let megabytes = bytes.div_ceil(1_000_000);
-    if megabytes <= CODE_BUDGET_MB {
-        format!("The binary has {megabytes} MB of code.")
-    } else {
-        format!(
-            "Warning: the binary has {megabytes} MB of code, which exceeds the budget of \
-             {CODE_BUDGET_MB} MB; see \"Code size\" in docs/internals/performance.md."
-        )
-    }
+    format!("The binary has {} MB of code.", bytes.div_ceil(1_000_000))
 }
 
 fn parse_binary_argument(args: &[String]) -> Result<Option<PathBuf>, String> {

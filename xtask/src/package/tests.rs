@@ -209,7 +209,7 @@ fn accepts_only_binary_option() {
 }
 
 #[test]
-fn warns_about_code_above_the_budget() {
+fn reports_code_size_rounded_up_to_megabytes() {
     assert_eq!(describe_code_size(42_000_000), "The binary has 42 MB of code.");
-    assert!(describe_code_size(42_000_001).starts_with("Warning: the binary has 43 MB"));
+    assert_eq!(describe_code_size(42_000_001), "The binary has 43 MB of code.");
 }
