@@ -82,7 +82,7 @@ A [trace](../diagnosis/calls.md) checks these hops:
 | Codes | Checks |
 | --- | --- |
 | `source.*`, `proxy.*` | The source has a sidecar, which responds and runs its current configuration with a valid token and certificate. |
-| `upstream.*` | An upstream leads to the destination, with the right peer, namespace and partition. Its listener accepts connections, and no other process shares the port. A request timeout under 100 ms, or a limit under 10, is a warning. |
+| `upstream.*` | An upstream leads to the destination, with the right peer, namespace and partition. Its listener accepts connections, and no other process shares the port. |
 | `token.*` | The sidecar's own token may read the destination. |
 | `route.*` | The targets of redirects, splits and subsets exist. Failover that is in use, or unusable, is a warning. |
 | `peering.*`, `import.*` | The peering is up, and the service is imported with a routable address. |
