@@ -6,7 +6,6 @@ use super::files::SourceFile;
 /// The workspace packages, lowest layer first. Each package is paired with the workspace packages
 /// that it may list under `[dependencies]`.
 const LAYERS: &[(&str, &[&str])] = &[
-    ("base2histogram", &[]),
     ("throttle", &[]),
     ("syntax", &[]),
     ("model", &["syntax"]),

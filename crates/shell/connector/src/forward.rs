@@ -88,7 +88,8 @@ impl ProxySettings {
 }
 
 fn parse_url(url: &str) -> Option<Intercept> {
-    let proxy = Matcher::builder().https(url).build().intercept(&Uri::from_static("https://a"))?;
+    let proxy =
+        Matcher::builder().https(url).build_lossy().intercept(&Uri::from_static("https://a"))?;
     let uri = proxy.uri();
     let has_credentials = proxy.basic_auth().is_some();
     // Consul ignores the scheme and never uses TLS to the proxy. Do the same for `https://`,

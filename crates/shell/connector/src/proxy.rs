@@ -88,7 +88,7 @@ pub fn matcher_for_port(variable: impl Fn(&str) -> Option<String>, port: Option<
     let no_proxy = value("NO_PROXY");
     let exceptions: Vec<&str> = no_proxy.split(',').map(|it| exception(it.trim(), port)).collect();
     let proxies = Matcher::builder().http(value("HTTP_PROXY")).https(value("HTTPS_PROXY"));
-    proxies.no(exceptions.join(",")).build()
+    proxies.no(exceptions.join(",")).build_lossy()
 }
 
 /// Returns the value of the variable `name`, or else that of its lower-case form.
@@ -185,7 +185,7 @@ mod tests {
         let proxies = Matcher::builder()
             .http("http://proxy.example:3128")
             .no("10.0.0.0/8,.internal.example")
-            .build();
+            .build_lossy();
         let is_proxied = |uri: &'static str| for_target(&Uri::from_static(uri), &proxies).is_some();
         assert!(is_proxied("http://a.example/") && is_proxied("http://192.168.1.1:80/"));
         for direct in [
@@ -228,7 +228,7 @@ mod tests {
     #[tokio::test]
     async fn tunnel_sends_credentials_and_reports_the_status() {
         let target = Uri::from_static("https://sts.example");
-        let proxies = Matcher::builder().https("http://u:p@proxy.example:1").build();
+        let proxies = Matcher::builder().https("http://u:p@proxy.example:1").build_lossy();
         let proxy = for_target(&target, &proxies).unwrap();
         for (line, error) in [
             ("HTTP/1.1 200 x", None),

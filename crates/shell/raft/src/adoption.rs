@@ -95,14 +95,19 @@ impl Adoption {
                 entries: vec![Entry { log_id, payload: EntryPayload::Membership(servers) }],
                 leader_commit: None,
             };
-            self.raft.append_entries(request).await.map_err(failed)?;
+            self.raft.append_entries(request).await.map_err(failed)?.map_err(failed)?;
             last = Some(log_id);
             term = last_term + 2 * TERM_STEP;
         }
         let vote = Vote::new(term, OPERATOR);
-        // Mark the request as a leadership transfer, which overrides the last leader's lease.
-        let request = VoteRequest { vote, last_log_id: last, leadership_transfer: true };
-        self.raft.vote(request).await.map(drop).map_err(failed)
+        // Mark the request as a transfer by the last leader, which overrides that leader's lease.
+        let former = self.raft.with_raft_state(|state| *state.vote_ref()).await.map_err(failed)?;
+        let request =
+            VoteRequest { vote, last_log_id: last, leadership_transfer_from: Some(former) };
+        if self.raft.vote(request).await.map_err(failed)?.vote.leader_id.term < term {
+            return Err(failed("Raft has kept its former term; restart that server"));
+        }
+        Ok(())
     }
 }
 

@@ -7,7 +7,7 @@ use openraft::{
     Raft,
     alias::SnapshotOf,
     async_runtime::watch::WatchReceiver,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest},
+    raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest},
 };
 
 use crate::{
@@ -210,6 +210,7 @@ impl Inbound {
         let vote = request.vote;
         let commit = request.leader_commit;
         let has_entries = !request.entries.is_empty();
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         // Skip the check for a deposed leader. Its log may differ, and it must get Raft's response
         // to learn of the higher vote.
         if vote.leader_id.term >= self.durable_vote().leader_id.term {
@@ -220,19 +221,20 @@ impl Inbound {
         let response = if is_heartbeat {
             match rt::timeout_at(rt::now() + HEARTBEAT_FLUSH_TIMEOUT, &mut appended).await {
                 Ok(response) => response,
-                Err(_) if self.follows(vote).await => Ok(AppendEntriesResponse::Success),
+                Err(_) if self.follows(vote).await => Ok(Ok(last)),
                 Err(_) => appended.await,
             }
         } else {
             appended.await
         };
         let body = match response.map_err(stopped)? {
-            AppendEntriesResponse::HigherVote(higher) => {
+            Err(AppendError::HigherVote(higher)) => {
                 return Ok(ResponseBody::HigherVote((&higher).into()));
             }
-            AppendEntriesResponse::Conflict => ResponseBody::Conflict,
-            AppendEntriesResponse::Success => ResponseBody::Accepted,
-            AppendEntriesResponse::PartialSuccess(_) => return Err(MALFORMED.into()),
+            Err(AppendError::Conflict { .. }) => ResponseBody::Conflict,
+            Ok(accepted) if accepted == last => ResponseBody::Accepted,
+            // The response cannot acknowledge only some of the entries.
+            Ok(_) => return Err(MALFORMED.into()),
         };
         self.view.record_leader(vote, commit);
         if has_entries {
@@ -241,9 +243,9 @@ impl Inbound {
         Ok(body)
     }
 
-    /// Returns `true` if `vote` is durable and still current. openraft answers a heartbeat only
-    /// after earlier appends are synced, so a slow disk would cost the leader its lease. This query
-    /// is queued behind the heartbeat, which has therefore renewed the promise when it returns.
+    /// Returns `true` if `vote` is durable and still current. openraft's response to a heartbeat
+    /// can wait for a sync, so a slow disk would cost the leader its lease. This query is queued
+    /// behind the heartbeat, which has therefore renewed the promise when it returns.
     async fn follows(&self, vote: Vote) -> bool {
         let is_current = self.raft.with_raft_state(move |state| *state.vote_ref() == vote).await;
         is_current.unwrap_or(false) && self.durable_vote() == vote
@@ -257,8 +259,9 @@ impl Inbound {
         // Honour a transfer only for the term after this server's vote. A leader can give up only
         // its own lease, and its successor campaigns in the next term, so this proves that the last
         // leader authorized the transfer.
+        let ours = self.durable_vote();
         let is_transfer = candidacy.is_transfer
-            && Vote::from(candidacy.vote).leader_id.term == self.durable_vote().leader_id.term + 1;
+            && Vote::from(candidacy.vote).leader_id.term == ours.leader_id.term + 1;
         if !self.view.may_vote() && !is_transfer {
             return Err(
                 "it has just started and does not vote until the last lease has expired".into()
@@ -267,7 +270,7 @@ impl Inbound {
         let request = VoteRequest {
             vote: candidacy.vote.into(),
             last_log_id: candidacy.last.map(Into::into),
-            leadership_transfer: is_transfer,
+            leadership_transfer_from: is_transfer.then_some(ours),
         };
         let response = if is_pre_vote {
             self.raft.pre_vote(request).await

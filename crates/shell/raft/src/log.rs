@@ -292,7 +292,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
         self.shared.read_with_retry(start, end, MAX_READ_BYTES).await
     }
 
-    /// Streams entries in chunks to bound memory use during replay. Stops at the end of the log.
+    /// Reads entries in chunks, and stops at the end of the log. openraft collects the whole stream
+    /// of a newly committed range before it applies any entry.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,

@@ -6,10 +6,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2,
     alias::SnapshotOf,
-    errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
+    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
@@ -34,6 +34,7 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// the snapshot before it responds.
 const INSTALL_TIMEOUT_PER_MIB: Duration = Duration::from_secs(1);
 
+const NO_RESPONSE: &str = "it did not respond in time";
 const UNEXPECTED_RESPONSE: &str = "its response does not match the request";
 
 #[derive(Clone, Debug)]
@@ -132,7 +133,7 @@ impl Connection {
             recoveries: self.recoveries.clone(),
             body,
         };
-        // openraft keeps a connection when the address in the configuration changes.
+        // The address in the configuration may have changed since this connection was created.
         let membership = view.membership();
         let target = match request.body {
             RequestBody::Probe => &self.target,
@@ -140,7 +141,7 @@ impl Connection {
         };
         let call = transport.call(target, channel, stored::encode(&request).into());
         let response = rt::timeout_at(rt::now() + timeout, call).await;
-        let bytes = response.map_err(|_| "it did not respond in time")?.map_err(|error| error.0)?;
+        let bytes = response.map_err(|_| NO_RESPONSE)?.map_err(|error| error.0)?;
         match stored::decode(&bytes).map_err(|error| format!("invalid response: {error}"))? {
             Response { body: ResponseBody::Rejected(reason), .. } => Err(reason),
             Response { report, body } => Ok((report, body)),
@@ -159,6 +160,17 @@ impl Connection {
         Unreachable::from_string(reason)
     }
 
+    fn record_lost_entries(&self, term: u64) {
+        failures::notice!(
+            warn,
+            server = %self.target.name,
+            "a server has lost log entries that it had acknowledged, as after the restore of a disk image; replicating them again"
+        );
+        self.network.view.update_follower(self.target.raft_id, term, |follower| {
+            follower.lost_through = follower.lost_through.max(follower.matched.take());
+        });
+    }
+
     async fn request_vote(
         &self,
         request: VoteRequest<TypeConfig>,
@@ -167,7 +179,7 @@ impl Connection {
         let body = kind(Candidacy {
             vote: (&request.vote).into(),
             last: request.last_log_id.as_ref().map(Into::into),
-            is_transfer: request.leadership_transfer,
+            is_transfer: request.leadership_transfer_from.is_some(),
         });
         let reason = match self.call(body, self.network.view.timers.lease()).await {
             Ok((_, ResponseBody::Vote { vote, is_granted, last })) => {
@@ -231,12 +243,13 @@ impl Connection {
 impl RaftNetworkV2<TypeConfig> for Connection {
     type SnapshotData = SnapshotData;
 
-    /// Ignores openraft's timeout, which is too short for large entries and slow disks.
+    /// Sets its own timeouts: openraft enforces none, and suggests one that is too short for large
+    /// entries and slow disks.
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let view = &self.network.view;
         let target = self.target.raft_id;
         let term = request.vote.leader_id.term;
@@ -246,7 +259,14 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             if is_heartbeat { RequestBody::Heartbeat(append) } else { RequestBody::Append(append) };
         let matched = view.update_follower(target, term, |follower| follower.matched).flatten();
         let sent_at = view.now();
-        let response = self.call(body, view.timers.append_timeout()).await;
+        let call = self.call(body, view.timers.append_timeout());
+        let response = if is_heartbeat {
+            // One late heartbeat is not recorded as a failure of replication.
+            let response = rt::timeout_at(rt::now() + view.timers.heartbeat_timeout(), call).await;
+            response.map_err(|_| NetworkError::from_string(NO_RESPONSE))?
+        } else {
+            call.await
+        };
         let (report, body) = response.map_err(|reason| self.failed(term, &reason))?;
         let response = match body {
             ResponseBody::Accepted => {
@@ -261,27 +281,20 @@ impl RaftNetworkV2<TypeConfig> for Connection {
                         follower.error = None;
                     }
                 });
-                AppendEntriesResponse::Success
+                Ok(last)
             }
-            // openraft would panic on this conflict.
-            ResponseBody::Conflict if request.prev_log_id.is_none() => {
-                return Err(self.failed(term, UNEXPECTED_RESPONSE).into());
+            ResponseBody::Conflict => {
+                // An append at the start of the log cannot conflict.
+                let log_id =
+                    request.prev_log_id.ok_or_else(|| self.failed(term, UNEXPECTED_RESPONSE))?;
+                if Some(log_id) <= matched {
+                    self.record_lost_entries(term);
+                }
+                Err(AppendError::Conflict { log_id, hint: None })
             }
-            ResponseBody::Conflict if request.prev_log_id <= matched => {
-                failures::notice!(
-                    warn,
-                    server = %self.target.name,
-                    "a server has lost log entries that it had acknowledged, as after the restore of a disk image; replicating them again"
-                );
-                view.update_follower(target, term, |follower| {
-                    follower.lost_through = follower.lost_through.max(follower.matched.take());
-                });
-                AppendEntriesResponse::Conflict
-            }
-            ResponseBody::Conflict => AppendEntriesResponse::Conflict,
             ResponseBody::HigherVote(vote) => {
                 view.revoke_lease(term);
-                return Ok(AppendEntriesResponse::HigherVote(vote.into()));
+                return Ok(Err(AppendError::HigherVote(vote.into())));
             }
             _ => return Err(self.failed(term, UNEXPECTED_RESPONSE).into()),
         };

@@ -107,7 +107,7 @@ impl From<StoredVote> for Vote {
 /// The cluster membership.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct StoredServers {
-    /// Voter sets: one, or two during joint consensus.
+    /// Voter sets: one, or several during joint consensus.
     voters: Vec<BTreeSet<u64>>,
     /// Addresses of all servers, including non-voters.
     servers: BTreeMap<u64, String>,

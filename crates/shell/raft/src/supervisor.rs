@@ -4,7 +4,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use openraft::{Raft, ServerState, async_runtime::watch::WatchReceiver, errors::Fatal};
+use openraft::{
+    Raft, ServerState, alias::WatchReceiverOf, async_runtime::watch::WatchReceiver, errors::Fatal,
+    metrics::RaftServerMetrics,
+};
 
 use crate::{
     failure::HealthTracker, leader_time::LogClock, leadership::ClusterView, log::LogStore,
@@ -35,12 +38,10 @@ impl Supervisor {
         let mut handed_over_term = 0;
         loop {
             applied_term.mark_unchanged();
-            let is_raft_leader = metrics.borrow_and_update().state == ServerState::Leader;
+            let seen = metrics.borrow_and_update().clone();
+            let is_raft_leader = seen.state == ServerState::Leader;
             self.configurator.observe_raft();
             let has_peers = self.has_peers();
-            if has_peers || is_raft_leader {
-                raft.runtime_config().tick(has_peers);
-            }
             if has_peers {
                 let can_write = health.rejection_reason().is_none() && self.log.stall().is_none();
                 if is_raft_leader || view.leader.borrow().is_some() {
@@ -50,7 +51,11 @@ impl Supervisor {
                 // leader. It may have the longest log, which it must then pass on.
                 let may_stand = !view.is_quarantined()
                     || rt::now() >= leader_seen_at + view.timers.leader_timeout() * 2;
-                raft.runtime_config().elect(view.may_vote() && can_write && may_stand);
+                let may_campaign = view.may_vote() && can_write && may_stand;
+                // Setting the switch wakes Raft even if its value stays the same.
+                if raft.runtime_config().is_elect_enabled() != may_campaign {
+                    raft.runtime_config().elect(may_campaign);
+                }
                 if is_raft_leader && view.is_quarantined() {
                     let term = view.leadership.borrow().term;
                     if term > handed_over_term && self.configurator.hand_over(term).await {
@@ -69,7 +74,7 @@ impl Supervisor {
             }
             let ended = tokio::select! {
                 biased;
-                changed = metrics.changed() => changed.is_err(),
+                is_running = wait_for_role_change(&mut metrics, &seen) => !is_running,
                 changed = applied_term.changed() => changed.is_err(),
                 () = rt::sleep_until(next_heartbeat), if has_peers => false,
             };
@@ -123,4 +128,22 @@ impl Supervisor {
         let stored = self.view.membership();
         stored.membership().nodes().any(|(raft_id, _)| *raft_id != self.view.local.raft_id)
     }
+}
+
+/// Waits until the role, the vote or the configuration differs from `seen`. A follower's metrics
+/// also change with every message from the leader. Returns `false` if Raft has stopped.
+async fn wait_for_role_change(
+    metrics: &mut WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    seen: &RaftServerMetrics<TypeConfig>,
+) -> bool {
+    while metrics.changed().await.is_ok() {
+        let now = metrics.borrow_and_update();
+        if now.state != seen.state
+            || now.vote != seen.vote
+            || now.membership_config.log_id() != seen.membership_config.log_id()
+        {
+            return true;
+        }
+    }
+    false
 }

@@ -42,6 +42,12 @@ impl Timers {
         self.lease() * 5 / 2
     }
 
+    /// Returns the time allowed for the response to a heartbeat. It is shorter than the lease,
+    /// because the next heartbeat to that server is sent only after this one has ended.
+    pub(crate) const fn heartbeat_timeout(self) -> Duration {
+        Duration::from_millis(HEARTBEAT_TIMEOUT_MS * self.multiplier)
+    }
+
     /// Returns the time allowed for another server to make entries durable.
     pub(crate) fn append_timeout(self) -> Duration {
         Duration::from_secs(3) + self.leader_timeout()
@@ -57,15 +63,14 @@ impl Timers {
             cluster_name: "consul".into(),
             election_timeout_min: MIN_ELECTION_TIMEOUT_MS * self.multiplier,
             election_timeout_max: MAX_ELECTION_TIMEOUT_MS * self.multiplier,
-            // openraft uses its heartbeat interval as the timeout of a heartbeat. The `supervisor`
+            // openraft counts a heartbeat as failed after its heartbeat interval. The `supervisor`
             // module therefore triggers heartbeats, and this value is only the timeout.
             heartbeat_interval: HEARTBEAT_TIMEOUT_MS * self.multiplier,
             enable_heartbeat: false,
             // openraft's probing goes silent as soon as the lease expires, which turns every short
             // stall into an election. The supervisor probes instead, and begins by sending.
             quorum_loss_probe_interval: None,
-            // The supervisor enables both once there are other servers.
-            enable_tick: false,
+            // The supervisor enables elections once there are other servers.
             enable_elect: false,
             enable_pre_vote: Some(true),
             // Let a follower's log shrink, because it may return with an older image of its disk.
@@ -75,7 +80,7 @@ impl Timers {
             enable_leader_restore: Some(false),
             // The log reader also limits a batch in bytes.
             max_payload_entries: 4_096,
-            backoff: "25ms 50ms 100ms ...400ms".into(),
+            backoff: Some("25ms 50ms 100ms ...400ms".into()),
             // Disable openraft's automatic snapshots and purges. The `compaction` module triggers
             // both based on the log's size.
             snapshot_policy: SnapshotPolicy::Never,

@@ -110,7 +110,7 @@ fn to_hickory(record: &Record) -> rr::Record {
                 [] => vec![&[][..]],
                 bytes => bytes.chunks(255).collect(),
             };
-            rr::RData::TXT(rr::rdata::TXT::from_bytes(strings))
+            rr::RData::TXT(rr::rdata::TXT::try_new(strings.into_iter()).unwrap())
         }
     };
     rr::Record::from_rdata(name(&record.name), record.ttl, data)

@@ -287,7 +287,7 @@ async fn url_without_scheme_gets_hint() {
 async fn proxy_gets_absolute_url_or_connect() {
     let (address, server) = serve(vec![http_response("200 OK", "", "")]).await;
     let proxy_url = format!("http://me:secret@{address}");
-    let proxies = Matcher::builder().http(proxy_url.clone()).https(proxy_url).build();
+    let proxies = Matcher::builder().http(proxy_url.clone()).https(proxy_url).build_lossy();
     let probe = probe("http://far.example:81/x".to_owned());
     let response = probe.send_with_redirects("GET", &proxies).await.unwrap();
     assert_eq!(response.status(), StatusCode::OK);
@@ -296,7 +296,7 @@ async fn proxy_gets_absolute_url_or_connect() {
     assert!(request.contains("\r\nproxy-authorization: Basic "), "{request}");
 
     let (address, server) = serve(vec![http_response("403 Forbidden", "", "")]).await;
-    let proxies = Matcher::builder().https(format!("http://{address}")).build();
+    let proxies = Matcher::builder().https(format!("http://{address}")).build_lossy();
     let probe = HttpProbe { url: "https://far.example/x".into(), ..probe };
     let rejected = probe.send_with_redirects("GET", &proxies).await.unwrap_err();
     assert!(rejected.starts_with(&format!("proxy {address}: ")), "{rejected}");

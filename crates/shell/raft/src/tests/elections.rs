@@ -29,6 +29,21 @@ async fn failover_takes_one_election_timeout_and_loses_no_write() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn lost_heartbeats_cause_no_election() {
+    let cluster = Cluster::of_three().await;
+    let leader = cluster.leader().await;
+    let server = cluster.server(leader);
+    let term = server.leadership().borrow().term;
+    // One heartbeat to each follower never gets a response.
+    cluster.isolate(leader);
+    rt::sleep(Duration::from_millis(100)).await;
+    cluster.heal();
+    rt::sleep(Duration::from_secs(2)).await;
+    assert!(server.has_lease());
+    assert_eq!(server.leadership().borrow().term, term);
+}
+
+#[tokio::test(start_paused = true)]
 async fn isolated_leader_stops_serving_and_its_write_is_bounded() {
     let cluster = Cluster::of_three().await;
     let old = cluster.leader().await;
