@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::programs::{install_as_root, is_at_least_as_new, is_installed, run};
+use crate::programs::{install_as_root, install_from_conda, is_at_least_as_new, is_installed, run};
 use crate::project;
 
 /// Environment variable with the path of `consul-dataplane`.
@@ -38,17 +38,12 @@ pub fn prepare_programs() -> Result<OsString, String> {
     let (missing, packages): (Vec<&str>, Vec<&str>) =
         PROGRAMS.into_iter().filter(|(program, _)| !is_installed(program)).unzip();
     if missing.iter().any(|program| !bin.join(program).is_file()) {
-        let installer =
-            ["micromamba", "mamba", "conda"].into_iter().find(|name| is_installed(name));
-        let installer = installer.ok_or_else(|| {
+        install_from_conda(&prefix, &packages).map_err(|error| {
             format!(
-                "the ecosystem tests need {}, or micromamba to install them",
+                "the ecosystem tests need {}, and cannot install them: {error}",
                 missing.join(", ")
             )
         })?;
-        let mut create = Command::new(installer);
-        create.args(["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge"]);
-        run(create.arg("--prefix").arg(&prefix).args(packages))?;
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::join_paths(std::env::split_paths(&path).chain([bin])).map_err(|e| e.to_string())

@@ -25,6 +25,7 @@ pub mod curl;
 
 pub mod agent;
 pub mod browser;
+pub mod cargo_deny;
 pub mod clients;
 pub mod cluster;
 pub mod dig;

@@ -79,6 +79,14 @@ pub(crate) fn prepare_virtualenv(lock: &Path, dir: &Path) -> Result<PathBuf, Str
     Ok(python)
 }
 
+/// Installs packages from conda-forge into a new environment at `prefix`.
+pub(crate) fn install_from_conda(prefix: &Path, packages: &[&str]) -> Result<(), String> {
+    let installer = ["micromamba", "mamba", "conda"].into_iter().find(|name| is_installed(name));
+    let mut create = Command::new(installer.ok_or("micromamba is not installed")?);
+    create.args(["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge"]);
+    run(create.arg("--prefix").arg(prefix).args(packages))
+}
+
 /// Installs Debian packages when running as root on Debian, and does nothing otherwise.
 pub(crate) fn install_as_root(packages: &[&str]) -> Result<(), String> {
     if packages.is_empty() || !can_install() {

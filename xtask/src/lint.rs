@@ -1,8 +1,8 @@
-//! The static checks. `lint` is what CI runs before the tests, `verify` adds rustdoc, and `fix`
-//! applies the automatic fixes.
+//! The static checks. `lint` is what CI runs before the tests, `verify` adds cargo-deny and
+//! rustdoc, and `fix` applies the automatic fixes.
 
 use product_tests::project::root;
-use product_tests::{browser, promtool};
+use product_tests::{browser, cargo_deny, promtool};
 
 use crate::step::{self, check_tool_available};
 use crate::tidy;
@@ -17,16 +17,14 @@ pub(crate) fn run() -> Result<(), String> {
 }
 
 pub(crate) fn verify() -> Result<(), String> {
-    run_linters(check_tool_available)?;
-    check_docs()?;
+    run_all_checks(check_tool_available)?;
     println!("\nAll steps passed.");
     Ok(())
 }
 
 /// Like [`verify`], but fails if a tool is missing.
 pub(crate) fn verify_without_skips() -> Result<(), String> {
-    run_linters(|prepared| prepared.map(|()| true))?;
-    check_docs()
+    run_all_checks(|prepared| prepared.map(|()| true))
 }
 
 pub(crate) fn fix() -> Result<(), String> {
@@ -57,6 +55,10 @@ fn lint_scripts() -> Result<(), String> {
     Ok(())
 }
 
-fn check_docs() -> Result<(), String> {
+fn run_all_checks(is_available: ToolPolicy) -> Result<(), String> {
+    run_linters(is_available)?;
+    if is_available(cargo_deny::prepare())? {
+        step::run_timed("dependencies", cargo_deny::check)?;
+    }
     step::cargo("docs", &["doc", "--workspace", "--no-deps"], &[("RUSTDOCFLAGS", "-D warnings")])
 }
