@@ -168,7 +168,7 @@ struct Issued {
 
 impl Issued {
     fn new(host: &'static str) -> Self {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::new([host.to_owned()]).unwrap();
         params.distinguished_name.push(DnType::CommonName, host);
         Self { host, certificate: params.self_signed(&key).unwrap(), key: key.serialize_pem() }

@@ -18,7 +18,10 @@ pub(crate) fn service_uri(trust_domain: &str, service: &str) -> String {
 
 impl TestCa {
     pub(crate) fn new(name: &str) -> Self {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let (mut params, key) = (
+            CertificateParams::default(),
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        );
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
@@ -28,7 +31,10 @@ impl TestCa {
 
     /// Returns a certificate and its key as PEM. A name is a URI, or starts with `DNS=` or `CN=`.
     pub(crate) fn issue(&self, names: &[&str]) -> (String, String) {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let (mut params, key) = (
+            CertificateParams::default(),
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        );
         params.distinguished_name = DistinguishedName::new();
         // Envoy's SPIFFE validator takes a certificate without key usages for a CA's.
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

@@ -63,7 +63,7 @@ pub async fn forward<'q>(
     let mut headers = forwardable_headers(headers);
     for (name, value) in proxy.add_headers.expose() {
         let name = HeaderName::from_bytes(name.as_bytes());
-        let (Ok(name), Ok(value)) = (name, HeaderValue::from_str(value)) else {
+        let (Ok(name), Ok(value)) = (name, HeaderValue::from_bytes(value.as_bytes())) else {
             let text =
                 "ui_config.metrics_proxy.add_headers contains an invalid header name or value";
             return Err(MetricsProxyError::Failed(text.to_owned()));

@@ -150,7 +150,7 @@ impl HttpProbe {
             let name = HeaderName::from_bytes(name.as_bytes())
                 .map_err(|_| format!("invalid header field name \"{name}\""))?;
             for value in values {
-                let value = HeaderValue::from_str(value)
+                let value = HeaderValue::from_bytes(value.as_bytes())
                     .map_err(|_| format!("invalid header field value for \"{name}\""))?;
                 headers.append(name.clone(), value);
             }

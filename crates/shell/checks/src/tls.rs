@@ -10,7 +10,6 @@ use pki::{ClientCaBundle, OperatorIdentity};
 use rustls::{
     ClientConfig,
     client::Resumption,
-    crypto::aws_lc_rs,
     pki_types::{CertificateDer, ServerName},
 };
 
@@ -72,7 +71,7 @@ pub(crate) fn client_config(options: &TlsOptions) -> Result<ClientConfig, String
         return Ok(config.clone());
     }
     let (authority, identity) = options.agent.as_ref().map(|it| (it.read)()).unwrap_or_default();
-    let provider = Arc::new(aws_lc_rs::default_provider());
+    let provider = Arc::new(pki::crypto_provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?;

@@ -32,7 +32,8 @@ fn user_info(uri: &Uri) -> Option<&str> {
 pub(crate) fn basic_credentials(uri: &Uri) -> Option<HeaderValue> {
     let user: Vec<u8> = percent_decode_str(user_info(uri)?).collect();
     let user = if user.contains(&b':') { user } else { [user, vec![b':']].concat() };
-    let mut value = HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(user))).ok()?;
+    let mut value =
+        HeaderValue::from_bytes(format!("Basic {}", STANDARD.encode(user)).as_bytes()).ok()?;
     value.set_sensitive(true);
     Some(value)
 }

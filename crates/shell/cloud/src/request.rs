@@ -200,7 +200,7 @@ impl Request<'_> {
     fn build(&self, uri: &Uri) -> Result<http::Request<Full<Bytes>>, String> {
         let mut request = http::Request::builder().method(&self.method).uri(uri);
         for (name, value) in self.headers.iter().filter(|(name, _)| name != "host") {
-            let value = HeaderValue::from_str(value);
+            let value = HeaderValue::from_bytes(value.as_bytes());
             request = request.header(name, value.map_err(|_| format!("invalid {name} header"))?);
         }
         request.body(Full::from(self.body.clone())).map_err(|error| error.to_string())

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use rustls::ClientConfig;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
-use rustls::{ClientConfig, crypto::aws_lc_rs};
 
 use crate::request::system_roots;
 
@@ -13,7 +13,7 @@ pub(crate) fn tls_config(
     identity: Option<(String, String)>,
     skip_verify: bool,
 ) -> Result<Arc<ClientConfig>, String> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+    let builder = ClientConfig::builder_with_provider(Arc::new(pki::crypto_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?;
     let builder = if skip_verify {

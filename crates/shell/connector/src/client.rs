@@ -142,7 +142,7 @@ fn set_target(
     // `Host` goes first, as RFC 9110 recommends.
     let given = std::mem::take(request.headers_mut());
     let headers = request.headers_mut();
-    headers.insert(HOST, HeaderValue::from_str(host)?);
+    headers.insert(HOST, HeaderValue::from_bytes(host.as_bytes())?);
     headers.extend(given);
     if let Some(credentials) = proxy.and_then(Intercept::basic_auth) {
         headers.insert(PROXY_AUTHORIZATION, credentials.clone());

@@ -167,7 +167,7 @@ impl HttpApi {
 /// Parses an entry of `http_config.response_headers`. Logs a warning and returns `None` if it is
 /// invalid.
 fn parse_header(name: &str, value: &str) -> Option<(HeaderName, HeaderValue)> {
-    match (name.parse(), value.parse()) {
+    match (name.parse(), value.as_bytes().try_into()) {
         (Ok(name), Ok(value)) => Some((name, value)),
         _ => {
             failures::raise!(

@@ -23,7 +23,7 @@ impl WatchSource for HttpApi {
 async fn fetch(api: &HttpApi, watch: &Watch, after: Option<u64>) -> Result<(u64, Value), String> {
     let mut request = Request::get(request_target(watch, after));
     if !watch.token.expose().is_empty() {
-        request = request.header("x-consul-token", watch.token.expose());
+        request = request.header("x-consul-token", watch.token.expose().as_bytes());
     }
     let request = request.body(Full::<Bytes>::default()).map_err(|error| error.to_string())?;
     let (parts, body) = api.respond(request).await.into_parts();

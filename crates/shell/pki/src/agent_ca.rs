@@ -10,7 +10,7 @@ use model::{
     agent_ca::{AgentCa, DEFAULT_CA_TTL, DEFAULT_CERT_TTL},
     join::HostId,
 };
-use rcgen::{KeyPair, PublicKeyData, SubjectPublicKeyInfo};
+use rcgen::{PublicKeyData, SubjectPublicKeyInfo};
 
 use crate::{
     agent_tls::{AgentCaParams, AgentCertParams, new_agent_ca, sign_agent_key},
@@ -108,7 +108,7 @@ pub fn issue_server_file(
     ttl: Duration,
     now: u64,
 ) -> Result<Secret<String>, SignError> {
-    let key = KeyPair::generate()?;
+    let key = leaf::generate_key()?;
     Ok(server_file(&sign(ca, &key, host, ttl, now)?, &Secret::new(key.serialize_pem())))
 }
 

@@ -6,8 +6,8 @@ use std::{net::IpAddr, time::Duration};
 use model::Secret;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
-    GeneralSubtree, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, NameConstraints, PublicKeyData,
-    SanType, SerialNumber,
+    GeneralSubtree, IsCa, KeyIdMethod, KeyUsagePurpose, NameConstraints, PublicKeyData, SanType,
+    SerialNumber,
 };
 
 use crate::{
@@ -56,7 +56,7 @@ pub struct AgentCertParams {
 /// # Errors
 /// Fails if a name is not valid in a certificate, or the validity period is not representable.
 pub fn new_agent_ca(spec: &AgentCaParams, now: u64) -> Result<CertAndKey, SignError> {
-    let key = KeyPair::generate()?;
+    let key = leaf::generate_key()?;
     let serial = fingerprint::random_serial(64).map_err(|_| SignError::Random)?;
     let common_name = match spec.common_name.as_str() {
         "" => format!("Consul Agent CA {serial}"),
@@ -95,7 +95,7 @@ pub fn issue_agent_certificate(
     spec: &AgentCertParams,
     now: u64,
 ) -> Result<CertAndKey, SignError> {
-    let key = KeyPair::generate()?;
+    let key = leaf::generate_key()?;
     let certificate = sign_agent_key(ca_pem, ca_key, &key, spec, now)?;
     Ok(CertAndKey { certificate, private_key: Secret::new(key.serialize_pem()) })
 }
@@ -135,7 +135,7 @@ pub fn new_https_certificate(
     lifetime: Duration,
     now: u64,
 ) -> Result<CertAndKey, SignError> {
-    let key = KeyPair::generate()?;
+    let key = leaf::generate_key()?;
     let serial = fingerprint::random_serial(64).map_err(|_| SignError::Random)?;
     // Clients find a trusted certificate by its subject, so each needs its own.
     let mut params = base_params(&key, format!("Consul HTTPS {serial}"), serial);

@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use rustls::{ClientConfig, ClientConnection, RootCertStore, crypto::aws_lc_rs};
+use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
 use crate::service_tls::sni;
 
@@ -12,7 +12,7 @@ use crate::service_tls::sni;
 /// # Errors
 /// Fails if no random bytes are available.
 pub fn client_hello(server_name: &str) -> io::Result<Vec<u8>> {
-    let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(crate::tls::provider()))
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
         .with_root_certificates(RootCertStore::empty())

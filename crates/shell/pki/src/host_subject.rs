@@ -45,7 +45,11 @@ mod tests {
         params
             .subject_alt_names
             .extend(dns_name.map(|it| SanType::DnsName(it.try_into().unwrap())));
-        params.serialize_request(&KeyPair::generate().unwrap()).unwrap().pem().unwrap()
+        params
+            .serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+            .unwrap()
+            .pem()
+            .unwrap()
     }
 
     #[test]

@@ -71,6 +71,11 @@ pub enum SignError {
     Sign(#[from] rcgen::Error),
 }
 
+/// Generates a P-256 key, as Consul does. Older versions of Envoy support no other curve.
+pub(crate) fn generate_key() -> Result<KeyPair, SignError> {
+    Ok(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)
+}
+
 /// Issues the certificate that the servers of `datacenter` present to peers.
 ///
 /// The certificate has a P-256 key, an empty subject, one DNS SAN and one URI SAN, and permits both
@@ -90,7 +95,7 @@ pub fn issue_server_leaf(
     // Validate now; otherwise an invalid name would surface only at the first handshake.
     parse_server_name(&dns_name)?;
 
-    let key = KeyPair::generate()?;
+    let key = generate_key()?;
     let mut params = base_params(&key)?;
     params.subject_alt_names = vec![
         SanType::DnsName(dns_name.as_str().try_into()?),

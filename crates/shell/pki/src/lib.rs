@@ -112,5 +112,5 @@ pub use service_tls::{
     PeerCertRejection, ServiceIdentity, TlsOptions, describe_handshake_error, leaf_expiry,
     leaf_uri, sni, verify_chain,
 };
-pub use tls::{PeeringCertificate, TlsError, peering_client_config};
+pub use tls::{PeeringCertificate, TlsError, peering_client_config, provider as crypto_provider};
 pub use validity::BACKDATE_SECONDS;

@@ -288,7 +288,7 @@ mod tests {
             let mut params = rcgen::CertificateParams::default();
             params.distinguished_name.push(rcgen::DnType::CommonName, name);
             params.not_after = rcgen::date_time_ymd(year, 1, 1);
-            let key = rcgen::KeyPair::generate().unwrap();
+            let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
             let pem = params.self_signed(&key).unwrap().pem();
             let chain = OperatorChain::from_pem(pem.as_bytes()).unwrap();
             (pem, chain.not_after, chain.with_key(key.serialize_pem().as_bytes()).unwrap())

@@ -156,7 +156,7 @@ mod tests {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        (params, KeyPair::generate().unwrap())
+        (params, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
     }
 
     /// Describes the defects, in 2020, of a server's certificate from an intermediate CA.
@@ -168,7 +168,7 @@ mod tests {
         let intermediate = middle.signed_by(&middle_key, &Issuer::new(root, root_key)).unwrap();
         let mut leaf = CertificateParams::new(["server.dc1.consul".to_owned()]).unwrap();
         edit(&mut leaf);
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut pem = leaf.signed_by(&key, &Issuer::new(middle, middle_key)).unwrap().pem();
         pem.extend(has_intermediate.then(|| intermediate.pem()));
         let chain = OperatorChain::from_pem(pem.as_bytes()).unwrap();

@@ -2,12 +2,22 @@
 
 use model::{Secret, connect::CaKeyKind};
 use rcgen::{
-    KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ECDSA_P521_SHA512,
-    PKCS_RSA_SHA256, RsaKeySize,
+    KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ECDSA_P521_SHA512, PKCS_ED25519,
+    PKCS_RSA_SHA256, RsaKeySize, SignatureAlgorithm,
 };
 use x509_parser::certificate::X509Certificate;
 
 use crate::pem;
+
+/// The algorithms of the keys that a root may have. rcgen also reads ML-DSA keys, whose signatures
+/// Envoy, Consul and earlier releases cannot verify.
+static ALGORITHMS: [&SignatureAlgorithm; 5] = [
+    &PKCS_ECDSA_P256_SHA256,
+    &PKCS_ECDSA_P384_SHA384,
+    &PKCS_ECDSA_P521_SHA512,
+    &PKCS_ED25519,
+    &PKCS_RSA_SHA256,
+];
 
 #[derive(Debug)]
 pub(crate) struct RootKey {
@@ -49,11 +59,30 @@ impl RootKey {
         let key = key.ok_or(RootKeyError::Malformed)?;
         let pair =
             KeyPair::try_from(key.contents.as_slice()).map_err(|_| RootKeyError::Malformed)?;
+        if !ALGORITHMS.contains(&pair.algorithm()) {
+            return Err(RootKeyError::Malformed);
+        }
         Ok(Self { pair, pem: Secret::new(pem::encode(&key.label, key.contents)) })
     }
 
     /// Returns `true` if this key matches `certificate`.
     pub(crate) fn is_key_of(&self, certificate: &X509Certificate<'_>) -> bool {
         *certificate.public_key().subject_public_key.data == *self.pair.public_key_raw()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejects_a_key_whose_signatures_peers_cannot_verify() {
+        let parse = |algorithm| {
+            RootKey::from_pem(&Secret::new(
+                KeyPair::generate_for(algorithm).unwrap().serialize_pem(),
+            ))
+        };
+        assert!(ALGORITHMS.into_iter().all(|algorithm| parse(algorithm).is_ok()));
+        assert!(matches!(parse(&rcgen::PKCS_ML_DSA_44), Err(RootKeyError::Malformed)));
     }
 }

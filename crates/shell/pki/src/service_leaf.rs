@@ -152,7 +152,7 @@ pub(crate) fn alternative_names(
 }
 
 pub(crate) fn generate_csr(uri: &str, names: Vec<SanType>) -> Result<ServiceKeyAndCsr, SignError> {
-    let key = KeyPair::generate()?;
+    let key = leaf::generate_key()?;
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.subject_alt_names = vec![SanType::URI(uri.try_into()?)];

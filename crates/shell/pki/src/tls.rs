@@ -163,6 +163,10 @@ pub fn peering_client_config(ca_pems: &[String]) -> Result<Arc<ClientConfig>, Tl
 
 /// Returns the crypto provider. It is always passed explicitly, so no process-wide default is
 /// needed.
-pub(crate) fn provider() -> CryptoProvider {
-    aws_lc_rs::default_provider()
+pub fn provider() -> CryptoProvider {
+    use aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
+    // rustls prefers P-384 to X25519. That key is slower to generate, and a server without it, such
+    // as Envoy, needs another round trip.
+    let kx_groups = vec![X25519MLKEM768, X25519, SECP256R1, SECP384R1];
+    CryptoProvider { kx_groups, ..aws_lc_rs::default_provider() }
 }

@@ -75,7 +75,10 @@ impl RequestSpec {
             // The value may be a credential, so the message omits it.
             let invalid = || format!("invalid name or value of header {name:?}");
             let name = HeaderName::try_from(name.trim()).map_err(|_| invalid())?;
-            head.headers.append(name, HeaderValue::try_from(value.trim()).map_err(|_| invalid())?);
+            head.headers.append(
+                name,
+                HeaderValue::from_bytes(value.trim().as_bytes()).map_err(|_| invalid())?,
+            );
         }
         head.headers.entry(HOST).or_insert(HeaderValue::from_static("localhost"));
         sanitize(&mut head, false).map_err(|rejection| rejection.to_string())?;
@@ -224,7 +227,7 @@ fn tokens<'h>(
 fn set_host(head: &mut Parts) -> Result<(), Rejection> {
     const INVALID: Rejection = Rejection::BadRequest("invalid Host header");
     if let Some(authority) = head.uri.authority() {
-        let host = HeaderValue::from_str(authority.as_str()).map_err(|_| INVALID)?;
+        let host = HeaderValue::from_bytes(authority.as_str().as_bytes()).map_err(|_| INVALID)?;
         head.headers.insert(HOST, host);
         let path = head.uri.path();
         let query = head.uri.query();

@@ -182,7 +182,7 @@ impl CompiledRoute {
         let rest = path.get(*matched..).unwrap_or_default();
         let rest = rest.strip_prefix('/').filter(|_| self.rewrite_absorbs_slash).unwrap_or(rest);
         let target = with_query(format!("{replacement}{rest}"), head.uri.query())?;
-        if let Ok(original) = HeaderValue::from_str(&unmask(&head.uri.to_string())) {
+        if let Ok(original) = HeaderValue::from_bytes(unmask(&head.uri.to_string()).as_bytes()) {
             head.headers.insert(ORIGINAL_PATH, original);
         }
         head.uri = target.into();
@@ -248,7 +248,8 @@ fn set_cookie(name: &str, value: &str, config: &CookieConfig) -> Option<HeaderVa
         seconds => format!("; Max-Age={seconds}"),
     };
     let path = if config.path.is_empty() { "" } else { "; Path=" };
-    format!("{name}=\"{value}\"{max_age}{path}{}; HttpOnly", config.path).try_into().ok()
+    let cookie = format!("{name}=\"{value}\"{max_age}{path}{}; HttpOnly", config.path);
+    HeaderValue::from_bytes(cookie.as_bytes()).ok()
 }
 
 impl RouteMatcher {
@@ -301,7 +302,8 @@ impl HeaderEdits {
     fn new(levels: [&HeaderModifiers; 3]) -> Self {
         let field = |(name, value): (&Str, &Str)| {
             let text = Self::literal(value).unwrap_or_else(|| value.to_string());
-            let value = HeaderValue::try_from(text).ok().filter(|value| !value.is_empty());
+            let value =
+                HeaderValue::from_bytes(text.as_bytes()).ok().filter(|value| !value.is_empty());
             Self::modifiable(name).zip(value)
         };
         let mut edits = Vec::new();
@@ -447,6 +449,15 @@ mod tests {
             ["a", "b", "c", "host", "x-envoy-original-path"].map(values),
             ["12", "2", "", "localhost", "/v1/x?y"]
         );
+    }
+
+    #[test]
+    fn utf8_value_replaces_the_callers_header() {
+        let modifiers = serde_json::from_value(json!({"Set": {"x-tenant": "Zürich"}})).unwrap();
+        let none = HeaderModifiers::default();
+        let mut head = request("GET /", &["x-tenant: Genève"]);
+        HeaderEdits::new([&modifiers, &none, &none]).apply(&mut head.headers);
+        assert_eq!(head.headers["x-tenant"].as_bytes(), "Zürich".as_bytes());
     }
 
     #[test]

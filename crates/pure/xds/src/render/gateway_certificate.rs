@@ -99,7 +99,7 @@ mod tests {
             check_leaf(&pem::encode(&pem::Pem::new("CERTIFICATE", der)), Release::default())
         };
         let names = ["shop.example".to_owned()];
-        let ecdsa = KeyPair::generate().unwrap();
+        let ecdsa = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let ed25519 = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
         assert_eq!(check(&names, &ecdsa), Ok(()));
         assert!(check(&[], &ecdsa).unwrap_err().contains("names no host"));

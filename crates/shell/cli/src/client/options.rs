@@ -209,7 +209,8 @@ fn basic_auth(auth: &str) -> String {
 }
 
 fn sensitive_header(text: &str, what: &'static str) -> Result<HeaderValue, ClientError> {
-    let mut value = HeaderValue::from_str(text).map_err(|_| ClientError::BadHeader(what))?;
+    let mut value =
+        HeaderValue::from_bytes(text.as_bytes()).map_err(|_| ClientError::BadHeader(what))?;
     value.set_sensitive(true);
     Ok(value)
 }

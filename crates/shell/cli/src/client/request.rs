@@ -186,7 +186,9 @@ impl<'a> Request<'a> {
         for (name, value) in &self.headers {
             let invalid_header = || ClientError::BadHeader("request");
             let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| invalid_header())?;
-            request.headers_mut().insert(name, value.parse().map_err(|_| invalid_header())?);
+            request
+                .headers_mut()
+                .insert(name, value.as_bytes().try_into().map_err(|_| invalid_header())?);
         }
         Ok(request)
     }

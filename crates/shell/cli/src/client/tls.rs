@@ -18,7 +18,7 @@ use crate::input::describe_io_error;
 
 /// Builds the rustls client configuration.
 pub(super) fn config(options: &TlsOptions) -> Result<ClientConfig, ClientError> {
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let provider = Arc::new(pki::crypto_provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| ClientError::Tls(error.to_string()))?;

@@ -183,7 +183,7 @@ impl Reply {
 
     /// Adds a warning header, which the CLI prints to stderr.
     pub(crate) fn with_warning(mut self, warning: &str) -> Self {
-        if let Ok(value) = HeaderValue::from_str(warning) {
+        if let Ok(value) = HeaderValue::from_bytes(warning.as_bytes()) {
             self.headers.append(WARNING, value);
         }
         self
@@ -210,7 +210,7 @@ impl Reply {
 
     /// Sets a header. An invalid header value is ignored.
     pub(crate) fn with_header(mut self, name: &'static str, value: &str) -> Self {
-        if let Ok(value) = HeaderValue::from_str(value) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             self.headers.insert(HeaderName::from_static(name), value);
         }
         self

@@ -199,7 +199,8 @@ async fn restore_replaces_acl_tokens() {
         local["SecretID"].as_str().unwrap().to_owned()
     };
     let (old_secret, new_secret) = (local(&old).await, local(&new).await);
-    let key = rcgen::KeyPair::generate().unwrap().public_key_pem();
+    let key =
+        rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().public_key_pem();
     for name in ["first", "second"] {
         let config = json!({"JWTValidationPubKeys": [key]});
         old.put("/v1/acl/auth-method", json!({"Name": name, "Type": "jwt", "Config": config}))

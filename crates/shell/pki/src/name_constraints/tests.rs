@@ -30,7 +30,10 @@ fn encode_subtrees(tag: u8, names: &[(u8, &str)]) -> Vec<u8> {
 /// Imports an operator-provided root for `cluster`, with the DER-encoded name constraints in
 /// `content`.
 fn import_constrained_root(cluster: &str, content: &[u8]) -> Result<NewRoot, RootError> {
-    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+    let (key, mut params) = (
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        CertificateParams::default(),
+    );
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let mut extension =
         CustomExtension::from_oid_content(&[2, 5, 29, 30], encode_der(SEQUENCE, content));

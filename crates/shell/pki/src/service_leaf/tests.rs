@@ -23,7 +23,7 @@ fn issue_leaf(root: &NewRoot, uri: &str, now: u64) -> Result<ServiceLeaf, IssueE
 fn csr_with_sans(names: Vec<SanType>) -> Result<ServiceCsr, CsrError> {
     let mut params = CertificateParams::default();
     params.subject_alt_names = names;
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     ServiceCsr::from_pem(&params.serialize_request(&key).unwrap().pem().unwrap())
 }
 

@@ -19,7 +19,7 @@ fn issue(subject: &str, issuer: Option<&Certified>, edit: fn(&mut CertificatePar
     params.distinguished_name.push(DnType::CommonName, subject);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     edit(&mut params);
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     match issuer {
         None => CertifiedIssuer::self_signed(params, key).unwrap(),
         Some(issuer) => CertifiedIssuer::signed_by(params, key, issuer).unwrap(),

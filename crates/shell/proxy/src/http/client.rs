@@ -61,7 +61,7 @@ impl Client {
                 uri: &uri,
                 dns_names: &chain.dns_names,
             };
-            HeaderValue::from_str(&certificate.to_element()).ok()
+            HeaderValue::from_bytes(certificate.to_element().as_bytes()).ok()
         });
         Self { uri, ip, element, remote, counters, cached: Mutex::default() }
     }

@@ -20,7 +20,8 @@ pub(super) const STREAM_WINDOW: u32 = 1 << 20;
 /// Maximum number of concurrent requests on a connection, unless its server allows fewer.
 pub(super) const MAX_STREAMS: u32 = 100;
 /// Maximum number of cancelled streams whose late frames are ignored, instead of being errors.
-const MAX_CANCELLED_STREAMS: usize = 1_024;
+/// h2 remembers each for 5 s, so this allows about 1,000 cancellations per second.
+const MAX_CANCELLED_STREAMS: usize = 5_120;
 /// Maximum number of stream errors in the life of a connection, in either direction. It bounds the
 /// resets that queue up for an endpoint or client that does not read.
 pub(super) const MAX_STREAM_ERRORS: usize = 100_000;

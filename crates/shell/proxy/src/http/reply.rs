@@ -110,7 +110,7 @@ impl LocalReply {
             return response;
         }
         if let Self::Rejected(Rejection::Redirect(target)) = self
-            && let Ok(location) = HeaderValue::from_str(&unmask(target.as_str()))
+            && let Ok(location) = HeaderValue::from_bytes(unmask(target.as_str()).as_bytes())
         {
             headers.insert(LOCATION, location);
         }

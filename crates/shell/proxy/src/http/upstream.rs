@@ -261,7 +261,7 @@ impl Delivery<'_> {
         }
         if self.route.rewrites_host
             && let Some(host) = target.host().filter(|host| host.parse::<IpAddr>().is_err())
-            && let Ok(host) = HeaderValue::from_str(host)
+            && let Ok(host) = HeaderValue::from_bytes(host.as_bytes())
         {
             headers.insert(HOST, host);
         }

@@ -164,7 +164,7 @@ impl<'f> FetchRequest<'f> {
         };
         // Prefer an explicit `Host` header, because a signed request's signature covers it.
         if let Some((_, host)) = find_header("host") {
-            request = request.header(HOST, host);
+            request = request.header(HOST, host.as_bytes());
         }
         if find_header("user-agent").is_none() {
             request = request.header(USER_AGENT, USER_AGENT_VALUE);
@@ -173,7 +173,8 @@ impl<'f> FetchRequest<'f> {
             if !CONNECTION_HEADERS.iter().any(|reserved| name.eq_ignore_ascii_case(reserved)) {
                 let invalid = |_| format!("invalid value for header {name}");
                 let header: HeaderName = name.parse().map_err(|_| "invalid header name")?;
-                request = request.header(header, HeaderValue::from_str(value).map_err(invalid)?);
+                request = request
+                    .header(header, HeaderValue::from_bytes(value.as_bytes()).map_err(invalid)?);
             }
         }
         request.body(Full::from(self.body.clone())).map_err(|error| error.to_string())

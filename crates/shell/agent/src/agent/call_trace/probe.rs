@@ -196,13 +196,13 @@ fn classify(error: &io::Error) -> Option<Outcome> {
 
 #[cfg(test)]
 mod tests {
-    use rustls::{AlertDescription, CertificateError, RootCertStore, crypto::aws_lc_rs};
+    use rustls::{AlertDescription, CertificateError, RootCertStore};
     use tokio::{io::duplex, net::TcpListener};
 
     use super::*;
 
     fn handshake() -> Handshake {
-        let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        let config = ClientConfig::builder_with_provider(Arc::new(pki::crypto_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(RootCertStore::empty());

@@ -9,7 +9,7 @@ use http::{Request, header};
 use http_body_util::Empty;
 use hyper_util::rt::TokioIo;
 use mesh::{HostPort, plan::Protocol};
-use rustls::{ClientConfig, crypto::aws_lc_rs};
+use rustls::ClientConfig;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     time::{Instant, timeout},
@@ -62,7 +62,7 @@ pub(super) async fn send(
 /// Returns a TLS connector that accepts any certificate. The listener is on this machine, and the
 /// trace does not know which CAs the listener's real clients trust.
 fn connector() -> Result<TlsConnector, rustls::Error> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+    let builder = ClientConfig::builder_with_provider(Arc::new(pki::crypto_provider()))
         .with_safe_default_protocol_versions()?;
     Ok(Arc::new(pki::insecure::accept_any_server(builder).with_no_client_auth()).into())
 }
@@ -78,7 +78,7 @@ async fn get(
         let request = request.uri(format!("http://{host}{}", path.as_str()));
         return http2_status(stream, request.body(()).ok()?).await;
     }
-    let request = request.uri(path.as_str()).header(header::HOST, host);
+    let request = request.uri(path.as_str()).header(header::HOST, host.as_bytes());
     let request = request.body(Empty::<Bytes>::new()).ok()?;
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.ok()?;
