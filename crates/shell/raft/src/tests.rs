@@ -5,6 +5,7 @@ mod cluster;
 mod comparison;
 mod elections;
 mod full_disk;
+mod gap_filler;
 mod reconfiguration;
 mod replication;
 mod stalls;
@@ -23,29 +24,28 @@ use crate::{
     types::TypeConfig,
     version::StoreVersion,
 };
+use gap_filler::GapFiller;
 
 struct InMemory;
 struct OnDisk;
 
-fn start_stores(disk: DiskLog, snapshots: Snapshots) -> (LogStore, StateMachine) {
+fn start_stores(disk: DiskLog, snapshots: Snapshots) -> (LogStore, GapFiller) {
     let health = HealthTracker::default();
     let log = LogStore::start(disk, 0, health.clone()).unwrap();
-    (
-        log,
-        StateMachine::start(StoreVersion::default(), snapshots, health, state::APPLY_VERSION)
-            .unwrap(),
-    )
+    let machine =
+        StateMachine::start(StoreVersion::default(), snapshots, health, state::APPLY_VERSION);
+    (log, GapFiller(machine.unwrap()))
 }
 
-impl StoreBuilder<TypeConfig, LogStore, StateMachine> for InMemory {
-    async fn build(&self) -> Result<((), LogStore, StateMachine), StorageError<TypeConfig>> {
+impl StoreBuilder<TypeConfig, LogStore, GapFiller> for InMemory {
+    async fn build(&self) -> Result<((), LogStore, GapFiller), StorageError<TypeConfig>> {
         let (log, machine) = start_stores(DiskLog::in_memory().unwrap(), Snapshots::in_memory());
         Ok(((), log, machine))
     }
 }
 
-impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for OnDisk {
-    async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
+impl StoreBuilder<TypeConfig, LogStore, GapFiller, TempDir> for OnDisk {
+    async fn build(&self) -> Result<(TempDir, LogStore, GapFiller), StorageError<TypeConfig>> {
         let directory = tempfile::tempdir().unwrap();
         let disk = DiskLog::open(&directory.path().join("raft.db")).unwrap();
         let (snapshots, _) = Snapshots::open(directory.path()).unwrap();
@@ -54,17 +54,15 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for OnDisk {
     }
 }
 
-/// Runs openraft's storage test suite, except for `last_applied_state`. That test applies entry 5
-/// right after entry 3, and this state machine rejects gaps.
 async fn run_suite<B, G>(builder: &B)
 where
-    B: StoreBuilder<TypeConfig, LogStore, StateMachine, G>,
+    B: StoreBuilder<TypeConfig, LogStore, GapFiller, G>,
     G: Send + Sync,
 {
     macro_rules! run {
         ($($test:ident)*) => {$(
             let (_guard, log, machine) = builder.build().await.unwrap();
-            let result = Suite::<TypeConfig, LogStore, StateMachine, B, G>::$test(log, machine).await;
+            let result = Suite::<TypeConfig, LogStore, GapFiller, B, G>::$test(log, machine).await;
             assert!(result.is_ok(), concat!(stringify!($test), ": {:?}"), result);
         )*};
     }
@@ -77,6 +75,7 @@ where
         get_initial_state_membership_from_log_insm_is_smaller get_initial_state_with_state
         get_initial_state_last_log_gt_sm get_initial_state_last_log_lt_sm get_initial_state_inverted_log_order
         get_initial_state_conflict_at_same_index get_initial_state_log_ids get_initial_state_re_apply_committed
+        get_initial_state_last_log_lt_sm_past_snapshot get_initial_state_sm_lt_purged last_applied_state
         save_vote get_log_entries limited_get_log_entries leader_bounded_stream entries_stream try_get_log_entry
         log_reader_reads_new_entries initial_logs get_log_state get_log_id last_id_in_log
         purge_logs_upto_0 purge_logs_upto_5 purge_logs_upto_20

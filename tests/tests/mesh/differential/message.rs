@@ -144,7 +144,7 @@ pub(super) fn http2_headers(id: usize, content: &Content) -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(ID, id.into());
     for (name, value) in &content.headers {
-        headers.append(name.parse::<HeaderName>().unwrap(), value.parse().unwrap());
+        headers.append(name.parse::<HeaderName>().unwrap(), value.as_bytes().try_into().unwrap());
     }
     if content.has_length {
         headers.insert("content-length", content.size.into());
