@@ -20,6 +20,8 @@ fn web_ui_works_in_a_browser() {
 
 #[test]
 fn published_clients_work_unchanged() {
+    // Unlike `prepare`, this tells a compile error from a missing program.
+    clients::dataplane();
     let clients = clients::prepare().unwrap_or_else(|missing| project::skip(&missing));
     clients.run(&binary::path(Build::Plain).unwrap()).unwrap();
 }

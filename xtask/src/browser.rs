@@ -9,14 +9,15 @@ use crate::step;
 
 /// Runs the browser tests. With the argument `scale`, measures the UI's budgets instead.
 pub(crate) fn run(arguments: &[String]) -> Result<(), String> {
-    let script = match arguments {
-        [] => "test.js",
-        [suite] if suite == "scale" => "scale.js",
+    let scripts: &[&str] = match arguments {
+        [] => &["tutorials.js", "test.js"],
+        [suite] if suite == "scale" => &["scale.js"],
         _ => return Err("usage: cargo xtask browser [scale]".to_owned()),
     };
     let browser = prepare()?;
     step::print_heading("the web UI in a browser");
-    browser.run(script, &[], &binary::path(Build::Plain)?)
+    let consul = binary::path(Build::Plain)?;
+    scripts.iter().try_for_each(|script| browser.run(script, &[], &consul))
 }
 
 /// Captures the README's screenshots, or screenshots of all pages if a directory is given.

@@ -39,10 +39,14 @@ Usage: cargo xtask <command>
   demo --cluster
                Peer two clusters of three servers and a client agent, and kill both leaders
   test [NAME …] [--failed] [--rerun] [--jobs=N]
-               Run every feature's tests, except those that passed before with the same binaries
-               and files. NAME is a part of a test's name. --rerun, or CI=true, skips nothing
+               Run the fast tests and an end-to-end test of each feature, except those that passed
+               before with the same binaries and files. NAME is a part of a test's name, and also
+               selects slow tests. --rerun, or CI=true, ignores earlier passes
+  test --full [--update-slow]
+               Also run tidy, the slow tests and the tests of the development tools.
+               --update-slow rewrites the list of slow tests from the measured times
   test --quick
-               Run the crates' tests that a change affects, and about 20 end-to-end tests
+               Run the crates' fast tests that a change affects, and about 20 end-to-end tests
   test --release [--part=NAME,…] [--debug | --binary=PATH] [NAME …] [--failed]
                Qualify a release: also test with Consul, the last release, Kubernetes and the
                installed package. PATH is a binary or a .deb (docs/internals/testing.md)
@@ -54,8 +58,8 @@ Usage: cargo xtask <command>
                the image's entrypoint. Needs root (docs/internals/testing.md)
   lint         Run fmt --check, tidy, clippy, and the linters of the other languages
   browser [scale]
-               Test the web UI in a real browser (part of test), or measure it with large lists
-  clients      Test Go, Python and JavaScript clients, Prometheus and HAProxy (part of test)
+               Test the web UI in a real browser (part of test --full), or measure it with large lists
+  clients      Test Go, Python and JavaScript clients, Prometheus and HAProxy (part of test --full)
   screenshot [FOLDER]
                Capture the README's screenshots, or all pages into FOLDER
   storm [--peered] [--rounds=200] [--seed=N]
@@ -83,7 +87,7 @@ Usage: cargo xtask <command>
                Profile a server's CPU usage under one benchmark case. `ours` is built incrementally
   package [--binary=PATH]
                Build a .deb and a .tar.gz in target/package/ (docs/start/install.md)
-  verify       Run lint, and check the doc comments with rustdoc
+  verify       Run lint, check the dependencies with cargo-deny, and the doc comments with rustdoc
   fix          Apply automatic fixes: fmt, clippy --fix
   tidy         Check the project's own source rules
   docs         Regenerate the reference pages that are derived from the code

@@ -8,6 +8,25 @@ use serde_json::Value;
 
 use crate::step;
 
+/// The development tools, each in a directory of its name. All their tests count as slow, because
+/// the default run would spend more time compiling them than running them.
+const TOOLS: [&str; 5] = ["bench", "chaos", "fuzz", "sim", "xtask"];
+
+/// The packages of a build.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// All except the development tools.
+    Product,
+    Workspace,
+}
+
+impl Scope {
+    /// Returns `true` if the build includes the file or directory at `path` in the repository.
+    pub(super) fn includes(self, path: &str) -> bool {
+        self == Self::Workspace || !path.split('/').next().is_some_and(|dir| TOOLS.contains(&dir))
+    }
+}
+
 /// A compiled test binary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Suite {
@@ -28,6 +47,10 @@ impl Suite {
         let (package, target) = (package.to_owned(), target.to_owned());
         Self { package, target, name, executable, programs: Vec::new() }
     }
+
+    pub(super) fn is_tool(&self) -> bool {
+        !Scope::Product.includes(&self.package)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,9 +69,12 @@ impl Artifacts {
     }
 }
 
-/// Builds all targets of the workspace with one set of features.
-pub(super) fn run(root: &Path) -> Result<Artifacts, String> {
+/// Builds all targets in `scope` with one set of features.
+pub(super) fn run(root: &Path, scope: Scope) -> Result<Artifacts, String> {
     let mut cargo = step::cargo_command(&["build", "--workspace", "--all-targets", "--locked"]);
+    if scope == Scope::Product {
+        cargo.args(TOOLS.map(|tool| format!("--exclude={tool}")));
+    }
     cargo.arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
     let output = cargo.output().map_err(|e| format!("build: cannot start cargo: {e}"))?;
     if !output.status.success() {

@@ -28,7 +28,7 @@ impl Test {
         format!("{}::{}", self.suite.name, self.name)
     }
 
-    /// Returns `true` for the browser test and the test of the published clients, each of which
+    /// Returns `true` for the browser tests and the test of the published clients, each of which
     /// runs a whole suite in another language.
     pub(super) fn is_whole_suite(&self) -> bool {
         self.suite.name == "tests/clients"
@@ -88,6 +88,10 @@ fn read_ignore_reasons(suite: &Suite) -> Result<BTreeMap<String, String>, String
 
 /// Starting rustdoc for a crate takes over a second, and few crates have examples.
 fn has_doc_example(source: &str) -> bool {
+    // Fast path: few files have a code block.
+    if memchr::memmem::find(source.as_bytes(), b"```").is_none() {
+        return false;
+    }
     let lines = source.lines().map(str::trim_start);
     let comments =
         lines.filter_map(|line| line.strip_prefix("///").or_else(|| line.strip_prefix("//!")));

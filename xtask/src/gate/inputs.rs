@@ -97,9 +97,10 @@ pub(super) fn digest_environment(
 ) -> String {
     let programs = [BINARY_ENV, FAILPOINTS_BINARY_ENV, LAST_RELEASE_ENV, ORACLE_ENV, PACKAGE_ENV];
     let excluded = [&UNRELATED_VARIABLES[..], &programs, &CHART_VARIABLES].concat();
+    let code: String = sources.iter().filter(|it| it.is_rust()).map(|it| &*it.text).collect();
     let is_relevant = |name: &str| {
         let literal = format!("{name:?}");
-        let is_named = || sources.iter().any(|file| file.is_rust() && file.text.contains(&literal));
+        let is_named = || memchr::memmem::find(code.as_bytes(), literal.as_bytes()).is_some();
         !name.starts_with("CARGO")
             && !excluded.contains(&name)
             && (name.starts_with("PROPTEST_") || is_named())

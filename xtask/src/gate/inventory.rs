@@ -5,6 +5,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use memchr::memmem;
+
+use super::build::Scope;
 use super::catalog::Test;
 use crate::tidy::files::SourceFile;
 use crate::tidy::mask;
@@ -13,12 +16,12 @@ use crate::tidy::mask;
 type Listings<'a> = BTreeMap<&'a str, Vec<&'a str>>;
 
 /// Fails if a test function in a package's sources is missing from that package's test binaries.
-pub(super) fn check(sources: &[SourceFile], catalog: &[Test]) -> Result<(), String> {
+pub(super) fn check(sources: &[SourceFile], catalog: &[Test], scope: Scope) -> Result<(), String> {
     let mut listings = Listings::new();
     for test in catalog {
         listings.entry(&test.suite.package).or_default().extend(test.name.rsplit("::").next());
     }
-    let sources = sources.iter().filter(|file| file.is_rust() && file.text.contains("test"));
+    let sources = sources.iter().filter(|file| scope.includes(&file.path) && may_have_tests(file));
     match find_missing_tests(sources.map(|file| (&*file.path, &*file.text)), listings).as_slice() {
         [] => Ok(()),
         missing => Err(format!(
@@ -27,6 +30,28 @@ pub(super) fn check(sources: &[SourceFile], catalog: &[Test]) -> Result<(), Stri
             missing.join("\n")
         )),
     }
+}
+
+/// Counts the tests outside `scope` that are not ignored.
+pub(super) fn count_unbuilt(sources: &[SourceFile], scope: Scope) -> usize {
+    let count = |file: &SourceFile| {
+        let code = mask::mask(&file.text);
+        declared_test_names(&code).count().saturating_sub(code.matches("#[ignore").count())
+    };
+    sources
+        .iter()
+        .filter(|file| !scope.includes(&file.path) && may_have_tests(file))
+        .map(count)
+        .sum()
+}
+
+fn may_have_tests(file: &SourceFile) -> bool {
+    file.is_rust() && find_test_attributes(&file.text).next().is_some()
+}
+
+/// Uses `memchr`, because the searches of `str` are generic, and therefore unoptimized here.
+fn find_test_attributes(code: &str) -> impl Iterator<Item = usize> {
+    ["#[test]", "#[tokio::test"].into_iter().flat_map(|it| memmem::find_iter(code.as_bytes(), it))
 }
 
 /// Returns `path: name` for each test in `sources` (pairs of path and text) that is missing from
@@ -57,8 +82,7 @@ fn find_missing_tests<'a>(
 
 /// Yields the names of functions with a test attribute, except macro-generated names (`fn $name`).
 fn declared_test_names(code: &str) -> impl Iterator<Item = &str> {
-    let attributes = code.match_indices("#[test]").chain(code.match_indices("#[tokio::test"));
-    attributes.filter_map(|(index, _)| {
+    find_test_attributes(code).filter_map(|index| {
         let (_, signature) = code[index..].split_once("fn ")?;
         let name = signature.split(|c: char| c != '_' && !c.is_alphanumeric()).next()?;
         (!name.is_empty()).then_some(name)
@@ -68,6 +92,16 @@ fn declared_test_names(code: &str) -> impl Iterator<Item = &str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn tests_outside_the_build_are_counted_instead_of_reported() {
+        let text = "#[test] fn a() {}\n#[test]\n#[ignore = \"\"] fn b() {}\n// #[test] fn c()";
+        let sources = [SourceFile { path: "sim/src/a.rs".to_owned(), text: text.to_owned() }];
+        assert_eq!(count_unbuilt(&sources, Scope::Product), 1);
+        assert_eq!(check(&sources, &[], Scope::Product), Ok(()));
+        assert_eq!(count_unbuilt(&sources, Scope::Workspace), 0);
+        assert!(check(&sources, &[], Scope::Workspace).is_err());
+    }
 
     #[test]
     fn reports_uncompiled_test_despite_duplicate_name() {

@@ -6,12 +6,21 @@ use super::selection::Filter;
 use super::tier::Part;
 use crate::arguments;
 
-const USAGE: &str = "cargo xtask test [--quick | --upgrade | --ecosystem | --release \
-                     [--part=NAME,…] [--debug | --binary=PATH]] [--failed] [--rerun] [--jobs=N] \
-                     [NAME …]";
+const USAGE: &str = "cargo xtask test [--quick | --full [--update-slow] | --upgrade | --ecosystem \
+                     | --release [--part=NAME,…] [--debug | --binary=PATH]] [--failed] [--rerun] \
+                     [--jobs=N] [NAME …]";
 
-const SWITCHES: [&str; 7] =
-    ["--quick", "--release", "--upgrade", "--ecosystem", "--debug", "--failed", "--rerun"];
+const SWITCHES: [&str; 9] = [
+    "--quick",
+    "--full",
+    "--update-slow",
+    "--release",
+    "--upgrade",
+    "--ecosystem",
+    "--debug",
+    "--failed",
+    "--rerun",
+];
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Options {
@@ -19,6 +28,8 @@ pub(super) struct Options {
     pub(super) filter: Filter,
     /// Set if earlier passes do not count.
     pub(super) rerun: bool,
+    /// Set if the run rewrites the list of slow tests.
+    pub(super) update_slow: bool,
     /// Number of tests that run at the same time.
     pub(super) jobs: Option<usize>,
 }
@@ -26,7 +37,8 @@ pub(super) struct Options {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     Quick,
-    Gate,
+    Default,
+    Full,
     Release(Release),
 }
 
@@ -50,12 +62,15 @@ pub(super) enum Subject {
 pub(super) fn parse(args: &[String]) -> Result<Options, String> {
     let (flags, names) = split_names(args);
     let filter = Filter { names, only_failed: false };
-    let mut options = Options { mode: Mode::Gate, filter, rerun: false, jobs: None };
+    let mut options =
+        Options { mode: Mode::Default, filter, rerun: false, update_slow: false, jobs: None };
     let (mut mode, mut parts, mut subject) = (None, None, None);
     for (name, value) in arguments::parse(&flags, &SWITCHES, USAGE)? {
         let unexpected = || arguments::unexpected_argument_error(name, USAGE);
         match (name, value) {
-            ("--quick" | "--release" | "--upgrade" | "--ecosystem", None) if mode.is_none() => {
+            ("--quick" | "--full" | "--release" | "--upgrade" | "--ecosystem", None)
+                if mode.is_none() =>
+            {
                 mode = Some(name);
             }
             ("--part", Some(list)) if parts.is_none() => parts = Some(parse_parts(list)?),
@@ -64,6 +79,7 @@ pub(super) fn parse(args: &[String]) -> Result<Options, String> {
                 subject = Some(Subject::File(path.into()));
             }
             ("--failed", None) => options.filter.only_failed = true,
+            ("--update-slow", None) => options.update_slow = true,
             ("--rerun", None) => options.rerun = true,
             ("--jobs", Some(count)) => {
                 options.jobs = Some(arguments::parse_positive(count).ok_or_else(unexpected)?);
@@ -77,12 +93,19 @@ pub(super) fn parse(args: &[String]) -> Result<Options, String> {
     if mode == Some("--quick") && options.filter.is_set() {
         return Err("--quick chooses its own tests; omit it to run named or failed ones".to_owned());
     }
+    // A test's time depends on the tests that run beside it.
+    let is_plain_full =
+        mode == Some("--full") && !options.filter.is_set() && options.jobs.is_none();
+    if options.update_slow && !is_plain_full {
+        return Err("--update-slow needs --full, without names, --failed or --jobs".to_owned());
+    }
     let unoptimized = |part, optional_parts| {
         Mode::Release(Release { parts: vec![part], optional_parts, subject: Subject::Unoptimized })
     };
     options.mode = match mode {
-        None => Mode::Gate,
+        None => Mode::Default,
         Some("--quick") => Mode::Quick,
+        Some("--full") => Mode::Full,
         Some("--upgrade") => unoptimized(Part::Upgrade, Vec::new()),
         Some("--ecosystem") => unoptimized(Part::Ecosystem, vec![Part::ConsulVault, Part::Chart]),
         Some(_) => Mode::Release(Release {
@@ -139,6 +162,10 @@ mod tests {
         for line in [
             "--quick --release",
             "--quick name",
+            "--full --quick",
+            "--update-slow",
+            "--full --update-slow name",
+            "--full --update-slow --jobs=1",
             "--debug",
             "--upgrade --part=consul",
             "--release --debug --binary=x",

@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use product_tests::binary;
 
+use super::build::Scope;
 use super::options::{Options, Release, Subject};
 use super::runner::Runner;
 use super::summary::Summary;
@@ -38,7 +39,7 @@ pub(super) fn run(release: &Release, options: &Options) -> Result<(), String> {
         path.metadata().map_err(|error| format!("--binary={}: {error}", path.display()))?;
     }
     let checkout = Checkout::read();
-    let (runner, catalog) = Runner::build()?;
+    let (runner, catalog) = Runner::build(Scope::Workspace)?;
     let select = |part: Part| {
         let tests =
             part.tier().map(|tier| selection::select(&catalog, tier, &options.filter, &runner));

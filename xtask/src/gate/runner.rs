@@ -14,9 +14,10 @@ use std::time::Duration;
 
 use product_tests::binary::{BINARY_ENV, FAILPOINTS_BINARY_ENV};
 use product_tests::reaper::Reaper;
-use product_tests::{log, notice, project};
+use product_tests::{log, project};
 
-use super::build::{self, Artifacts};
+use super::budget::Lists;
+use super::build::{self, Artifacts, Scope};
 use super::catalog::{self, DOC_EXAMPLES, Test};
 use super::digest::{self, DigestCache};
 use super::inputs::{self, Inputs, Variables};
@@ -54,9 +55,8 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn new(options: &Options) -> Self {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
-            jobs: options.jobs.unwrap_or_else(|| (cores * JOBS_PER_CORE).min(MAX_JOBS)),
+            jobs: options.jobs.unwrap_or_else(|| (count_cores() * JOBS_PER_CORE).min(MAX_JOBS)),
             timeout: TEST_TIMEOUT,
             variables: Variables::new(),
             rerun: options.rerun || step::is_ci() || !options.filter.names.is_empty(),
@@ -73,6 +73,9 @@ pub(super) struct Runner {
     /// Directory with this run's links to the binaries, which a concurrent build cannot replace.
     pub(super) run_dir: PathBuf,
     pub(super) consul: PathBuf,
+    pub(super) lists: Lists<'static>,
+    /// Number of the gate's tests in packages that were not built.
+    pub(super) unbuilt_tests: usize,
     inputs: Inputs,
     /// Digest of each suite's binaries and of the environment, by suite name.
     builds: BTreeMap<String, String>,
@@ -81,18 +84,21 @@ pub(super) struct Runner {
 }
 
 impl Runner {
-    /// Builds the workspace, and returns a runner with the list of all tests.
-    pub(super) fn build() -> Result<(Self, Vec<Test>), String> {
+    /// Builds the packages in `scope`, and returns a runner with the list of their tests.
+    pub(super) fn build(scope: Scope) -> Result<(Self, Vec<Test>), String> {
         let root = project::root();
-        let mut artifacts = step::run_timed("build", || build::run(&root))?;
+        let lists = Lists::load()?;
+        let mut artifacts = step::run_timed("build", || build::run(&root, scope))?;
         step::run_timed("inventory", || {
             let (paths, sources) = (files::list_paths(&root)?, files::read_all(&root)?);
-            let runner = Self::new(&root, &mut artifacts, &paths, &sources);
-            let runner = runner.map_err(|error| format!("cannot prepare the tests: {error}"))?;
+            let runner = Self::new(&root, &mut artifacts, &paths, &sources, lists);
+            let mut runner =
+                runner.map_err(|error| format!("cannot prepare the tests: {error}"))?;
             let count = artifacts.suites.len();
             let catalog = catalog::list(artifacts.suites, &sources)?;
-            inventory::check(&sources, &catalog)?;
-            selection::check_quick_list(&catalog)?;
+            inventory::check(&sources, &catalog, scope)?;
+            runner.unbuilt_tests = inventory::count_unbuilt(&sources, scope);
+            runner.lists.check(&catalog)?;
             println!("{} tests in {count} binaries", catalog.len());
             Ok((runner, catalog))
         })
@@ -104,6 +110,7 @@ impl Runner {
         artifacts: &mut Artifacts,
         paths: &[String],
         sources: &[SourceFile],
+        lists: Lists<'static>,
     ) -> io::Result<Self> {
         let results = root.join("target/test-results");
         let run_dir = artifacts.consul.with_file_name(format!("test-run-{}", std::process::id()));
@@ -117,11 +124,17 @@ impl Runner {
 
         let inputs = Inputs::read(root, paths, DigestCache::load(results.join("digests.json")));
         let environment = inputs::digest_environment(std::env::vars_os(), sources);
-        let mut builds = BTreeMap::new();
         for suite in &mut artifacts.suites {
             let executable = run_dir.join(suite.name.replace('/', "-"));
             link(&suite.executable, &executable)?;
             suite.executable = executable;
+        }
+        // Fill the cache on all cores. An error recurs below.
+        for_each_parallel(&artifacts.suites, count_cores(), |suite| {
+            drop(inputs.cache.of_program(&suite.executable));
+        });
+        let mut builds = BTreeMap::new();
+        for suite in &artifacts.suites {
             let regressions = format!("{}/proptest-regressions", suite.package);
             let mut parts =
                 vec![environment.clone(), inputs.digest(&regressions, &Variables::new())];
@@ -139,7 +152,17 @@ impl Runner {
         }
         // Saved now too, so that an interrupted or concurrent run does not hash them again.
         inputs.cache.save()?;
-        Ok(Self { root: root.to_owned(), results, run_dir, consul, inputs, builds, reaper })
+        Ok(Self {
+            root: root.to_owned(),
+            results,
+            run_dir,
+            consul,
+            lists,
+            unbuilt_tests: 0,
+            inputs,
+            builds,
+            reaper,
+        })
     }
 
     pub(super) fn last_record(&self, test: &Test) -> Option<Record> {
@@ -174,22 +197,19 @@ impl Runner {
         let remembered = tests.extract_if(.., |test| !self.is_due(test, settings)).count();
         summary.add_remembered(remembered);
         println!("{} to run, {remembered} unchanged since they passed", tests.len());
-        tests.sort_by_cached_key(|test| selection::start_order(test, self.last_record(test)));
+        tests.sort_by_cached_key(|test| selection::start_order(test, self));
         let low_space = disk::low_space_warning(&std::env::temp_dir(), disk::REQUIRED_MIB);
         summary.add_warning(low_space.inspect(|warning| println!("{warning}")));
 
-        let (next, finished) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
-        let work = || {
-            while let Some(test) = tests.get(next.fetch_add(1, Ordering::Relaxed)) {
-                let outcome = self
-                    .run_test(test, settings)
-                    .unwrap_or_else(|error| Outcome::not_started(test.id(), &error));
-                let mut finished = finished.lock().unwrap_or_else(PoisonError::into_inner);
-                outcome.print(finished.len() + 1, tests.len());
-                finished.push(outcome);
-            }
-        };
-        std::thread::scope(|scope| (0..settings.jobs).for_each(|_| drop(scope.spawn(work))));
+        let finished = Mutex::new(Vec::new());
+        for_each_parallel(&tests, settings.jobs, |test| {
+            let outcome = self
+                .run_test(test, settings)
+                .unwrap_or_else(|error| Outcome::not_started(test.id(), &error));
+            let mut finished = finished.lock().unwrap_or_else(PoisonError::into_inner);
+            outcome.print(finished.len() + 1, tests.len());
+            finished.push(outcome);
+        });
         let outcomes = finished.into_inner().unwrap_or_else(PoisonError::into_inner);
         let saved = self.write_times(&outcomes).and_then(|()| self.inputs.cache.save());
         outcomes.into_iter().for_each(|outcome| summary.add(outcome));
@@ -211,11 +231,12 @@ impl Runner {
         std::fs::write(&input_list, if is_doc_test { &sources } else { "" })?;
 
         let variables = self.variables(settings);
-        let mut command = self.command(test, settings.may_skip);
+        let mut command = self.command(test);
         command.envs(&variables).env(project::INPUTS_ENV, &input_list);
         let timeout = if test.is_whole_suite() { SUITE_TIMEOUT } else { settings.timeout };
         let exit = process::run(&mut command, &log_file, timeout, &self.reaper)?;
-        let outcome = Outcome::new(id, &exit, log::read(&log_file), log_file, is_doc_test);
+        let outcome =
+            Outcome::new(id, &exit, log::read(&log_file), log_file, is_doc_test, settings.may_skip);
 
         let reported = std::fs::read_to_string(&input_list)?;
         let reported: BTreeSet<&str> = reported.lines().collect();
@@ -239,7 +260,7 @@ impl Runner {
         Ok(outcome)
     }
 
-    fn command(&self, test: &Test, may_skip: bool) -> Command {
+    fn command(&self, test: &Test) -> Command {
         let package = self.root.join(&test.suite.package);
         if test.name == DOC_EXAMPLES {
             let mut cargo = step::cargo_command(&["test", "--doc", "--manifest-path"]);
@@ -250,8 +271,6 @@ impl Runner {
         command.args(["--exact", &test.name, "--include-ignored", "--nocapture", "--color=never"]);
         // In an empty directory, a test cannot read a file without reporting it.
         command.current_dir(self.run_dir.join("empty")).env("CARGO_MANIFEST_DIR", package);
-        command.env_remove(notice::COUNTS_SKIPS_ENV);
-        command.envs(may_skip.then_some((notice::COUNTS_SKIPS_ENV, "1")));
         if std::env::var_os(PROPTEST_SEED_ENV).is_none() {
             command.env(PROPTEST_SEED_ENV, "1");
         }
@@ -278,6 +297,21 @@ impl Runner {
         }
         std::fs::write(self.results.join("times.tsv"), table)
     }
+}
+
+fn count_cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// Calls `work` on `threads` threads, which take the items in order.
+fn for_each_parallel<T: Sync>(items: &[T], threads: usize, work: impl Fn(&T) + Sync) {
+    let next = AtomicUsize::new(0);
+    let take_items = || {
+        while let Some(item) = items.get(next.fetch_add(1, Ordering::Relaxed)) {
+            work(item);
+        }
+    };
+    std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(take_items))));
 }
 
 /// A hard link keeps the contents when the linker replaces the original.

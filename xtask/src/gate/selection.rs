@@ -1,14 +1,12 @@
 //! Chooses the tests of a run, and their order.
 
 use std::cmp::Reverse;
+use std::path::Path;
 
 use super::catalog::Test;
 use super::record::{Record, Status};
 use super::runner::Runner;
 use super::tier::Tier;
-
-/// The end-to-end tests of `--quick`, one per line.
-const QUICK_TESTS: &str = include_str!("quick.txt");
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Filter {
@@ -60,8 +58,8 @@ pub(super) fn select<'c>(
     tests.filter(|test| !filter.only_failed || has_failed(test)).collect()
 }
 
-/// Keeps the crates' tests, and those end-to-end tests that are listed, that have failed, whose
-/// pages or data have changed since they last ran, or whose source file is among `edited`.
+/// Keeps the crates' tests that are not slow, and those other tests that are listed, that have
+/// failed, whose pages or data have changed since they last ran, or whose source is among `edited`.
 pub(super) fn narrow_to_quick<'c>(
     mut tests: Vec<&'c Test>,
     edited: &[String],
@@ -70,43 +68,33 @@ pub(super) fn narrow_to_quick<'c>(
     tests.retain(|test| {
         let is_affected =
             |last: Record| last.status == Status::Failed || runner.has_changed_files(&last);
-        !test.is_end_to_end()
-            || quick_tests().any(|listed| listed == test.id())
+        let is_fast = runner.lists.slow_seconds(test).is_none();
+        (!test.is_end_to_end() && (is_fast || runner.lists.runs_by_default(test)))
+            || runner.lists.is_quick(test)
             || edited.iter().any(|path| is_defined_in(test, path))
             || runner.last_record(test).is_some_and(is_affected)
     });
     tests
 }
 
-/// Returns `true` if `path` is the file of a module that contains the end-to-end test.
+/// Returns `true` if `path` is the file of a module that contains the end-to-end test, or is in the
+/// package of any other test.
 fn is_defined_in(test: &Test, path: &str) -> bool {
+    if !test.is_end_to_end() {
+        return Path::new(path).starts_with(&test.suite.package);
+    }
     let module = path.strip_prefix("tests/tests/").and_then(|rest| rest.strip_suffix(".rs"));
     module.is_some_and(|module| {
         test.id().starts_with(&format!("tests/{}::", module.replace('/', "::")))
     })
 }
 
-/// Fails if a renamed or moved test has left a stale line in the list of `--quick`.
-pub(super) fn check_quick_list(catalog: &[Test]) -> Result<(), String> {
-    let gate = catalog.iter().filter(|test| test.tier == Tier::Gate);
-    let ids: Vec<String> = gate.map(Test::id).collect();
-    match quick_tests().find(|listed| !ids.iter().any(|id| id == listed)) {
-        Some(line) => {
-            Err(format!("xtask/src/gate/quick.txt: the gate has no test {line}; update that line"))
-        }
-        None => Ok(()),
-    }
-}
-
-fn quick_tests() -> impl Iterator<Item = &'static str> {
-    QUICK_TESTS.lines().filter(|line| !line.is_empty() && !line.starts_with('#'))
-}
-
 /// Returns the sort key of a test. Tests that have failed come first, and the crates' tests precede
 /// the end-to-end tests, so that a failure shows early. The long ones lead, so that the run does
 /// not end with one busy core.
-pub(super) fn start_order(test: &Test, last: Option<Record>) -> impl Ord + use<> {
+pub(super) fn start_order(test: &Test, runner: &Runner) -> impl Ord + use<> {
+    let last = runner.last_record(test);
     let has_failed = last.as_ref().is_some_and(|last| last.status == Status::Failed);
-    let seconds = last.filter(|_| test.is_end_to_end()).map_or(0, |last| last.seconds as u64);
+    let seconds = runner.lists.slow_seconds(test);
     (!has_failed, !test.is_whole_suite(), test.is_end_to_end(), Reverse(seconds))
 }

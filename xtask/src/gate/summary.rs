@@ -1,13 +1,13 @@
 //! Interprets and prints the result of each test, and counts the results of a run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use product_tests::log;
-use product_tests::notice::SKIP_PREFIX;
+use product_tests::project::SKIP_PREFIX;
 
 use super::process::Exit;
 use super::record::Status;
@@ -41,18 +41,16 @@ impl Outcome {
         output: String,
         log_file: PathBuf,
         is_doc_test: bool,
+        may_skip: bool,
     ) -> Self {
-        let skip_reason = output.lines().find_map(|line| Some(line.split_once(SKIP_PREFIX)?.1));
         // The harness also succeeds if no test has the name, or if a test calls `exit(0)`.
         let has_result = is_doc_test || output.contains("test result: ok. 1 passed;");
-        let (status, reason) = match (exit.status, skip_reason) {
-            (None, _) => (Status::Failed, "killed at its deadline".to_owned()),
-            (Some(status), _) if !status.success() => {
-                (Status::Failed, first_panic(&output).unwrap_or_else(|| status.to_string()))
-            }
-            _ if !has_result => (Status::Failed, "it exited without a result".to_owned()),
-            (_, Some(reason)) => (Status::Skipped, reason.to_owned()),
-            (_, None) => (Status::Passed, String::new()),
+        let (status, reason) = match exit.status {
+            None => (Status::Failed, "killed at its deadline".to_owned()),
+            Some(status) if !status.success() => classify_first_panic(&output, may_skip)
+                .unwrap_or_else(|| (Status::Failed, status.to_string())),
+            Some(_) if !has_result => (Status::Failed, "it exited without a result".to_owned()),
+            Some(_) => (Status::Passed, String::new()),
         };
         let output = if status == Status::Passed { String::new() } else { output };
         let Exit { elapsed, cpu_seconds, .. } = *exit;
@@ -89,12 +87,17 @@ impl Outcome {
     }
 }
 
-/// Returns the location and first line of the first panic that has a message. A test that runs
-/// itself again in a namespace repeats the inner output after a panic without one.
-fn first_panic(output: &str) -> Option<String> {
+/// Returns the status and reason that the first panic with a message gives a test, so that a later
+/// skip cannot hide a failure. A test that runs itself again in a namespace repeats the inner
+/// output after a panic without a message.
+fn classify_first_panic(output: &str, may_skip: bool) -> Option<(Status, String)> {
     output.lines().zip(output.lines().skip(1)).find_map(|(line, message)| {
         let (_, location) = line.strip_prefix("thread '")?.split_once(" panicked at ")?;
-        (!message.is_empty()).then(|| format!("{location} {message:.MAX_MESSAGE_LENGTH$}"))
+        match message.strip_prefix(SKIP_PREFIX) {
+            Some(reason) if may_skip => Some((Status::Skipped, reason.to_owned())),
+            _ if message.is_empty() => None,
+            _ => Some((Status::Failed, format!("{location} {message:.MAX_MESSAGE_LENGTH$}"))),
+        }
     })
 }
 
@@ -104,22 +107,25 @@ pub(super) struct Summary {
     /// Number of tests that did not run because they had passed with the same inputs.
     pub(super) remembered: usize,
     pub(super) failures: Vec<Outcome>,
-    /// Number of tests that the machine cannot run, by reason.
-    skipped: BTreeMap<String, usize>,
+    /// The tests that the machine cannot run, by reason.
+    skipped: BTreeMap<String, BTreeSet<String>>,
+    /// The tests that ran, fastest first.
+    pub(super) times: BTreeSet<(Duration, String)>,
     warning: Option<String>,
 }
 
 impl Summary {
     pub(super) fn add(&mut self, outcome: Outcome) {
+        self.times.insert((outcome.elapsed, outcome.id.clone()));
         match outcome.status {
             Status::Passed => self.passed += 1,
-            Status::Skipped => self.add_skip(&outcome.reason),
+            Status::Skipped => self.add_skip(outcome.id, outcome.reason),
             Status::Failed => self.failures.push(outcome),
         }
     }
 
-    pub(super) fn add_skip(&mut self, reason: &str) {
-        *self.skipped.entry(reason.to_owned()).or_default() += 1;
+    pub(super) fn add_skip(&mut self, id: String, reason: String) {
+        self.skipped.entry(reason).or_default().insert(id);
     }
 
     pub(super) const fn add_remembered(&mut self, count: usize) {
@@ -132,18 +138,19 @@ impl Summary {
     }
 
     pub(super) fn skipped(&self) -> usize {
-        self.skipped.values().sum()
+        self.skipped.values().map(BTreeSet::len).sum()
     }
 
-    /// Returns a line for each failure and each reason for a skip, for CI systems that keep only
-    /// the end of the output.
+    /// Names each skipped and each failed test with its reason. The failures come last, for CI
+    /// systems that keep only the end of the output.
     pub(super) fn details(&self) -> String {
         let mut text = String::new();
+        for (reason, ids) in &self.skipped {
+            let _ = writeln!(text, "Skipped {}: {reason}", ids.len());
+            text.extend(ids.iter().map(|id| format!("    {id}\n")));
+        }
         for Outcome { id, reason, .. } in &self.failures {
             let _ = writeln!(text, "FAILED {id}: {reason}");
-        }
-        for (reason, count) in &self.skipped {
-            let _ = writeln!(text, "Skipped {count}: {reason}");
         }
         if let Some(warning) = self.warning.as_ref().filter(|_| !self.failures.is_empty()) {
             let _ = writeln!(text, "{warning}");
@@ -175,6 +182,17 @@ mod tests {
     fn failure_in_a_namespace_is_reported_by_its_inner_panic() {
         let output = "thread 'a' (7) panicked at namespace.rs:1:1:\n\nrunning 1 test\n\
                       thread 'a' (9) panicked at a.rs:2:2:\nthe disk is full\nstack backtrace:\n";
-        assert_eq!(first_panic(output).unwrap(), "a.rs:2:2: the disk is full");
+        let failure = (Status::Failed, "a.rs:2:2: the disk is full".to_owned());
+        assert_eq!(classify_first_panic(output, true), Some(failure));
+    }
+
+    #[test]
+    fn skip_is_a_failure_where_forbidden_and_after_a_failure() {
+        let skip = format!("thread 'a' (7) panicked at a.rs:1:1:\n{SKIP_PREFIX}no IPv6\n");
+        let status = |output: &str, may_skip| classify_first_panic(output, may_skip).unwrap().0;
+        assert_eq!(status(&skip, true), Status::Skipped);
+        assert_eq!(status(&skip, false), Status::Failed);
+        let late = format!("thread 'b' (8) panicked at b.rs:1:1:\nwrong\n{skip}");
+        assert_eq!(status(&late, true), Status::Failed);
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tier {
-    /// Not ignored.
+    /// Not ignored: `--full` runs it, and `budget` decides whether the default run does.
     Gate,
     /// `#[ignore = "release: PART"]`.
     Release(Part),

@@ -68,6 +68,7 @@ pub(super) fn prepare(
 ) -> Result<Settings, String> {
     let mut settings = Settings { may_skip: false, ..Settings::new(options) };
     dig::prepare()?;
+    openssl::require()?;
     if !matches!(part, Part::Upgrade | Part::Seeds | Part::Install) {
         namespace::prepare()?;
         mesh::envoy::prepare()?;
@@ -96,7 +97,6 @@ pub(super) fn prepare(
             variables.insert("PATH", ecosystem::prepare_programs()?);
         }
         Part::Pairwise => {
-            openssl::require()?;
             variables.insert(LAST_RELEASE_ENV, upgrade::last_release()?.into());
             variables.insert("PATH", ecosystem::prepare_programs()?);
         }

@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn a_skip_or_a_missing_program_fails_the_part() {
         let mut skipped = row();
-        skipped.summary.add_skip("no IPv6");
+        skipped.summary.add_skip("a".to_owned(), "no IPv6".to_owned());
         let missing = Row { error: Some("no vault".to_owned()), ..row() };
         for (row, cause) in [(skipped, "no IPv6"), (missing, "no vault")] {
             let rows = [row];

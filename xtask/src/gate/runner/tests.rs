@@ -22,7 +22,7 @@ uses_consul) echo '$CONSUL_BINARY' >> "$PRODUCT_TESTS_INPUTS" ;;
 fails) echo cause; exit 101 ;;
 hangs) tail -f /dev/null ;;
 exits_early) exit 0 ;;
-skips) echo 'test skipped: no IPv6' ;;
+skips) echo "thread 'skips' panicked at a.rs:1:1:"; echo 'test skipped: no IPv6'; exit 101 ;;
 esac
 echo 'test result: ok. 1 passed; 0 failed'
 "#;
@@ -60,7 +60,8 @@ impl Repository {
         let suite = Suite::new("tests", "it", self.0.path("suite"));
         let mut artifacts = Artifacts { consul: self.0.path("consul"), suites: vec![suite] };
         let paths = ["docs.md", "docs/page.md", "docs/new.md"].map(str::to_owned);
-        let runner = Runner::new(self.0.dir(), &mut artifacts, &paths, &[]).unwrap();
+        let lists = Lists::parse("", "", "").unwrap();
+        let runner = Runner::new(self.0.dir(), &mut artifacts, &paths, &[], lists).unwrap();
         (runner, catalog::list(artifacts.suites, &[]).unwrap())
     }
 
@@ -113,8 +114,11 @@ fn only_a_real_pass_is_remembered() {
         summary.to_string(),
         "3 passed, 0 unchanged since they passed, 2 failed, 1 skipped."
     );
-    for line in ["fails: exit status: 101", "exits_early: it exited without", "Skipped 1: no IPv6"]
-    {
+    for line in [
+        "fails: exit status: 101",
+        "exits_early: it exited without",
+        "Skipped 1: no IPv6\n    tests/it::skips\n",
+    ] {
         assert!(summary.details().contains(line), "{}", summary.details());
     }
     assert_eq!(repository.due(), ["fails", "exits_early", "skips"]);
