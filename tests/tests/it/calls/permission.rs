@@ -3,6 +3,7 @@
 
 use product_tests::peers::Cluster;
 use product_tests::poll::{self, WAIT_TIMEOUT};
+use serde_json::json;
 
 use super::{Backend, MeshFixture, call_upstream, check_echo, start_sidecar};
 
@@ -18,6 +19,26 @@ fn assert_denied(upstream_port: u16, backend: &Backend, context: &str) {
     let before = backend.accepted_connections();
     assert!(call_upstream(upstream_port).is_err(), "{context}: the call succeeded");
     assert_eq!(backend.accepted_connections(), before, "{context}: the backend was called");
+}
+
+#[test]
+fn denial_of_a_peers_service_overrides_its_wildcard() {
+    let mesh = MeshFixture::start("peer-denial");
+    let deny = |name: &str| {
+        let entry = json!({"Kind": "service-intentions", "Name": "db", "Sources": [
+            {"Name": "*", "Peer": "west", "Action": "allow"},
+            {"Name": name, "Peer": "west", "Action": "deny"}]});
+        mesh.alpha.request_json("PUT", "/v1/config", &entry.to_string());
+    };
+    deny("other");
+    let mut open_connection = mesh.wait_for_successful_call();
+    deny("web");
+    poll::until(WAIT_TIMEOUT, || match check_echo(&mut open_connection, b"still there?") {
+        Ok(()) => Err("an open connection survived the denial"),
+        Err(_) => Ok(()),
+    })
+    .unwrap();
+    assert_denied(mesh.upstream_port, &mesh.backend, "after the denial");
 }
 
 #[test]
