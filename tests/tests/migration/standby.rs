@@ -164,7 +164,7 @@ fn failed_attempt_puts_consuls_data_back_and_import_files_form_one_cluster() {
     expect_exit(restore(cluster.agent(first)), 1, "1 of 3 servers");
     cluster.launch_all();
     wait_for_phase(&cluster, first, "Standby", 3);
-    fs::create_dir(cluster.data_dir(third).join("raft.standby/pledge.json.tmp")).unwrap();
+    fs::create_dir(cluster.data_dir(third).join("raft.standby/pledge.json.new")).unwrap();
     expect_exit(restore(cluster.agent(first)), 1, third);
     cluster.wait("Consul's data is in place", || {
         let moved = SERVERS.iter().find(|node| !is_consuls(&cluster.data_dir(node).join("raft")));

@@ -1,10 +1,8 @@
 //! Reading and atomically replacing small text files in the data directory.
 
-use std::{
-    fs::{self, File, OpenOptions},
-    io::{ErrorKind, Write},
-    path::Path,
-};
+use std::{fs, io::ErrorKind, os::unix::fs::PermissionsExt, path::Path};
+
+use durable_file::Mode;
 
 use crate::StartError;
 
@@ -19,45 +17,22 @@ pub(crate) fn read(path: &Path) -> Result<String, StartError> {
 
 /// Replaces the file atomically. The new text is durable on success.
 pub(crate) fn replace(path: &Path, text: &str) -> Result<(), StartError> {
-    replace_with(path, text, File::options().create(true).write(true).truncate(true), None)
+    replace_with(path, text, Mode::Umask)
 }
 
 /// Replaces the file like [`replace`], with owner-only permissions.
 pub(crate) fn replace_secret(path: &Path, text: &str) -> Result<(), StartError> {
-    replace_with(path, text, &private_options(), None)
+    replace_with(path, text, Mode::Private)
 }
 
 /// Replaces an existing file like [`replace`], and keeps its permissions regardless of the umask.
 pub(crate) fn replace_keeping_mode(path: &Path, text: &str) -> Result<(), StartError> {
     let failed = |cause| StartError::Data { path: path.to_owned(), cause };
     let permissions = fs::metadata(path).map_err(failed)?.permissions();
-    replace_with(path, text, &private_options(), Some(permissions))
+    replace_with(path, text, Mode::Exact(permissions.mode()))
 }
 
-fn private_options() -> OpenOptions {
-    let mut options = File::options();
-    options.create(true).write(true).truncate(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options
-}
-
-fn replace_with(
-    path: &Path,
-    text: &str,
-    options: &OpenOptions,
-    permissions: Option<fs::Permissions>,
-) -> Result<(), StartError> {
-    let failed = |cause| StartError::Data { path: path.to_owned(), cause };
-    // Write to a temporary file first, so that a full disk cannot leave the target file empty.
-    let mut name = path.as_os_str().to_owned();
-    name.push(".new");
-    let new = Path::new(&name);
-    let mut file = options.open(new).map_err(failed)?;
-    file.write_all(text.as_bytes()).map_err(failed)?;
-    permissions.map_or(Ok(()), |it| file.set_permissions(it)).map_err(failed)?;
-    file.sync_all().map_err(failed)?;
-    fs::rename(new, path).map_err(failed)?;
-    let directory = path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all());
-    directory.map_err(failed)
+fn replace_with(path: &Path, text: &str, mode: Mode) -> Result<(), StartError> {
+    durable_file::replace(path, text.as_bytes(), mode)
+        .map_err(|cause| StartError::Data { path: path.to_owned(), cause })
 }

@@ -2,8 +2,11 @@
 //! dedicated file for fish.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+
+use durable_file::Mode;
 
 use crate::environment::Environment;
 use crate::input::describe_io_error;
@@ -161,18 +164,9 @@ fn write(shell_file: &ShellFile, text: &[u8]) -> Result<(), Failure> {
         let target = fs::canonicalize(&shell_file.path).unwrap_or_else(|_| shell_file.path.clone());
         let dir = target.parent().unwrap_or_else(|| Path::new("."));
         fs::create_dir_all(dir)?;
-        let mut name = target.file_name().unwrap_or_default().to_owned();
-        name.push(format!(".{}.new", std::process::id()));
-        let temp_path = dir.join(name);
-        let mut file = fs::File::create_new(&temp_path)?;
-        let result = file.write_all(text).and_then(|()| {
-            if let Ok(old) = fs::metadata(&target) {
-                file.set_permissions(old.permissions())?;
-            }
-            file.sync_all()?;
-            fs::rename(&temp_path, &target)
-        });
-        result.inspect_err(|_| drop(fs::remove_file(&temp_path)))
+        let old = fs::metadata(&target);
+        let mode = old.map_or(Mode::Umask, |old| Mode::Exact(old.permissions().mode()));
+        durable_file::replace_shared(&target, text, mode)
     };
     replace().map_err(|error| update_error(shell_file, &error))
 }

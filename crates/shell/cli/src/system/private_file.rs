@@ -7,17 +7,16 @@ use std::{
         fd::AsFd,
         unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt},
     },
-    path::{Path, PathBuf},
+    path::Path,
 };
+
+use durable_file::{Mode, Replacement};
 
 /// An owner-only file that is replaced atomically: readers see either the old or the new content.
 /// Pipes and devices are written in place instead.
-pub(crate) struct PrivateFile {
-    file: File,
-    /// Temporary path and final path of the pending rename. `None` if the file is written in place
-    /// or has been committed.
-    rename: Option<(PathBuf, PathBuf)>,
-    is_stdout: bool,
+pub(crate) enum PrivateFile {
+    Temporary(Replacement),
+    InPlace { file: File, is_stdout: bool },
 }
 
 /// Writes `content` to a [`PrivateFile`] and commits it.
@@ -30,7 +29,8 @@ pub(crate) fn write(path: &Path, content: &[u8]) -> io::Result<()> {
 /// Creates an anonymous file in the temporary directory.
 pub(crate) fn create_unlinked() -> io::Result<File> {
     let path = std::env::temp_dir().join(format!("consul-{:016x}", rand::random::<u64>()));
-    let file = create_new(&path)?;
+    let file =
+        OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
     fs::remove_file(&path)?;
     Ok(file)
 }
@@ -47,13 +47,7 @@ impl PrivateFile {
             Ok(target) if is_descriptor_path || !target.is_file() => {
                 Self::open_in_place(path, &target)
             }
-            _ => {
-                let mut name = path.file_name().unwrap_or_default().to_owned();
-                name.push(format!(".{:08x}", rand::random::<u32>()));
-                let temporary = path.with_file_name(name);
-                let file = create_new(&temporary)?;
-                Ok(Self { file, rename: Some((temporary, path.to_owned())), is_stdout: false })
-            }
+            _ => Replacement::create(path, Mode::Private).map(Self::Temporary),
         }
     }
 
@@ -75,49 +69,37 @@ impl PrivateFile {
         } else {
             OpenOptions::new().write(true).append(target.is_file()).open(path)?
         };
-        Ok(Self { file, rename: None, is_stdout })
+        Ok(Self::InPlace { file, is_stdout })
     }
 
     /// Returns `true` if the target is this process's standard output.
     pub(crate) const fn is_stdout(&self) -> bool {
-        self.is_stdout
+        matches!(self, Self::InPlace { is_stdout: true, .. })
     }
 
     /// Returns `true` if killing the process now would leave a temporary file behind.
     pub(crate) const fn is_temporary(&self) -> bool {
-        self.rename.is_some()
+        matches!(self, Self::Temporary(_))
     }
 
     pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_all(bytes)
-    }
-
-    /// Syncs the content to disk and renames the file to its final path.
-    pub(crate) fn commit(mut self) -> io::Result<()> {
-        let Some((temporary, path)) = &self.rename else {
-            // Pipes and character devices cannot be synced.
-            let kind = self.file.metadata()?.file_type();
-            let can_sync = kind.is_file() || kind.is_block_device();
-            return if can_sync { self.file.sync_all() } else { Ok(()) };
-        };
-        self.file.sync_all()?;
-        fs::rename(temporary, path)?;
-        self.rename = None;
-        Ok(())
-    }
-}
-
-impl Drop for PrivateFile {
-    fn drop(&mut self) {
-        if let Some((temporary, _)) = &self.rename {
-            // Remove the temporary file, because it contains a secret.
-            drop(fs::remove_file(temporary));
+        match self {
+            Self::Temporary(replacement) => replacement.file().write_all(bytes),
+            Self::InPlace { file, .. } => file.write_all(bytes),
         }
     }
-}
 
-fn create_new(path: &Path) -> io::Result<File> {
-    OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)
+    /// Makes the content durable under its final path.
+    pub(crate) fn commit(self) -> io::Result<()> {
+        match self {
+            Self::Temporary(replacement) => replacement.commit(),
+            Self::InPlace { file, .. } => {
+                // Pipes and character devices cannot be synced.
+                let kind = file.metadata()?.file_type();
+                if kind.is_file() || kind.is_block_device() { file.sync_all() } else { Ok(()) }
+            }
+        }
+    }
 }
 
 /// Returns `true` if the target is in a world-writable directory, such as `/tmp`, and is owned by

@@ -6,8 +6,8 @@
 
 use std::{
     fs::{self, DirBuilder, File},
-    io::{self, ErrorKind, Read, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    io::{self, ErrorKind, Read},
+    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
@@ -270,13 +270,7 @@ impl Directories {
 
 /// Replaces an owner-only file atomically and durably.
 fn write(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let temporary = directory.join(format!("{name}.tmp"));
-    let mut options = File::options();
-    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(temporary, directory.join(name))?;
-    sync(directory)
+    durable_file::replace(&directory.join(name), bytes, durable_file::Mode::Private)
 }
 
 fn sync(directory: &Path) -> io::Result<()> {

@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File},
     io::{self, Read},
-    os::unix::fs::{MetadataExt, lchown},
+    os::unix::fs::{MetadataExt, fchown},
     path::Path,
 };
 
@@ -14,7 +14,6 @@ use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
-use crate::system::private_file;
 
 #[derive(Default)]
 pub(crate) struct Import {
@@ -84,13 +83,10 @@ pub(super) fn install(data_dir: &Path, archive: &[u8]) -> Result<Report, Failure
 
 fn write(data_dir: &Path, path: &Path, archive: &[u8]) -> io::Result<()> {
     let owner = fs::metadata(data_dir)?;
-    // The agent's user controls the directory, so a link there must not redirect root's write.
-    if path.is_symlink() {
-        fs::remove_file(path)?;
+    let new = durable_file::Replacement::create(path, durable_file::Mode::Private)?;
+    // Set the owner first, so that a crash cannot leave a file that the agent may not read.
+    if new.file().metadata()?.uid() == 0 {
+        fchown(new.file(), Some(owner.uid()), Some(owner.gid()))?;
     }
-    private_file::write(path, archive)?;
-    if fs::metadata(path)?.uid() == 0 {
-        lchown(path, Some(owner.uid()), Some(owner.gid()))?;
-    }
-    Ok(())
+    new.commit_with(archive)
 }

@@ -6,13 +6,14 @@
 //! Invariant: while Consul can run, the import file exists only together with the fence. Others can
 //! delete the fence, so the server verifies this through a link to it.
 
-use std::fs::{self, File, Permissions};
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use config::FENCE_FILE;
+use durable_file::{Mode, sync_parent};
 use migration::{FENCE_LINK, ServerStatus, State};
 use model::standby::IMPORT_FILE;
 use serde_json::Value;
@@ -114,7 +115,6 @@ async fn copy_and_restart(
     driver.print("Phase: fenced. Next: copy Consul's state");
     // Discard the report, because `migrate check` has already printed the import's warnings.
     let _report = super::import::install(data_dir, &final_snapshot(&driver.client).await?)?;
-    sync_parent(&data_dir.join(IMPORT_FILE)).map_err(|it| file_error("syncing", data_dir, &it))?;
     let step = format!("Phase: fenced. Next: restart {} as Proconsul", server.node);
     while is_single_consul(&driver.view) {
         if !fence.exists() {
@@ -214,16 +214,7 @@ async fn final_snapshot(client: &Client) -> Result<bytes::Bytes, Failure> {
 
 /// Writes the fence durably and atomically, because Consul cannot start with half of it.
 fn write_fence(path: &Path) -> io::Result<()> {
-    let temporary = path.with_extension(format!("{:08x}", rand::random::<u32>()));
-    let mut file = File::create_new(&temporary)?;
-    let mut write = || {
-        file.set_permissions(Permissions::from_mode(0o644))?;
-        writeln!(file, "{FENCE}")?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)
-    };
-    write().inspect_err(|_| drop(fs::remove_file(&temporary)))?;
-    sync_parent(path)
+    durable_file::replace_shared(path, format!("{FENCE}\n").as_bytes(), Mode::Exact(0o644))
 }
 
 pub(super) fn remove(path: &Path) -> Result<(), Failure> {
@@ -235,10 +226,6 @@ pub(super) fn remove(path: &Path) -> Result<(), Failure> {
             removed.and_then(|()| sync_parent(path)).map_err(|it| file_error("deleting", path, &it))
         }
     }
-}
-
-fn sync_parent(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
 }
 
 fn file_error(action: &str, path: &Path, error: &io::Error) -> Failure {

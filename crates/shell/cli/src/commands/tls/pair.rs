@@ -56,7 +56,8 @@ fn write_new_file(path: &Path, name: &str, mode: u32, text: &str) -> Result<(), 
     let mut options = OpenOptions::new();
     let file = options.write(true).create_new(true).mode(mode).open(path);
     let mut file: File = file.map_err(|error| write_error(&error))?;
-    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(|error| {
+    let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
+    written.and_then(|()| durable_file::sync_parent(path)).map_err(|error| {
         drop(std::fs::remove_file(path));
         write_error(&error)
     })
