@@ -6,6 +6,8 @@ use product_tests::hosts::{self, Host};
 use crate::connect_run::{assert_contains, wait_for_call};
 
 const SIDECARS: &str = ".local/share/consul/sidecars";
+const INSTALL_API: &str =
+    "consul connect install api -port 9001 -address 127.0.0.2 -check-path /health";
 
 #[test]
 fn host_changes_itself_without_the_management_token() {
@@ -20,22 +22,25 @@ fn host_changes_itself_without_the_management_token() {
         installs_with_every_option(&server, &client);
         adds_a_service_with_a_join_token(&server, &client, &token);
         changes_one_upstream(&client);
+        lists_commands_that_match_the_services(&client);
         other_tokens_cannot_change_the_host(&server, &client);
         uninstalls(&server, &client);
 
         assert_contains(&client.fails("consul leave -token="), &["Permission denied"]);
         client.ok("consul leave");
         join.wait();
+        assert_contains(&client.ok("consul connect list"), &[INSTALL_API]);
         changes_its_address(&server, &client);
         leaves_and_joins_again(&server, &client, &token);
 
+        server.ok("consul peering generate-token -name west");
         assert_contains(
             &server.fails("consul cluster leave"),
-            &["only voter", "Nothing was deleted"],
+            &["only voter", "each peer (west)", "Nothing was deleted"],
         );
         assert_contains(
             &server.ok("consul cluster leave -force"),
-            &["management.token", "backups", "If the cluster still runs"],
+            &["management.token", "backups", "If the cluster still runs", "each peer (west)"],
         );
         server.fails("grep -r 'PRIVATE KEY' --exclude-dir=backups .config .local");
     });
@@ -91,6 +96,12 @@ fn changes_one_upstream(client: &Host) {
     wait_for_call(client, 9100);
 }
 
+fn lists_commands_that_match_the_services(client: &Host) {
+    let listed = client.ok("consul connect list 2>&1");
+    assert_eq!(listed, format!("{INSTALL_API}\nconsul connect install web -upstream api:9100\n"));
+    assert!(!client.ok(INSTALL_API).contains("done "));
+}
+
 fn other_tokens_cannot_change_the_host(server: &Host, client: &Host) {
     let node = server.run("consul acl token create -node-identity client:dc1 -format=json").json();
     let service = client.ok(&format!("cat {SIDECARS}/web/token"));
@@ -114,7 +125,9 @@ fn uninstalls(server: &Host, client: &Host) {
     assert_contains(&server.fails(read), &["ACL not found"]);
     assert!(!server.ok("consul catalog services").contains("web"));
     assert_eq!(client.ok(&format!("ls {SIDECARS}")), "api\n");
-    assert!(!client.ok("consul connect uninstall web").contains("done "));
+    let repeated = client.ok("consul connect uninstall web");
+    assert!(!repeated.contains("done "));
+    assert_contains(&repeated, &["WARNING", "no service web", "consul connect list"]);
 }
 
 fn changes_its_address(server: &Host, client: &Host) {
@@ -139,7 +152,7 @@ fn leaves_and_joins_again(server: &Host, client: &Host, token: &str) {
     client.write(".config/consul/tokens/service-db.token", own["SecretID"].as_str().unwrap());
     let report = client.ok("consul cluster leave");
     let accessor = own["AccessorID"].as_str().unwrap();
-    assert_contains(&report, &["done       Remove client", "notes.txt", accessor]);
+    assert_contains(&report, &["done       Remove client", "notes.txt", accessor, INSTALL_API]);
     assert_eq!(report.matches("consul acl token delete").count(), 1, "{report}");
     assert!(!server.ok("consul acl token list; consul catalog nodes").contains("client"));
     // The removal also denies the certificates of the uninstalled service.

@@ -15,6 +15,7 @@ pub(crate) mod keygen;
 pub(crate) mod keyring;
 pub(crate) mod kv;
 pub(crate) mod leave;
+mod live_peers;
 pub(crate) mod lock;
 pub(crate) mod login;
 pub(crate) mod logout;

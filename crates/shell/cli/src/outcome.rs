@@ -90,6 +90,11 @@ impl Outcome {
         matches!(state, StepState::Done)
     }
 
+    /// Returns `true` if no step was needed.
+    pub(crate) fn is_unchanged(&self) -> bool {
+        self.steps.iter().all(|step| matches!(step.state, StepState::Unchanged))
+    }
+
     /// Removes the last step, which could not be performed.
     pub(crate) fn retract_step(&mut self) {
         self.steps.pop();

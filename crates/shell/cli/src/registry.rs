@@ -109,6 +109,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<connect::Envoy>(),
     CommandEntry::command::<connect::Expose>(),
     CommandEntry::command::<connect::Install>(),
+    CommandEntry::command::<connect::List>(),
     CommandEntry::command::<connect::Proxy>(),
     CommandEntry::command::<connect::RedirectTraffic>(),
     CommandEntry::command::<connect::Run>(),

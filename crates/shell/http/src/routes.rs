@@ -283,7 +283,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/operator/autopilot/state", [GET], autopilot::state),
     endpoint!("/v1/operator/import-quota", [GET, PUT], import_quota::configuration),
     endpoint!("/v1/operator/peering-terms", [GET], peering_terms::list),
-    endpoint!("/v1/operator/peering-terms/", [GET, PUT, DELETE], peering_terms::handle),
+    endpoint!("/v1/operator/peering-terms/", [GET, PUT, PATCH, DELETE], peering_terms::handle),
     endpoint!("/v1/operator/keyring", [GET, POST, PUT, DELETE], keyring::keyring),
     // Join tokens and joined hosts
     endpoint!("/v1/cluster/join-token", [PUT], join::create_token),

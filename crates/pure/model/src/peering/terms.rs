@@ -81,6 +81,27 @@ impl PeeringTerms {
         Ok(Self { ends_at, ..terms })
     }
 
+    /// Takes from `stored` each term that `fields` does not name. A `null` names its term.
+    pub fn with_omitted(&self, stored: &Self, fields: &mut Fields<'_, '_>) -> Self {
+        let mut source = |name: &'static str| {
+            if fields.is_null(name) || fields.take(name).is_some() { self } else { stored }
+        };
+        let terms = Self {
+            partition: self.partition.clone(),
+            name: self.name.clone(),
+            suspended: source("Suspended").suspended,
+            ends_at: source("EndsAt").ends_at,
+            imports: source("Imports").imports.clone(),
+            hide_instances: source("HideInstances").hide_instances,
+            max_rate: source("MaxRate").max_rate,
+            max_connections: source("MaxConnections").max_connections,
+            create_index: self.create_index,
+            modify_index: self.modify_index,
+        };
+        fields.ignore_remaining();
+        terms
+    }
+
     pub fn validate(&self) -> Result<(), InvalidTerms> {
         if !is_dns_label(&self.name) {
             return Err(InvalidTerms::Name(self.name.to_string()));
@@ -247,6 +268,23 @@ mod tests {
         }
         for name in ["", "*", "team/*", "api,db", "a b", "/api", "team/", "p/team/api"] {
             assert_eq!(read(&json!({"Imports": [name]})), Err(InvalidTerms::Import(name.into())));
+        }
+    }
+
+    #[test]
+    fn omitted_terms_are_inherited_and_null_removes_one() {
+        let all = json!({
+            "Suspended": true, "EndsAt": "2027-06-30", "Imports": [], "HideInstances": true,
+            "MaxRate": 2, "MaxConnections": 3,
+        });
+        let stored = read(&all).unwrap();
+        for name in all.as_object().unwrap().keys() {
+            let body = json!({(name.to_ascii_lowercase()): null});
+            let given = read(&body).unwrap();
+            let merged = decode(&body, |fields| given.with_omitted(&stored, fields)).unwrap();
+            let mut expected = all.clone();
+            expected[name] = Value::Null;
+            assert_eq!(Ok(merged), read(&expected), "{name}");
         }
     }
 

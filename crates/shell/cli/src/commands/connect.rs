@@ -20,7 +20,7 @@ pub(crate) use expose::Expose;
 pub(crate) use host_gateway::HostGateway;
 pub(crate) use proxy::Proxy;
 pub(crate) use redirect_traffic::RedirectTraffic;
-pub(crate) use run::{Install, Run, Uninstall, warn_of_kept_token};
+pub(crate) use run::{HostServices, Install, List, Run, Uninstall, warn_of_kept_token};
 
 use crate::help::HelpPage;
 

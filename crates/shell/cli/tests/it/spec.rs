@@ -111,6 +111,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
         "port address check-path protocol upstream remove-upstream join-token foreground replace \
          log-level dry-run format",
     ),
+    ("connect list", "", "foreground format"),
     ("connect uninstall", "CM", "foreground dry-run format"),
     ("connect expose", "CS", "ingress-gateway service port protocol host"),
     (

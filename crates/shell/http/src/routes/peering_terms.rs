@@ -1,8 +1,8 @@
 //! `/v1/operator/peering-terms`: the terms that this cluster sets for its peers.
 
-use http::Method;
+use http::{Method, StatusCode};
 use model::{
-    PeerName, Peering,
+    PeerName, Peering, Scope, ServiceKind,
     peering::PeeringTerms,
     tenancy::{ALL_PARTITIONS, DEFAULT},
 };
@@ -13,6 +13,9 @@ use crate::{call::Call, error::HttpError, response::reply::Reply};
 
 /// Maximum number of other peerings that a warning names, because it travels in a header.
 const MAX_NAMED_PEERINGS: usize = 8;
+/// Maximum number of tries of a `PATCH` under concurrent changes.
+const MAX_ATTEMPTS: usize = 8;
+const PREFIX: &str = "Error parsing peering terms: ";
 
 /// `GET /v1/operator/peering-terms`
 pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
@@ -22,16 +25,20 @@ pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
     Ok(call.json(&rows)?.with_meta(&meta))
 }
 
-/// `GET`, `PUT`, `DELETE /v1/operator/peering-terms/NAME`
+/// `GET`, `PUT`, `PATCH`, `DELETE /v1/operator/peering-terms/NAME`
 pub(super) async fn handle(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let name = PeerName::from(call.required_suffix("Must specify the name of a peer.")?).folded();
     if call.method == Method::PUT {
-        return write(&call, PeeringTerms { name, ..decode(&call)? }).await;
+        return Box::pin(replace(&call, &decode(&call, name)?)).await;
+    }
+    if call.method == Method::PATCH {
+        return Box::pin(patch(&call, &decode(&call, name)?)).await;
     }
     let none = PeeringTerms::new(call.partition()?, name.clone());
     if call.method == Method::DELETE {
-        return write(&call, none).await;
+        let is_written = write(&call, &none, cas_param(&call)?).await?;
+        return call.json(&is_written);
     }
     // Absent terms are not an error, so that status 404 identifies an agent without this route.
     let query = query::PeeringTermsGet { partition: none.partition.clone(), name };
@@ -39,43 +46,129 @@ pub(super) async fn handle(call: Call) -> Result<Reply, HttpError> {
     Ok(call.json(stored.as_deref().unwrap_or(&none))?.with_meta(&meta))
 }
 
-fn decode(call: &Call) -> Result<PeeringTerms, HttpError> {
-    const PREFIX: &str = "Error parsing peering terms: ";
+fn decode(call: &Call, name: PeerName) -> Result<PeeringTerms, HttpError> {
     let terms = call.decode_body(PREFIX, PeeringTerms::read)?;
     let terms = terms.map_err(|error| HttpError::decode_failed(PREFIX, &error))?;
     // The decoder reads `null` as an empty object, which would lift every term.
     if call.body_bytes()?.trim_ascii_start().starts_with(b"null") {
         return Err(HttpError::bad_request("the terms are null; use DELETE to remove them"));
     }
-    Ok(PeeringTerms { partition: call.scope().partition_with_body(&terms.partition)?, ..terms })
+    let partition = call.scope().partition_with_body(&terms.partition)?;
+    Ok(PeeringTerms { partition, name, ..terms })
 }
 
-async fn write(call: &Call, terms: PeeringTerms) -> Result<Reply, HttpError> {
-    terms.validate().map_err(|error| HttpError::bad_request(error.to_string()))?;
+fn cas_param(call: &Call) -> Result<Option<u64>, HttpError> {
     let invalid = |_| HttpError::bad_request("invalid ?cas: expected the ModifyIndex of the terms");
-    let cas = call.number_param("cas").map_err(invalid)?;
-    let command = Command::PeeringTermsPut { terms: terms.clone(), cas };
-    let is_written = match call.apply_command(command).await {
-        Err(RpcError::Rejected(ApplyError::PeeringTerms(cause))) => {
-            return Err(HttpError::bad_request(cause));
-        }
-        result => result?.is_success(),
+    call.number_param("cas").map_err(invalid)
+}
+
+/// Returns `given` with the stored terms that the body omits, and the index of the stored terms.
+async fn merge(call: &Call, given: &PeeringTerms) -> Result<(PeeringTerms, u64), HttpError> {
+    let query =
+        query::PeeringTermsGet { partition: given.partition.clone(), name: given.name.clone() };
+    let options = call.read_options()?.on_leader().non_blocking();
+    let Some(stored) = call.query(&query, options).await?.into_parts().0 else {
+        return Ok((given.clone(), 0));
     };
-    let reply = call.json(&is_written)?;
-    if !is_written || terms.is_empty() {
+    let merged = call.decode_body(PREFIX, |fields| given.with_omitted(&stored, fields))?;
+    Ok((merged, stored.modify_index))
+}
+
+async fn replace(call: &Call, terms: &PeeringTerms) -> Result<Reply, HttpError> {
+    let cas = cas_param(call)?;
+    let removal = match merge(call, terms).await {
+        // A client with `?cas`, such as the UI, has read the terms, and omits one to remove it.
+        Ok((merged, _)) if cas.is_some() && merged.suspended == terms.suspended => None,
+        Ok((merged, _)) => removal_warning(terms, &merged),
+        // This read must not block a suspension. The write reports a cause that affects both.
+        Err(_) => Some("PUT replaces all terms, and the earlier ones were not read".to_owned()),
+    };
+    if !write(call, terms, cas).await? {
+        return call.json(&false);
+    }
+    let reply = success(call, terms).await?;
+    Ok(removal.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
+}
+
+/// Changes the named terms with a compare-and-set, so that a concurrent suspension is not lost.
+async fn patch(call: &Call, given: &PeeringTerms) -> Result<Reply, HttpError> {
+    let cas = cas_param(call)?;
+    for _ in 0..MAX_ATTEMPTS {
+        let (terms, index) = merge(call, given).await?;
+        if cas.is_some_and(|cas| cas != index) {
+            return call.json(&false);
+        }
+        if write(call, &terms, Some(index)).await? {
+            return success(call, &terms).await;
+        }
+    }
+    Err(HttpError::new(StatusCode::CONFLICT, "other clients keep changing the terms; try again"))
+}
+
+/// Returns `false` if `cas` does not match.
+async fn write(call: &Call, terms: &PeeringTerms, cas: Option<u64>) -> Result<bool, HttpError> {
+    terms.validate().map_err(|error| HttpError::bad_request(error.to_string()))?;
+    let command = Command::PeeringTermsPut { terms: terms.clone(), cas };
+    match call.apply_command(command).await {
+        Err(RpcError::Rejected(ApplyError::PeeringTerms(cause))) => {
+            Err(HttpError::bad_request(cause))
+        }
+        result => Ok(result?.is_success()),
+    }
+}
+
+/// Builds the response to a committed write, which a failure of these reads must not fail.
+async fn success(call: &Call, terms: &PeeringTerms) -> Result<Reply, HttpError> {
+    let reply = call.json(&true)?;
+    if terms.is_empty() {
         return Ok(reply);
     }
-    // The write is committed, so a failure of this read must not fail the request.
     let query = query::PeeringList { partition: ALL_PARTITIONS.into() };
     let warning = match call.read_non_blocking(&query).await {
         Ok(read) => {
             let rows = read.into_parts().0;
             let live = rows.iter().map(|row| &row.peering).filter(|it| it.state.is_live());
-            warning(&terms, &live.collect::<Vec<_>>())
+            warning(terms, &live.collect::<Vec<_>>())
         }
         Err(_) => Some("the peerings were not checked; run `consul peering list`".to_owned()),
     };
-    Ok(warning.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
+    let gateway = gateway_warning(call, terms).await;
+    Ok(warning.iter().chain(&gateway).fold(reply, |reply, warning| reply.with_warning(warning)))
+}
+
+/// Names the terms of `merged` that `written` lacks. Their values may not fit in a header.
+fn removal_warning(written: &PeeringTerms, merged: &PeeringTerms) -> Option<String> {
+    let remaining = written.describe();
+    let removed = merged.describe().into_iter().filter(|term| !remaining.contains(term));
+    let labels = removed.map(|(label, _)| label).collect::<Vec<_>>().join(", ");
+    let effect =
+        if merged.suspended && !written.suspended { ", and lifted the suspension" } else { "" };
+    (!labels.is_empty()).then(|| {
+        format!(
+            "PUT replaces all terms, so it removed the omitted ones ({labels}){effect}; use PATCH \
+             to change only the named terms"
+        )
+    })
+}
+
+/// Warns of terms that withhold every export, because they need a mesh gateway.
+async fn gateway_warning(call: &Call, terms: &PeeringTerms) -> Option<String> {
+    if !terms.hide_instances && !terms.has_limits() {
+        return None;
+    }
+    let scope = Scope::local(&terms.partition);
+    let query = query::InstancesOfKind { scope, kind: ServiceKind::MeshGateway };
+    if let Ok(read) = call.read_non_blocking(&query).await {
+        let (gateways, meta) = read.into_parts();
+        if !gateways.is_empty() || meta.filtered_by_acls {
+            return None;
+        }
+    }
+    Some(format!(
+        "no mesh gateway was found, and without one these terms export nothing to {}, so all its \
+         calls fail; run a gateway, or unset hidden instances and limits",
+        terms.name
+    ))
 }
 
 /// Warns of terms that restrict less than the operator may think.

@@ -25,6 +25,7 @@ mod metrics_proxy;
 mod observation;
 mod operator;
 mod peer_advice;
+mod peering_terms;
 mod peers;
 mod permissions;
 mod profiles;

@@ -447,6 +447,9 @@ macro_rules! table {
             SetupNotRemoved "setup.not-removed" Warning, "`cluster leave -force` could not tell the cluster.", "Run `consul cluster remove` on a server.";
             SetupFilesKept "setup.files-kept" Warning, "`cluster leave` has kept backups, a management token or files that it does not know.", "Delete them when you no longer need them.";
             SetupTokenKept "setup.token-kept" Warning, "A token of the service, such as one that was created by hand, is not the host's. Neither `connect uninstall`, `cluster leave` nor a removal of the host deletes it.", "Delete it if nothing else uses it.";
+            SetupServiceAbsent "setup.service-absent" Warning, "`connect uninstall` names no service of the host. An earlier run may have removed it.", "Check the name with `consul connect list`.";
+            SetupServiceDeleted "setup.service-deleted" Warning, "`cluster leave` deletes a registration that no printed command recreates in full.", "After the next join, register it as before. For the host's mesh gateway, repeat `-gateway`.";
+            SetupPeersLost "setup.peers-lost" Warning, "`cluster leave -force` on the last server deletes the peerings without telling the peers.", "Restore a backup, or run `consul peering delete` in each peer.";
             SetupUpstreamAbsent "setup.upstream-absent" Warning, "`-remove-upstream` names no upstream of the service. An earlier run may have removed it.", "Check the name.";
             SetupGateway "setup.gateway" Warning, "There is a problem with the host's mesh gateway. For example, one is still registered, but the command no longer starts it.", remedies::FOLLOW_DETAILS;
             SetupRestored "setup.restored" Ok, "The cluster has the data of the backup.";

@@ -9,6 +9,7 @@ use std::time::Duration;
 use model::Secret;
 use model::agent_ca::REMOVED_FILE;
 use model::join::{JoinRole, TokenPurpose};
+use model::tenancy::ALL_PARTITIONS;
 use serde_json::Value;
 use troubleshoot::report::{Code, Finding};
 
@@ -16,7 +17,8 @@ use super::local_agent::LocalAgent;
 use super::setup::{Setup, SetupFlags, failpoint};
 use crate::client::flags::ClientFlags;
 use crate::client::{Client, ClientError};
-use crate::commands::connect::warn_of_kept_token;
+use crate::commands::connect::{HostServices, warn_of_kept_token};
+use crate::commands::live_peers;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::host::record::Record;
@@ -38,8 +40,9 @@ pub(crate) struct Leave {
 /// The reason why the cluster still has this host.
 enum NotRemoved {
     Failed(Failure),
-    /// No other server votes, so that deleting this one's files deletes the cluster.
-    OnlyVoter,
+    /// No other server votes, so that deleting this one's files deletes the cluster. Holds the
+    /// description of its peers, if it may have any.
+    OnlyVoter(Option<String>),
 }
 
 impl From<Failure> for NotRemoved {
@@ -57,7 +60,7 @@ impl Subcommand for Leave {
             "Undo `consul cluster join` or `init`: remove this host from the cluster, stop and \
              disable its agent, gateway and sidecars, and delete its configuration, keys, tokens \
              and data. Backups and a saved management token are kept. The host can then join any \
-             cluster.",
+             cluster, and recreate its services with the printed commands.",
             "$ sudo consul cluster leave",
             "A client agent needs no token. A server needs an operator's, such as the one that \
              `consul cluster login` saves, and stays if the others would have no quorum. To stop \
@@ -88,6 +91,7 @@ impl Subcommand for Leave {
             Some(identity) => identity.node.clone(),
             None => self.shared.node_name()?,
         };
+        let services = HostServices::read(&host);
         let was_removed = setup.record.has_left || is_marked_removed(&host);
         setup.outcome.step(!was_removed, format!("Remove {node} from the cluster"));
         let agent =
@@ -123,7 +127,11 @@ impl Subcommand for Leave {
             let tokens = &setup.saved_tokens;
             tokens.services().iter().try_for_each(|service| tokens.remove_service(service))?;
             tokens.remove_login()?;
-            host.delete_files()?;
+            // A repeated command may no longer find the registrations, so a failure prints them.
+            host.delete_files().map_err(|failure| {
+                let lines = services.commands.values().map(|it| format!("\nAfter joining: {it}"));
+                failure.append(&lines.collect::<String>())
+            })?;
         }
         kept.extend(Some(setup.saved_tokens.management_path()).filter(|path| path.exists()));
         let kept: Vec<String> = kept.iter().map(|path| path.display().to_string()).collect();
@@ -140,6 +148,14 @@ impl Subcommand for Leave {
              until you run on a server"
         };
         setup.outcome.next(summary, format!("consul cluster remove -force {node}"));
+        for warning in services.warnings {
+            setup.outcome.finding(Finding::new(Code::SetupServiceDeleted, warning));
+        }
+        for (service, command) in services.commands {
+            let summary =
+                format!("To recreate {service}, join with a token that names it, and run");
+            setup.outcome.next(summary, command);
+        }
         Ok(setup.outcome.report())
     }
 }
@@ -154,8 +170,16 @@ impl Leave {
     ) -> Result<(), Failure> {
         let is_server =
             setup.record.identity.as_ref().is_some_and(|it| it.role == JoinRole::Server);
+        let peer_warning = match &reason {
+            NotRemoved::OnlyVoter(peers) => peers.as_ref().map(|peers| {
+                format!("Deleting the cluster ends the calls to and from {peers}, without notice")
+            }),
+            NotRemoved::Failed(_) => is_server.then(|| {
+                "If this is the last server, deleting it ends the calls of any peers".to_owned()
+            }),
+        };
         let failure = match reason {
-            NotRemoved::OnlyVoter => Failure::new(
+            NotRemoved::OnlyVoter(_) => Failure::new(
                 "This server is the cluster's only voter; add another server first, or use -force \
                  to delete the cluster",
             ),
@@ -169,14 +193,18 @@ impl Leave {
             NotRemoved::Failed(failure) => failure,
         };
         if !self.force {
+            let peers = peer_warning.map(|it| format!("\n{it}.")).unwrap_or_default();
             return Err(failure.append(&format!(
-                "\nNothing was deleted. Fix the cause and repeat the command, or run `consul \
-                 cluster remove {node}` on a server and add -force here."
+                "{peers}\nNothing was deleted. Fix the cause and repeat the command, or run \
+                 `consul cluster remove {node}` on a server and add -force here."
             )));
         }
         setup.outcome.retract_step();
         let summary = format!("{node} may still be a member, with valid tokens: {failure}");
         setup.outcome.finding(Finding::new(Code::SetupNotRemoved, summary));
+        if let Some(summary) = peer_warning {
+            setup.outcome.finding(Finding::new(Code::SetupPeersLost, summary));
+        }
         Ok(())
     }
 
@@ -289,7 +317,9 @@ async fn hand_over(
     }
     let voters: Vec<String> = client.get("/v1/status/peers").fetch().await.context(CONTEXT)?;
     if voters.len() < 2 {
-        return Err(NotRemoved::OnlyVoter);
+        let request = client.get("/v1/peerings").override_query("partition", ALL_PARTITIONS);
+        let peerings = request.fetch::<Vec<Value>>().await.ok();
+        return Err(NotRemoved::OnlyVoter(live_peers::describe(peerings.as_deref())));
     }
     if !is_dry_run {
         let request = client.post("/v1/operator/raft/transfer-leader");

@@ -16,6 +16,7 @@ use super::gateway::{DEFAULT_PORT, GatewayAddress};
 use super::readiness;
 use crate::client::Client;
 use crate::client::flags::ClientFlags;
+use crate::commands::live_peers;
 use crate::host::{GatewayProxy, Host, Processes};
 use crate::outcome::Outcome;
 use crate::report::{Failure, ResultExt};
@@ -27,7 +28,8 @@ const MAX_CAS_ATTEMPTS: usize = 8;
 /// Name of the file that records that the gateway's config entries were written. A restart then
 /// does not write them again, even if an operator has deleted them.
 const CONFIGURED: &str = "configured";
-const SET_MODE: &str = "Set MeshGateway.Mode to local in proxy-defaults, for every sidecar";
+const SET_MODE: &str =
+    "Set MeshGateway.Mode to local in proxy-defaults, for every sidecar's calls to peers";
 const SET_PEERING: &str = "Set Peering.PeerThroughMeshGateways in the mesh entry, for every peer";
 
 /// The effects of starting a gateway.
@@ -175,19 +177,29 @@ impl HostGateway {
         }
         started.warnings =
             processes.watch(route_through_gateways(&client, &mut started.writes)).await?;
-        let peerings = client.get("/v1/peerings").fetch::<Vec<Value>>().await;
-        if !peerings.is_ok_and(|all| all.is_empty()) {
-            let condition = match &self.wan {
-                Some(wan) => format!("it can reach {wan}"),
-                None => "this cluster dials it and it accepts tunnels".to_owned(),
-            };
-            started.warnings.push(format!(
-                "Calls from an existing peer now fail unless {condition}; run `consul peering \
-                 doctor` in each peer"
-            ));
+        let peerings = client.get("/v1/peerings").fetch::<Vec<Value>>().await.ok();
+        if let Some(peers) = live_peers::describe(peerings.as_deref()) {
+            self.warn_of_new_routes(&peers, &mut started);
         }
         files.replace(CONFIGURED, "")?;
         Ok(started)
+    }
+
+    fn warn_of_new_routes(&self, peers: &str, started: &mut Started) {
+        let condition = match &self.wan {
+            Some(wan) => format!("it can reach {wan}"),
+            None => "this cluster dials it and it accepts tunnels".to_owned(),
+        };
+        started.warnings.push(format!(
+            "Calls from an existing peer now fail unless {condition}; run `consul peering doctor` \
+             in each peer"
+        ));
+        if started.writes.contains(&SET_MODE) {
+            started.warnings.push(format!(
+                "Calls to {peers} now leave through this gateway, and fail unless it can reach \
+                 that peer; run `consul peering doctor` here"
+            ));
+        }
     }
 
     async fn register(
@@ -328,6 +340,16 @@ async fn set_if_unset(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn warns_of_outgoing_calls_only_if_it_rerouted_them() {
+        let gateway = HostGateway::parse("gw.example", &[]).unwrap().unwrap();
+        for (write, is_rerouted) in [(SET_MODE, true), (SET_PEERING, false)] {
+            let mut started = Started { writes: vec![write], ..Started::default() };
+            gateway.warn_of_new_routes("east", &mut started);
+            assert_eq!(started.warnings.concat().contains("Calls to east"), is_rerouted);
+        }
+    }
 
     #[test]
     fn accepts_only_an_address_that_a_peer_can_dial() {

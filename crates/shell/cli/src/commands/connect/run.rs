@@ -5,6 +5,7 @@ mod diagnosis;
 mod flags;
 mod foreground;
 mod install;
+mod list;
 mod local_node;
 mod protocol;
 mod registration;
@@ -14,6 +15,7 @@ mod uninstall;
 use model::join::split_service;
 
 pub(crate) use self::install::Install;
+pub(crate) use self::list::{HostServices, List};
 pub(crate) use self::uninstall::{Uninstall, warn_of_kept_token};
 
 use self::flags::{ServiceFlags, service_argument};

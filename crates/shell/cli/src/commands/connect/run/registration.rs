@@ -10,6 +10,7 @@ use model::agent::SIDECAR_LISTENING_CHECK_NAME;
 use model::catalog::SIDECAR_SUFFIX;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use syntax::shell::quoted;
 use troubleshoot::report::{Code, Finding};
 
 use crate::client::{Client, ClientError};
@@ -58,6 +59,14 @@ impl Upstream {
                  hosts could call as this service; give only the port"
             ))),
         }
+    }
+
+    /// Returns the value of `-upstream`, or `None` if the flag cannot express this upstream.
+    pub(super) fn flag(&self) -> Option<String> {
+        let is_default = self.local_bind_address == LOOPBACK;
+        let listen = if is_default { self.local_bind_port.to_string() } else { self.address() };
+        let text = format!("{}:{listen}", self.destination());
+        Self::parse(&text).is_ok().then_some(text)
     }
 
     pub(super) fn is_service(&self) -> bool {
@@ -171,7 +180,21 @@ impl Ports {
         mesh::HostPort { address: address.into(), port: self.application }.to_string()
     }
 
-    fn registered(service: &Value, sidecar: &Value) -> serde_json::Result<Self> {
+    /// Returns the flags that register these ports, quoted for a shell. An upstream that
+    /// `-upstream` would reject is omitted.
+    pub(super) fn flags(&self) -> String {
+        let port = if self.application == 0 { String::new() } else { self.application.to_string() };
+        let own = [
+            ("port", port),
+            ("address", self.address.clone()),
+            ("check-path", self.check_path.clone()),
+        ];
+        let upstreams = self.upstreams.iter().filter_map(|it| Some(("upstream", it.flag()?)));
+        let flags = own.into_iter().filter(|(_, value)| !value.is_empty()).chain(upstreams);
+        flags.map(|(flag, value)| format!(" -{flag} {}", quoted(&value))).collect()
+    }
+
+    pub(super) fn registered(service: &Value, sidecar: &Value) -> serde_json::Result<Self> {
         let upstreams = Option::<Vec<Upstream>>::deserialize(&sidecar["Proxy"]["Upstreams"])?;
         let mut upstreams = upstreams.unwrap_or_default();
         for upstream in upstreams.iter_mut().filter(|it| it.local_bind_address.is_empty()) {
@@ -364,7 +387,7 @@ pub(super) async fn node_without_port(client: &Client, name: &str) -> Option<Str
 }
 
 /// Returns `true` if this command registered `instance`, and no operator has added a setting.
-fn is_unedited(instance: &Value) -> bool {
+pub(super) fn is_unedited(instance: &Value) -> bool {
     let is_own = |key: &String| [ORIGIN_KEY, ADDRESS_KEY, CHECK_PATH_KEY].contains(&key.as_str());
     instance["Meta"][ORIGIN_KEY] == ORIGIN
         && instance["Meta"].as_object().is_some_and(|meta| meta.keys().all(is_own))

@@ -125,6 +125,10 @@ impl Subcommand for Uninstall {
             }
             sidecar.remove()?;
         }
+        if outcome.is_unchanged() {
+            let summary = format!("no service {service} was found on this host");
+            outcome.finding(Finding::new(Code::SetupServiceAbsent, summary));
+        }
         if !valid.is_empty() {
             let summary = format!(
                 "Certificates that {name} got on this host stay valid until they expire, by default \
