@@ -2,7 +2,10 @@ module client-test
 
 go 1.26.7
 
-require github.com/hashicorp/consul/api v1.34.5
+require (
+	github.com/docker/libkv v0.2.1
+	github.com/hashicorp/consul/api v1.34.5
+)
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect

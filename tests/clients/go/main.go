@@ -1,11 +1,14 @@
-// Exercises a cluster with Consul's Go client.
+// Exercises a cluster with Consul's Go client, and with libkv on top of it.
 package main
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"log"
 	"time"
 
+	libkv "github.com/docker/libkv/store/consul"
 	"github.com/hashicorp/consul/api"
 )
 
@@ -14,11 +17,77 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	for _, step := range []func(*api.Client) error{findService, waitForKey, holdLock, generatePeeringToken} {
+	for _, step := range []func(*api.Client) error{updateWithLibkv, findService, waitForKey, holdLock, generatePeeringToken} {
 		if err := step(client); err != nil {
 			log.Fatal(err)
 		}
 	}
+}
+
+// updateWithLibkv updates a key with libkv, which passes the X-Consul-Index of a read as `cas`.
+func updateWithLibkv(client *api.Client) error {
+	store, err := libkv.New([]string{api.DefaultConfig().Address}, nil)
+	if err != nil {
+		return err
+	}
+	if err := store.Put("libkv/state", []byte("new"), nil); err != nil {
+		return err
+	}
+	for _, event := range []struct {
+		name string
+		run  func(*api.Client) error
+	}{{"deletions", reapTombstones}, {"a restore", saveAndRestore}} {
+		if err := event.run(client); err != nil {
+			return err
+		}
+		pair, err := store.Get("libkv/state")
+		if err != nil {
+			return err
+		}
+		if _, _, err := store.AtomicPut(pair.Key, []byte(event.name), pair, nil); err != nil {
+			return fmt.Errorf("libkv's AtomicPut after %s: %w", event.name, err)
+		}
+	}
+	return nil
+}
+
+// reapTombstones deletes keys until the server reaps their tombstones, which raises the index of a
+// key that never existed.
+func reapTombstones(client *api.Client) error {
+	_, before, err := client.KV().Get("libkv/absent", nil)
+	if err != nil {
+		return err
+	}
+	for number, start := 0, time.Now(); time.Since(start) < time.Minute; {
+		var operations api.KVTxnOps
+		for range 32 {
+			number++
+			key := fmt.Sprintf("libkv/deleted/%0400d", number)
+			operations = append(operations, &api.KVTxnOp{Verb: api.KVSet, Key: key}, &api.KVTxnOp{Verb: api.KVDelete, Key: key})
+		}
+		if ok, response, _, err := client.KV().Txn(operations, nil); !ok {
+			return fmt.Errorf("the deletions failed: %v %+v", err, response)
+		}
+		_, after, err := client.KV().Get("libkv/absent", nil)
+		if err != nil || after.LastIndex > before.LastIndex {
+			return err
+		}
+	}
+	return fmt.Errorf("no tombstone was reaped")
+}
+
+// saveAndRestore restores a snapshot of the current state.
+func saveAndRestore(client *api.Client) error {
+	saved, _, err := client.Snapshot().Save(nil)
+	if err != nil {
+		return err
+	}
+	defer saved.Close()
+	archive, err := io.ReadAll(saved)
+	if err != nil {
+		return err
+	}
+	return client.Snapshot().Restore(nil, bytes.NewReader(archive))
 }
 
 // findService registers an instance and finds it once its check passes.

@@ -75,7 +75,8 @@ impl Call {
         query: &Q,
         options: ReadOptions,
     ) -> Result<QueryResult<Q::Output>, Error> {
-        Ok(self.cluster().query_any(&self.caller, query.erased(), options).await?.downcast()?)
+        let read = server::query_for_api(self.cluster(), &self.caller, query.erased(), options);
+        Ok(read.await?.downcast()?)
     }
 
     pub(crate) async fn command(&self, command: Command) -> Result<Accepted, Error> {

@@ -411,7 +411,7 @@ impl ClusterClient {
         match &self.backend {
             // On a server, use the resolver's complete check, because the agent acts with its own
             // identity afterwards and nothing checks the caller again.
-            Backend::Local(local) => local.acl.require(caller, required),
+            Backend::Local(local) => local.require(caller, required),
             Backend::Remote(_) => self.identify(caller)?.authorize(caller, required),
         }
     }

@@ -61,6 +61,7 @@ mod client_settings;
 mod error;
 mod exclusions;
 mod key_confirmations;
+mod key_index;
 mod links;
 mod node_dials;
 mod options;
@@ -77,6 +78,7 @@ pub use ca::{SetCa, SetVaultCa, SignLeaf, SignedLeaf};
 pub use client_settings::{AutoConfigOptions, ClientSettings};
 pub use cluster_client::ClusterClient;
 pub use error::RpcError;
+pub use key_index::query_for_api;
 pub use keyring::{
     ChangeKeyring, KeyringChanged,
     fetch::{FetchKeyring, KeyringOffer},

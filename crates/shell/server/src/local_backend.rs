@@ -19,7 +19,7 @@ use model::{
     acl::{Authorizer, Required},
 };
 use raft::rt;
-use state::{ExecuteRequest, query::KeyListPolicy};
+use state::{ExecuteRequest, query::KeyListPolicy, spelling::Extent};
 
 use crate::{
     AnyResult, ClusterStatus, Consistency, Identity, ReadOptions, RpcError, WithMeta,
@@ -61,17 +61,32 @@ impl LocalBackend {
 
     pub(crate) fn identify(&self, caller: &Caller) -> Result<Arc<Identity>, RpcError> {
         // Read this before the token, because the server may catch up in between.
-        let is_behind = self.barrier.is_behind();
+        let is_behind = self.barrier.is_behind() || self.barrier.is_incomplete();
         match self.acl.resolve(caller) {
-            // The token may be in the missing entries, and callers take a rejection as final.
-            Err(RpcError::TokenNotFound { .. }) if is_behind => {
-                Err(RpcError::Unavailable(format!(
-                    "server {} is behind the leader and cannot check the token; use another agent",
-                    self.replica.options().node_name
-                )))
-            }
+            Err(RpcError::TokenNotFound { .. }) if is_behind => Err(self.token_unchecked()),
             result => result,
         }
+    }
+
+    pub(crate) fn require(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
+        // A partly copied store can have a token without its current policies.
+        let may_lack_rules =
+            self.acls_enabled() && caller.token().is_some() && self.barrier.is_incomplete();
+        let identity = self.identify(caller)?;
+        match self.acl.authorize_spellings(caller, &identity, required, Extent::Instance) {
+            Err(_) if may_lack_rules => Err(self.token_unchecked()),
+            result => result,
+        }
+    }
+
+    /// Returns the error that replaces a denial which the missing entries could reverse. Programs
+    /// take a denial as final: they discard their token, and sidecars refuse calls.
+    fn token_unchecked(&self) -> RpcError {
+        RpcError::Unavailable(format!(
+            "server {} has not caught up with a leader and cannot check the token; retry, or use \
+             another agent",
+            self.replica.options().node_name
+        ))
     }
 
     pub(crate) fn query<'a>(
@@ -106,7 +121,12 @@ impl LocalBackend {
             if has_waited {
                 passed = self.barrier.pass(options.consistency).await?;
             }
-            let read = engine.read(query, polled, passed);
+            // The response takes the index of the caller's permissions if that is higher, so the
+            // result must be at least as recent as they are.
+            let restricted =
+                restricted.map(|identity| self.reauthorize(caller, query, identity)).transpose()?;
+            self.barrier.wait_for_invalidation().await?;
+            let mut read = engine.read(query, polled, passed);
             // Verify the gateway that the query configures only after the read. If the gateway is
             // registered again in between, that write then wakes the caller's next query.
             let gateway =
@@ -115,8 +135,11 @@ impl LocalBackend {
                 self.verify_gateway(caller, gateway).await?;
             }
             let Some(identity) = restricted else { return Ok(read) };
+            read.index = read.index.max(identity.index());
             // Authorize again after the read, so that data written after a token was revoked is
-            // never returned.
+            // never returned. Permissions that are newer than the result must not raise its index;
+            // they end the caller's next blocking query instead.
+            self.barrier.wait_for_invalidation().await?;
             let identity = self.reauthorize(caller, query, identity)?;
             Ok(engine.filter(query, read, &identity))
         })

@@ -190,7 +190,7 @@ async fn attempt(
         return Ok((cluster::unverified(&name, Outage::NoServers), false));
     }
     let identity = match agent.cluster().identify(caller) {
-        Err(RpcError::TokenNotFound { is_bootstrapped: false }) if !has_leader(agent).await => {
+        Err(error) if knows_no_tokens(agent, &error) && !has_leader(agent).await => {
             return Ok((cluster::unverified(&name, Outage::NeverFormed), false));
         }
         Err(RpcError::Unavailable(_)) if is_quarantined(agent) => {
@@ -360,6 +360,17 @@ fn require_read(agent: &Agent, caller: &Caller, resource: Resource) -> Result<()
         _ => Permission::unnamed(resource, Access::Read, &tenancy),
     };
     agent.cluster().require(caller, &required)
+}
+
+/// Returns `true` if a token was not resolved because the store has no tokens at all.
+fn knows_no_tokens(agent: &Agent, error: &RpcError) -> bool {
+    match error {
+        RpcError::TokenNotFound { is_bootstrapped } => !is_bootstrapped,
+        RpcError::Unavailable(_) => {
+            agent.server().is_some_and(|server| !server.store().acl_is_bootstrapped())
+        }
+        _ => false,
+    }
 }
 
 fn is_quarantined(agent: &Agent) -> bool {

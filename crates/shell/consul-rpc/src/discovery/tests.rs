@@ -160,6 +160,16 @@ async fn shared_health_responses_respect_each_readers_filters_and_token() {
 }
 
 #[tokio::test]
+async fn index_of_a_key_is_its_modify_index_after_a_change_of_permissions() {
+    let server = TestServer::start().await;
+    server.call(ROOT, "KVS.Apply", json!({"Op": "set", "DirEnt": {"Key": "k"}})).await.unwrap();
+    server.grant(&[r#"key "k" read"#]).await;
+    let read = server.call(USER, "KVS.Get", json!({"Key": "k"})).await.unwrap();
+    assert_eq!(read["Entries"][0]["ModifyIndex"], read["Index"].as_u64().unwrap());
+    server.0.shutdown().await;
+}
+
+#[tokio::test]
 async fn lock_has_one_holder_until_its_session_ends() {
     let server = TestServer::start().await;
     server.register("n", "a", "passing").await;

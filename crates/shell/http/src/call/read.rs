@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use server::{AnyQuery, AnyResult, CachedResult, Consistency, RpcQuery, WithMeta};
+use server::{AnyQuery, AnyResult, CachedResult, Consistency, RpcQuery, WithMeta, query_for_api};
 use state::query::MergeCentralConfig;
 
 use crate::{
@@ -204,7 +204,7 @@ impl<'a> QueryRunner<'a> {
         let options = request.to_read_options(rand::random());
         tokio::select! {
             biased;
-            result = call.cluster().query_any(&call.caller, self.query, options) => Ok(result?),
+            result = query_for_api(call.cluster(), &call.caller, self.query, options) => Ok(result?),
             () = call.api.stopping() => Err(HttpError::shutting_down()),
         }
     }

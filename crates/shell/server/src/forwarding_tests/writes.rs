@@ -249,6 +249,25 @@ async fn server_that_cannot_catch_up_does_not_call_a_new_token_unknown() {
     cluster.shutdown().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn empty_server_does_not_call_a_valid_token_unknown() {
+    let mut cluster = TestCluster::start_with(3, with_acls).await;
+    cluster.isolate(3);
+    cluster.add_server(3, |_| {}).await;
+    let empty = cluster.client(3);
+    let caller = root();
+    // The second round is after the time at which a server falls back to its stored state.
+    for _ in 0..2 {
+        empty.prepare(&caller).await;
+        let required = empty.require(&caller, &model::acl::Required::Nothing);
+        for result in [empty.identify(&caller).map(drop), required] {
+            assert!(matches!(result, Err(RpcError::Unavailable(_))), "{result:?}");
+        }
+        rt::sleep(10 * SECOND).await;
+    }
+    cluster.shutdown().await;
+}
+
 /// Covers acl/A-45.
 #[tokio::test(start_paused = true)]
 async fn follower_knows_a_token_as_soon_as_it_can_be_presented() {

@@ -14,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt;
 use raft::{ReadMode, rt};
 use serde::{Deserialize, Serialize};
 
@@ -100,6 +101,23 @@ impl ReadBarrier {
     /// Returns `true` while this server lacks entries that a read has waited for in vain.
     pub(crate) fn is_behind(&self) -> bool {
         self.replica.consensus().applied_index() < self.overdue_index.load(Ordering::Acquire)
+    }
+
+    /// Returns `true` while the store cannot even serve a stale read, as during a recovery.
+    pub(crate) fn is_incomplete(&self) -> bool {
+        self.check(Consistency::Stale).is_none()
+    }
+
+    /// Waits until every cached result and identity that the current store outdates is marked as
+    /// outdated. A store is published before its watches fire, and they fire one at a time.
+    pub(crate) async fn wait_for_invalidation(&self) -> Result<(), RpcError> {
+        let consensus = self.replica.consensus();
+        let index = consensus.applied_index();
+        if consensus.wait_applied(index).now_or_never().is_some() {
+            return Ok(());
+        }
+        let deadline = rt::now() + self.replica.options().rpc_hold_timeout.max(MIN_APPLY_WAIT);
+        Box::pin(self.replica.wait_applied(index, deadline)).await
     }
 
     /// Passes the barrier if that needs no waiting.

@@ -400,7 +400,7 @@ impl QueryEngine {
     ) -> WithMeta<AnyResult> {
         let (result, is_filtered) = self.filter_for_identity(query, read.result, identity);
         let filtered_by_acls = is_filtered && identity.token().is_some();
-        WithMeta { result, index: read.index.max(identity.index()), filtered_by_acls, ..read }
+        WithMeta { result, filtered_by_acls, ..read }
     }
 
     /// Filters `all` by the ACLs of `identity`, and also returns whether anything was removed.

@@ -4,6 +4,7 @@ mod acls;
 mod busy_writer;
 mod deltas;
 mod discovery;
+mod indexes;
 mod limits;
 
 use model::{KvEntry, Namespace, Partition, member::MemberStatus};
