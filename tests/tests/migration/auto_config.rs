@@ -1,14 +1,19 @@
 //! `auto_config` for Proconsul's and Consul's client agents.
 
 use std::{
-    fs, io::Write, net::TcpStream, os::unix::fs::PermissionsExt, path::PathBuf, time::Duration,
+    fs,
+    io::Write,
+    net::{TcpListener, TcpStream},
+    os::unix::fs::PermissionsExt,
+    path::PathBuf,
+    time::Duration,
 };
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use product_tests::{
     agent::{Agent, AgentSpec, Role, consul_command},
     binary::{self, Build},
-    poll,
+    poll, ports,
     scratch::Scratch,
 };
 use rcgen::{KeyPair, PKCS_ED25519, SigningKey};
@@ -244,6 +249,35 @@ fn client_needs_its_intro_token_only_without_valid_credentials() {
     client.process.kill().unwrap();
     fs::write(fixture.response_file(), "{}").unwrap();
     wait_for_log(&client.kill_and_relaunch().unwrap(), "auto-config.json is damaged");
+}
+
+#[test]
+fn client_with_dead_join_addresses_returns_through_server_addresses() {
+    let fixture = Fixture::start();
+    let leader = fixture.servers[0].spec.serf_lan_port;
+    // A former address of the leader, which never responds.
+    let _silent = TcpListener::bind(("127.0.0.2", leader)).unwrap();
+    fixture.write_valid_intro_token();
+    let mut client = fixture.launch(ours());
+    assert_registers(&client, "consul-network-segment");
+    for (stored, needs_intro_token) in [
+        (format!("127.0.0.2:{leader}"), false),
+        (format!("127.0.0.1:{}", ports::free_port()), true),
+    ] {
+        // The servers would contact a failed member by themselves, but not one that has left.
+        assert!(client.cli(&["leave", &format!("-token={ROOT_TOKEN}")]).unwrap().status.success());
+        client.process.wait(TIMEOUT).unwrap();
+        let mut response = fixture.response();
+        response["Config"]["Gossip"]["RetryJoinLAN"] = json!([stored]);
+        fs::write(fixture.response_file(), response.to_string()).unwrap();
+        if needs_intro_token {
+            fixture.write_valid_intro_token();
+        } else {
+            fixture.write_intro_token("expired");
+        }
+        client = Agent::launch(&fixture.scratch, client.spec.clone()).unwrap();
+        assert_registers(&client, "consul-network-segment");
+    }
 }
 
 #[test]

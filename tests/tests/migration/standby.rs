@@ -6,7 +6,9 @@ use product_tests::{
     agent::{Agent, Role, consul_command},
     binary::{self, Build},
     cluster::{Datacenter, FAST_TIMERS},
-    dns, http, ports, project,
+    dns, http,
+    peers::Cluster,
+    ports, project,
     scratch::Scratch,
 };
 use serde_json::{Value, json};
@@ -320,4 +322,85 @@ fn migrate_again(mut cluster: Datacenter, snapshot: &Path, session: &str) {
         cluster.leader().request_json("PUT", ROLLBACK, "")
     });
     assert!(response["Warnings"].to_string().contains(id.trim()), "{response}");
+}
+
+#[test]
+fn grpc_port_is_announced_only_to_its_users_and_withdrawn_by_a_rollback() {
+    let scratch = Scratch::new("rollback-peers").unwrap();
+    let mut cluster = define(&scratch, 3, true);
+    for spec in cluster.specs.values_mut() {
+        spec.grpc_port = Some(ports::free_port());
+        spec.extra_hcl += "\naddresses { grpc = \"0.0.0.0\" }\n";
+    }
+    cluster.launch_all();
+    cluster.wait_for_voters(3);
+    // The leader must learn the port from the server that relays the stream.
+    let follower = cluster.followers()[0];
+    let generate = |name: &str, port: u16| {
+        let body =
+            json!({"PeerName": name, "ServerExternalAddresses": [format!("127.0.0.1:{port}")]});
+        let request = || follower.request_json("POST", "/v1/peering/token", &body.to_string());
+        cluster.wait("a token is generated", request)["PeeringToken"].as_str().unwrap().to_owned()
+    };
+    let connect = |name: &'static str, port: u16| {
+        let peer = Cluster::start(&scratch, &follower.spec.binary, name, "amber");
+        peer.establish(&generate(name, port));
+        peer.assert_synced();
+        peer
+    };
+    let wait_for_ports = |peer: &Cluster, ports: &[u16]| {
+        peer.wait_for("/v1/peering/amber", &format!("the peer holds {ports:?}"), |row| {
+            let held = row["PeerServerAddresses"].as_array().unwrap();
+            held.len() == ports.len()
+                && ports.iter().all(|port| held.contains(&json!(format!("127.0.0.1:{port}"))))
+        });
+    };
+    let tls: Vec<u16> = cluster.specs.values().map(|spec| spec.grpc_tls_port).collect();
+    let mut all = tls.clone();
+    all.extend(cluster.specs.values().filter_map(|spec| spec.grpc_port));
+    let usual = connect("usual", follower.spec.grpc_tls_port);
+    let firewalled = connect("firewalled", follower.spec.grpc_port.unwrap());
+    generate("absent", follower.spec.grpc_tls_port);
+    wait_for_ports(&usual, &tls);
+    wait_for_ports(&firewalled, &all);
+
+    let dry_run = format!("{ROLLBACK}?dry-run");
+    for server in cluster.servers() {
+        cluster.wait("the dry run names the peers that hold the port", || {
+            let text = server.request_json("GET", &dry_run, "")?.to_string();
+            let expected = ["peer firewalled may depend", "peer absent is not", "peer usual"];
+            (expected.map(|it| text.contains(it)) == [true, true, false]).then_some(()).ok_or(text)
+        });
+    }
+    expect(follower, &format!("PUT {ROLLBACK}"), 200, "peer firewalled may depend");
+    wait_for_phase(&cluster, &follower.spec.node, "Exported", 3);
+    wait_for_ports(&firewalled, &tls);
+}
+
+#[test]
+fn force_leave_at_a_client_removes_a_node_that_the_server_never_saw_alive() {
+    let scratch = Scratch::new("force-leave-unknown").unwrap();
+    let binary = binary::path(Build::Plain).unwrap();
+    let mut cluster = Datacenter::start(&scratch, &binary, "amber", 1, "");
+    cluster.add_client("witness", "");
+    cluster.add_client("dead", "");
+    let wait_for_list = |cluster: &Datacenter, path: &str, test: fn(&[Value]) -> bool| {
+        cluster
+            .agent("witness")
+            .wait_for(path, path, |it| it.as_array().is_some_and(|it| test(it)));
+    };
+    wait_for_list(&cluster, "/v1/health/node/dead", |checks| !checks.is_empty());
+    wait_for_list(&cluster, "/v1/agent/members", |members| members.len() == 3);
+    cluster.kill("dead");
+    wait_for_list(&cluster, "/v1/agent/members", |members| {
+        members.iter().any(|it| it["Name"] == "dead" && it["Status"] == 4)
+    });
+    cluster.kill(SERVERS[0]);
+    cluster.launch(SERVERS[0]);
+    cluster.leader().wait_for("/v1/agent/members", "the server has rejoined", |members| {
+        members.as_array().unwrap().iter().any(|it| it["Name"] == "witness" && it["Status"] == 1)
+    });
+    wait_for_list(&cluster, "/v1/catalog/nodes", |nodes| nodes.len() == 3);
+    expect(cluster.agent("witness"), "PUT /v1/agent/force-leave/dead", 200, "");
+    wait_for_list(&cluster, "/v1/catalog/nodes", |nodes| nodes.len() == 2);
 }

@@ -23,6 +23,8 @@ pub enum Output {
     Member(Arc<Member>),
     /// The name of a member that was reaped or pruned.
     Forgotten(Str),
+    /// A leave was added to [`crate::Pool::unknown_left`].
+    UnknownLeft,
     Event(UserEvent),
     /// A query that the pool does not handle itself. See [`crate::Pool::respond`].
     Query(IncomingQuery),

@@ -309,6 +309,10 @@ impl Link {
         self.phase != Phase::Running || self.importer.is_ready()
     }
 
+    pub const fn set_may_need_grpc_port(&mut self, may_need: bool) {
+        self.status.may_need_grpc_port = may_need;
+    }
+
     /// Returns the stream's status for reporting.
     pub const fn status(&self) -> &LinkStatus {
         &self.status

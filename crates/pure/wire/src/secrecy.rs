@@ -25,6 +25,7 @@ impl fmt::Debug for Open {
             .field("cluster_id", &self.cluster_id)
             .field("leader_address", &self.leader_address)
             .field("tunnel", &self.tunnel)
+            .field("at_tls_port", &self.at_tls_port)
             .finish()
     }
 }

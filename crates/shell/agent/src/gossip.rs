@@ -249,7 +249,7 @@ impl LanPool {
     }
 
     /// Returns the number of agents reached. `errors` holds the failures to find more targets.
-    async fn join_all(
+    pub(crate) async fn join_all(
         &self,
         targets: &[String],
         mut errors: Vec<String>,
@@ -356,6 +356,10 @@ impl server::Gossip for LanPool {
 
     fn search(&self) -> BoxFuture<'_, server::JoinOutcome> {
         Box::pin(search::run(&self.0.serf, &self.0.join, &self.0.own, &self.0.role))
+    }
+
+    fn unknown_left(&self) -> Vec<Str> {
+        self.0.serf.unknown_left()
     }
 
     fn remove_failed(&self, name: &str) {

@@ -107,6 +107,11 @@ impl Serf {
         self.force_leave(name, prune)
     }
 
+    /// See [`gossip::Pool::unknown_left`]. A new name wakes the receivers of [`Self::members`].
+    pub fn unknown_left(&self) -> Vec<Str> {
+        self.0.update(|pool, now| pool.unknown_left(now))
+    }
+
     /// Replaces all of this member's tags.
     pub fn set_tags(&self, tags: Tags) -> Result<(), ConfigError> {
         self.0.update_and_publish(|pool, now| pool.set_tags(tags, now))

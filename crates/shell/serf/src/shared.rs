@@ -253,6 +253,7 @@ impl Shared {
                 log::member_forgotten(self.options.config.is_wan(), &name);
                 state.has_unpublished_changes = true;
             }
+            Output::UnknownLeft => state.has_unpublished_changes = true,
             Output::Event(event) => drop(self.events.send(event)),
             Output::Query(query) => drop(self.key_queries.try_send(query)),
             Output::QueryFinished(result) => {

@@ -98,12 +98,12 @@ pub use operation::{
     RotateHostTokens, RotationAction, SetPreparedQuery, TransferLeadership,
 };
 pub use options::{Bootstrap, ServerOptions};
-pub use peers::AcceptedStream;
 pub use peers::operations::{
     AddPeerAccess, DeletePeering, DiagnosePeerings, DialFromGateways, Establish, GenerateToken,
     GeneratedToken, GrantPeerAccess, GrantedPeerAccess, InquireOfPeer, RequestProof,
     RequirePeeringUpgrade, RetryPeering,
 };
+pub use peers::{AcceptedStream, LocalPort};
 pub use proxy_status::ReportProxies;
 pub use raft::OpenError;
 pub use read::engine::{Consistency, LeaderContact, QueryResult, ReadOptions, WithMeta};

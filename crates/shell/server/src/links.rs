@@ -44,6 +44,12 @@ pub trait Gossip: Send + Sync + 'static {
         Box::pin(async { JoinOutcome::Complete })
     }
 
+    /// Returns the names that have recently left without being among [`Self::members`], whose
+    /// receivers a new name wakes.
+    fn unknown_left(&self) -> Vec<Str> {
+        Vec::new()
+    }
+
     /// Marks a failed member as left, like `consul force-leave`.
     fn remove_failed(&self, name: &str);
 

@@ -38,6 +38,7 @@ mod end_dates;
 mod fallback;
 mod gateways;
 pub(crate) mod grpc;
+pub(crate) mod grpc_port;
 mod import_driver;
 mod inquiries;
 mod mirror;
@@ -87,8 +88,8 @@ use offload::Offload;
 use pending_routes::PendingRoutes;
 use streams::{Control, StreamRegistry};
 
-pub use acceptor::AcceptedStream;
 pub(crate) use acceptor::PeerStreamHandler;
+pub use acceptor::{AcceptedStream, LocalPort};
 pub(crate) use overlay::StreamOverlay;
 pub(crate) use reply_cache::ReplyCache;
 pub(crate) use streams::StreamWatch;

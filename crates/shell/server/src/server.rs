@@ -122,7 +122,7 @@ impl Server {
             sessions: sessions.clone(),
             autopilot: autopilot.clone(),
         });
-        operations.standby.start();
+        operations.standby.start(peerings.clone());
         let acl = Arc::new(AclResolver::new(replica.clone()));
         let executor =
             Executor::new(replica.clone(), acl.clone(), operations.clone(), status.clone());

@@ -20,7 +20,12 @@ mod import;
 mod rehearsal;
 mod rollback;
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use futures_util::{StreamExt, future::BoxFuture, stream};
 use model::{
@@ -39,6 +44,7 @@ use crate::{
     RpcError, ServerOptions,
     forward::{Failure, Forwarder},
     membership::server_probe::other_servers,
+    peers::PeeringManager,
     replica::{Origin, Replica, gate::GateState},
     tasks::Tasks,
 };
@@ -72,6 +78,8 @@ struct Shared {
     /// Held from the request for a report until the decision based on it is on the disk.
     decision: channel::Mutex<()>,
     facts: Mutex<Facts>,
+    /// Set by [`Standby::start`], because it needs the replica that [`Standby::open`] returns.
+    peerings: OnceLock<PeeringManager>,
     consul_roots: watch::Sender<Vec<String>>,
 }
 
@@ -125,12 +133,14 @@ impl Standby {
             tasks: Tasks::default(),
             decision: channel::Mutex::default(),
             facts: Mutex::new(facts),
+            peerings: OnceLock::new(),
             consul_roots: watch::Sender::default(),
         };
         Ok((Self(Arc::new(shared)), replica))
     }
 
-    pub(crate) fn start(&self) {
+    pub(crate) fn start(&self, peerings: PeeringManager) {
+        self.0.peerings.get_or_init(|| peerings);
         let this = self.clone();
         self.0.tasks.spawn(async move {
             tokio::select! {

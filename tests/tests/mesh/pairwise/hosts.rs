@@ -16,7 +16,7 @@ use product_tests::{poll, ports, print_notice};
 use regex::Regex;
 use serde_json::{Value, json};
 
-use super::case::{AgentKind, Case, Certificate, Event};
+use super::case::{AgentKind, Case, Certificate, Event, Peer, Route};
 use crate::dataplane::issuer::{Issuer, claims};
 use crate::ecosystem::vault::server::Vault;
 
@@ -52,6 +52,12 @@ impl Hosts {
         let mut hosts = Self::define(scratch, case);
         for node in hosts.cluster.datacenter.specs.keys() {
             hosts.configure_ports_and_timers(node);
+        }
+        if case.event == Event::Rollback && case.peer == Peer::Consul && case.route == Route::Direct
+        {
+            // Peers are told of `ports.grpc` only if it listens beyond loopback.
+            let settings = json!({"addresses": {"grpc": "0.0.0.0"}});
+            hosts.servers.iter().for_each(|node| hosts.configure(node, "grpc", &settings));
         }
         if let Some(vault) = vault {
             let hcl = vault.hcl(&vault.root_token);
@@ -303,26 +309,42 @@ impl Hosts {
         let follower = self.cluster.datacenter.followers()[0].spec.node.clone();
         let mut command = self.command(&follower);
         command.args(["migrate", "run", "-config-dir"]).arg(self.config_dir(&follower));
-        self.replace_servers(command, &ours());
+        self.replace_servers(command, &ours(), || ());
         let server = self.cluster.datacenter.agent(SERVER);
         let lock = server.request("GET", "/v1/kv/consul-migrate/lock", "").unwrap();
         assert_eq!(lock.status, 404, "the command has left its lock");
     }
 
-    pub(super) fn roll_back(&mut self) {
+    pub(super) fn roll_back(&mut self, peer: &MeshCluster) {
+        let specs = self.cluster.datacenter.specs.values();
+        let without_tls: Vec<Value> = specs
+            .filter_map(|it| it.grpc_port)
+            .map(|it| json!(format!("127.0.0.1:{it}")))
+            .collect();
+        let check_addresses = || {
+            let row = peer.get("/v1/peering/east");
+            let held = row["PeerServerAddresses"].as_array().unwrap();
+            assert!(
+                !held.is_empty() && held.iter().all(|address| !without_tls.contains(address)),
+                "the peer holds {held:?}, but Consul serves no TLS at {without_tls:?}"
+            );
+        };
         let mut command = self.command(SERVER);
         command.args(["migrate", "rollback", "-consul-version=1.22"]);
-        self.replace_servers(command, &binary::oracle());
+        // Check before each restart too, because Consul replaces the list once the peer is back.
+        self.replace_servers(command, &binary::oracle(), check_addresses);
+        check_addresses();
     }
 
     /// Runs a subcommand of `consul migrate`, and restarts each server that it names as `program`.
-    fn replace_servers(&mut self, mut command: Command, program: &Path) {
+    fn replace_servers(&mut self, mut command: Command, program: &Path, before_restart: impl Fn()) {
         command.args(["-exec", HOOK]);
         let mut process = self.cluster.scratch.spawn("migrate", command).unwrap();
         let status = poll::until(poll::WAIT_TIMEOUT, || {
             for node in self.servers.clone() {
                 let request = self.cluster.scratch.path(&format!("restart-{node}"));
                 if request.exists() {
+                    before_restart();
                     self.restart(&node, program);
                     fs::remove_file(request).unwrap();
                 }

@@ -138,7 +138,7 @@ impl System {
                 if has_our_agent {
                     self.replace_agent(&binary::oracle());
                 }
-                self.east.roll_back();
+                self.east.roll_back(&self.west);
             }
         }
     }

@@ -199,7 +199,7 @@ impl Pool {
         if has_gossip(self) && self.next_gossip <= now {
             self.next_gossip = now + self.config.timing.gossip_interval;
             for target in self.memberlist.gossip_targets(now) {
-                self.send_with_broadcasts(target, Vec::new());
+                send_with_broadcasts(self, target, Vec::new());
             }
         }
         self.process_events(now);
@@ -266,6 +266,12 @@ impl Pool {
         let kind = if prune { IntentKind::Prune } else { IntentKind::Leave };
         self.broadcast_intent(kind, name.into(), now);
         self.process_events(now);
+    }
+
+    /// Returns the names whose leave was recently announced, but which this member does not know,
+    /// as when they failed before it started.
+    pub fn unknown_left(&self, now: Duration) -> Vec<Str> {
+        self.roster.unknown_left(now)
     }
 
     /// Replaces the names and node IDs that may not enter the pool. Other members that have them
@@ -455,7 +461,7 @@ impl Pool {
         self.advance_leave(now);
         while let Some(event) = self.memberlist.events.pop_front() {
             match event {
-                Event::Send(to, parts) => self.send_with_broadcasts(to, parts),
+                Event::Send(to, parts) => send_with_broadcasts(self, to, parts),
                 Event::Up(alive) => {
                     admission::parse(&alive)
                         .into_iter()
@@ -519,19 +525,19 @@ impl Pool {
             self.outputs.push_back(Output::Dial(Dial::PushPull { to: member.address, join: true }));
         }
     }
+}
 
-    /// Sends `parts` and fills the rest of the packet with broadcasts.
-    fn send_with_broadcasts(&mut self, to: SocketAddr, mut parts: Vec<Vec<u8>>) {
-        let used: usize = parts.iter().map(|part| part.len() + PART_OVERHEAD).sum();
-        let mut free = PACKET_CAPACITY.saturating_sub(used);
-        let limit = self.config.timing.retransmit_limit(self.memberlist.len());
-        self.memberlist.broadcasts.fill(&mut parts, &mut free, limit);
-        for queue in [&mut self.intent_queue, &mut self.query_queue, &mut self.event_queue] {
-            queue.fill(&mut parts, &mut free, limit);
-        }
-        if !parts.is_empty() {
-            self.send(to, Message::join(&parts));
-        }
+/// Sends `parts` and fills the rest of the packet with broadcasts.
+fn send_with_broadcasts(pool: &mut Pool, to: SocketAddr, mut parts: Vec<Vec<u8>>) {
+    let used: usize = parts.iter().map(|part| part.len() + PART_OVERHEAD).sum();
+    let mut free = PACKET_CAPACITY.saturating_sub(used);
+    let limit = pool.config.timing.retransmit_limit(pool.memberlist.len());
+    pool.memberlist.broadcasts.fill(&mut parts, &mut free, limit);
+    for queue in [&mut pool.intent_queue, &mut pool.query_queue, &mut pool.event_queue] {
+        queue.fill(&mut parts, &mut free, limit);
+    }
+    if !parts.is_empty() {
+        pool.send(to, Message::join(&parts));
     }
 }
 

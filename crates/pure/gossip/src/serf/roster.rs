@@ -201,6 +201,13 @@ impl Roster {
         oldest.filter(|(since, _)| now >= *since + MIN_LEFT_TIME).map(|(_, name)| name).collect()
     }
 
+    pub(super) fn unknown_left(&self, now: Duration) -> Vec<Str> {
+        let left = self.early_intents.iter().filter(|(_, (kind, _, arrived))| {
+            *kind != IntentKind::Join && now < *arrived + EARLY_INTENT_TIMEOUT
+        });
+        left.map(|(name, _)| name.clone()).collect()
+    }
+
     fn drop_expired_intents(&mut self, now: Duration) {
         self.early_intents.retain(|_, (_, _, arrived)| now < *arrived + EARLY_INTENT_TIMEOUT);
     }
@@ -217,6 +224,9 @@ impl Roster {
             if self.early_intents.len() >= MAX_EARLY_INTENTS {
                 return false;
             }
+        }
+        if kind != IntentKind::Join {
+            self.outputs.push_back(Output::UnknownLeft);
         }
         self.early_intents.insert(name, (kind, time, now));
         true

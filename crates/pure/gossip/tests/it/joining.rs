@@ -147,6 +147,24 @@ fn force_leave_refuses_living_and_unknown_members() {
 }
 
 #[test]
+fn later_member_reports_the_forced_leave_of_one_that_it_never_knew() {
+    for prune in [false, true] {
+        let mut network = Network::converged(3, 1);
+        network.kill(2);
+        network.seconds(60);
+        let later = network.add(config("later", 99, 3));
+        network.seconds(5);
+        let left = |network: &Network| network.hosts[later].pool.unknown_left(network.now);
+        assert!(left(&network).is_empty());
+        network.call(0, |pool, now| pool.force_leave("n2", prune, now)).unwrap();
+        network.wait(5, |network| left(network) == [model::Str::from("n2")]);
+        assert!(network.outputs().any(|output| matches!(output, Output::UnknownLeft)));
+        network.seconds(301);
+        assert!(left(&network).is_empty());
+    }
+}
+
+#[test]
 fn living_member_refutes_a_forced_leave() {
     for prune in [false, true] {
         let mut network = Network::converged(3, 1);

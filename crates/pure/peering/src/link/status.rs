@@ -122,6 +122,9 @@ pub struct LinkStatus {
     /// `true` if the peer has confirmed that it calls this cluster through tunnels.
     #[serde(default)]
     pub peer_accepts_tunnel: bool,
+    /// `true` if the peer dials, and has not shown that it reaches the servers' `ports.grpc_tls`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_need_grpc_port: bool,
     /// `None` until the peer has subscribed to the trust bundle. Only the leader has it.
     #[serde(skip)]
     pub removals: Option<RemovalStatus>,

@@ -84,7 +84,7 @@ impl Affected {
     /// removals and the server addresses are reported for the default partition, but affect all.
     pub fn partitions(touched: &[Touched]) -> BTreeSet<String> {
         let partition = |row: &Touched| match row.table {
-            TableId::Ca | TableId::Removals => Some(Key::of(&[DEFAULT])),
+            TableId::Ca | TableId::Removals | TableId::Migration => Some(Key::of(&[DEFAULT])),
             _ => row.key.head(1),
         };
         let keys: BTreeSet<Key> =
@@ -97,7 +97,7 @@ impl Affected {
 /// a fast pre-check that does not decode the key.
 fn may_affect_exports(row: &Touched) -> bool {
     match row.table {
-        TableId::Ca | TableId::Config | TableId::PeeringTerms => true,
+        TableId::Ca | TableId::Config | TableId::PeeringTerms | TableId::Migration => true,
         TableId::Kv => false,
         _ => row.key.has_empty_second_part(),
     }
@@ -130,6 +130,11 @@ impl<'s> Changes<'s> {
 
     fn add(&mut self, touched: &Touched) {
         if !may_affect_exports(touched) {
+            return;
+        }
+        if touched.table == TableId::Migration {
+            // A rollback withdraws the addresses at which Consul serves no TLS.
+            self.affected.addresses = true;
             return;
         }
         let parts = touched.key.parts();

@@ -8,7 +8,9 @@ use model::{ConfigEntry, member::MemberStatus};
 use super::{Agent, coordinate, event_delivery::deliver_events, proxy_reports};
 use crate::{
     configuration::{auto_reload::FileWatcher, bootstrap_entries},
-    identity::{agent_ca::ManagedFiles, connect_roots, request::agent_id, requester::Requester},
+    identity::{
+        agent_ca::ManagedFiles, auto_config, connect_roots, request::agent_id, requester::Requester,
+    },
     node_partitions::FormerPartitions,
     storage::last_seen,
     system::wall_clock,
@@ -218,6 +220,15 @@ pub(super) fn spawn_cluster_choice(agent: &Agent) {
             agent.stopping().run_until_cancelled(choose).await;
         });
     }
+}
+
+pub(super) fn spawn_auto_config_rejoin(agent: &Agent) {
+    spawn(agent, |agent| async move {
+        let node = &agent.shared.node;
+        let rejoin =
+            auto_config::rejoin(agent.startup_config(), &node.pool, &node.links.rpc, &node.rpc_tls);
+        agent.stopping().run_until_cancelled(Box::pin(rejoin)).await;
+    });
 }
 
 pub(super) fn spawn_backups(agent: &Agent) {

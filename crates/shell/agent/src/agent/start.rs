@@ -150,6 +150,7 @@ fn start_once(
         background::spawn_auto_reload(&agent, watcher);
         background::spawn_sync_triggers(&agent);
         background::spawn_auto_encrypt(&agent);
+        background::spawn_auto_config_rejoin(&agent);
         background::spawn_cluster_choice(&agent);
         background::spawn_expiry_warnings(&agent);
         background::spawn_leaf_cert_renewal(&agent);

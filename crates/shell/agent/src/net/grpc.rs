@@ -297,6 +297,9 @@ impl Grpc {
         let routes = self.routes.clone();
         let service = service_fn(move |mut request: http::Request<Incoming>| {
             request.extensions_mut().insert(client);
+            if let Some(address) = client.local_address {
+                request.extensions_mut().insert(server::LocalPort(address.port()));
+            }
             let routes = routes.clone();
             let call = connection.begin_call();
             call.serve(request.map(Body::new), move |request| routes.oneshot(request))

@@ -100,12 +100,15 @@ impl Reconciler<'_> {
         let changed =
             described.clone().filter(|(name, rows)| self.written.get(*name) != Some(rows));
         let changed_servers = changed.map(|(name, _)| name.clone()).collect();
+        let left = self.replica.options().links.gossip.unknown_left();
+        let unknown_left = left.iter().map(|name| NodeName::of(name).folded()).collect();
         let plan = plan(View {
             store: &self.replica.store(),
             members,
             servers,
             leader: &self.self_registration.local_node(),
             known: &self.known,
+            unknown_left: &unknown_left,
             changed_servers: &changed_servers,
         });
         let conflicts: BTreeSet<Str> = plan.conflicts.iter().map(|it| it.0.clone()).collect();

@@ -25,7 +25,7 @@ use wire::peerstream::{
 use wire_grpc::PeerStreamService;
 
 use super::{
-    PeeringManager,
+    PeeringManager, gateways,
     outbound::{self, EncodedFrames},
     progress::Arrivals,
     pump::{Inbound, Pump},
@@ -50,6 +50,10 @@ type FrameStream = Pin<Box<dyn Stream<Item = Result<ReplicationMessage, Status>>
 /// The response extension by which the gRPC listener learns that a stream was authorized.
 #[derive(Clone, Copy, Debug)]
 pub struct AcceptedStream;
+
+/// The request extension with the port at which the connection arrived.
+#[derive(Clone, Copy, Debug)]
+pub struct LocalPort(pub u16);
 
 pub(crate) struct PeerStreamHandler {
     peerings: PeeringManager,
@@ -97,7 +101,8 @@ impl PeerStreamService for PeerStreamHandler {
     ) -> Result<Response<FrameStream>, Status> {
         let accepting = async {
             let arrivals = Arrivals::of(request.extensions());
-            match self.accept(Box::pin(request.into_inner()), arrivals).await {
+            let port = request.extensions().get::<LocalPort>().map(|port| port.0);
+            match self.accept(Box::pin(request.into_inner()), arrivals, port).await {
                 Ok(frames) => {
                     let mut response = Response::<FrameStream>::new(stream::empty().boxed());
                     response.extensions_mut().insert(EncodedFrames::response(frames));
@@ -215,9 +220,11 @@ impl PeerStreamHandler {
         &self,
         mut inbound: Inbound,
         arrivals: Arrivals,
+        port: Option<u16>,
     ) -> Result<FrameStream, Status> {
         self.require_peering()?;
-        let open = receive_open(&mut inbound).await?;
+        let mut open = receive_open(&mut inbound).await?;
+        open.at_tls_port = port.is_some() && port == self.peerings.replica.options().grpc_tls_port;
         let inbound = arrivals.report_in(inbound);
         let (route, forwarder) = (LeaderRoute(&self.peerings.replica), &self.peerings.forwarder);
         let relayed = forwarder.hold(&route, Effect::None, |leader, _| {
@@ -268,7 +275,7 @@ impl PeerStreamHandler {
         }
         self.admit_dialer(&row, &open, &mut takeovers).await?;
         let tunnel = self.record_tunnel(&row.peering.id, open.tunnel).await?;
-        self.start_stream(&row, tunnel, inbound).await
+        self.start_stream(&row, tunnel, open.at_tls_port, inbound).await
     }
 
     /// Stores whether the dialer is a site, and returns this cluster's role. This precedes the
@@ -433,6 +440,7 @@ impl PeerStreamHandler {
         &self,
         row: &StoredPeering,
         tunnel: Option<TunnelRole>,
+        at_tls_port: bool,
         inbound: Inbound,
     ) -> Result<FrameStream, Status> {
         let StoredPeering { peering, .. } = row;
@@ -470,6 +478,9 @@ impl PeerStreamHandler {
             tunnel,
         });
         pump.link.announce_tunnel(tunnel);
+        // A stream through a mesh gateway does not show which ports the peer could reach itself.
+        let has_gateways = gateways::advertised_addresses(&self.peerings.replica.store()).is_some();
+        pump.link.set_may_need_grpc_port(!at_tls_port || has_gateways);
         self.peerings.tasks.spawn(async move {
             pump.run().await;
         });

@@ -18,10 +18,19 @@ pub(crate) fn peering_address_lister(options: &ServerOptions) -> fn(&Store) -> V
     if listeners.any(|listener| listener.port() == plaintext && !listener.ip().is_loopback()) {
         |store| gateways::advertised_addresses(store).unwrap_or_else(|| all_port_addresses(store))
     } else {
-        |store| {
-            gateways::advertised_addresses(store).unwrap_or_else(|| preferred_port_addresses(store))
-        }
+        preferred_addresses
     }
+}
+
+/// Lists the advertised addresses without the servers' second port.
+pub(super) fn preferred_addresses(store: &Store) -> Vec<String> {
+    gateways::advertised_addresses(store).unwrap_or_else(|| preferred_port_addresses(store))
+}
+
+/// Returns `true` if a token would list a server's `ports.grpc`.
+pub(super) fn advertises_grpc_port(options: &ServerOptions, store: &Store) -> bool {
+    let plaintext = addresses(store, |server| server_address(server, "grpc_port"));
+    peering_address_lister(options)(store).iter().any(|address| plaintext.contains(address))
 }
 
 /// Returns the sorted, deduplicated `host:port` of every gRPC server. Prefers the node's `wan`

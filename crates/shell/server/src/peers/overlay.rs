@@ -83,7 +83,7 @@ impl StreamOverlay {
     }
 
     /// Returns the status of a peering's stream; `None` if it never had one.
-    fn observe(&self, row: &StoredPeering) -> Option<ObservedStream> {
+    pub(super) fn observe(&self, row: &StoredPeering) -> Option<ObservedStream> {
         let (id, store, clock) = (&row.peering.id, self.replica.store(), self.replica.clock());
         let local = |view| ObservedStream {
             view,

@@ -19,6 +19,7 @@ use wire::{Message, peerstream::ReplicationMessage};
 
 use super::{
     PeeringManager,
+    addresses::preferred_addresses,
     dispatcher::Inbox,
     gateways::AdvertisedGateways,
     import_driver::{ImportDriver, Requests, commit_after_delay},
@@ -436,6 +437,10 @@ impl Pump {
         }
         let mut exports = self.peerings.exports_to(&self.partition, &self.peer_name);
         exports.former_gateways = self.gateways.former(&store, &self.peer_name);
+        // Consul serves no TLS on `ports.grpc`, so that port would delay a peer after a rollback.
+        if !self.link.status().may_need_grpc_port || state::migration::frozen(&store).is_some() {
+            exports.server_addresses = preferred_addresses;
+        }
         exports.store = store;
         exports.suspended |= self.link.withholds_exports(self.tunnel);
         let mut sent = false;

@@ -10,7 +10,7 @@ use raft::rt;
 use state::{Store, migration::former_servers};
 
 use super::{BeginRollback, Shared, directory::Directories};
-use crate::{RpcError, error::invalid_request};
+use crate::{RpcError, error::invalid_request, peers::grpc_port};
 
 /// Maximum number of failed nodes that a warning names.
 const MAX_NAMES: usize = 20;
@@ -41,6 +41,9 @@ impl Shared {
         let store = self.replica.store();
         warnings.extend(absent_servers_warning(former_servers(&store), &rollback.servers));
         warnings.extend(self.failed_nodes_warning());
+        if let Some(peerings) = self.peerings.get() {
+            warnings.extend(grpc_port::rollback_warnings(peerings).await);
+        }
         warnings.extend(reports.iter().filter(|it| it.foreign_settings.is_none()).map(|report| {
             format!(
                 "the settings of server {:?} were not checked; run Consul's `consul validate` there",

@@ -27,6 +27,7 @@ use super::{
 use crate::{
     RpcError,
     links::NEW_LEADER_EVENT,
+    peers::grpc_port,
     replica::{gate::GateState, uuid_from_request},
 };
 
@@ -142,6 +143,9 @@ impl Shared {
                 tracing::info!("the rollback was cancelled; deleted its export");
             }
             Some(SealStep::Seal) => {
+                if let Some(peerings) = self.peerings.get() {
+                    grpc_port::await_withdrawal(peerings, index).await;
+                }
                 self.replica.command(Command::Freeze(FreezeStep::Seal(rollback.id))).await?;
             }
             Some(SealStep::Install) => self.retire(freeze.is_some()).await?,

@@ -41,6 +41,9 @@ pub(super) struct View<'a> {
     pub(super) leader: &'a Node,
     /// Case-folded names that gossip has known during this term.
     pub(super) known: &'a BTreeSet<NodeName>,
+    /// Case-folded names that have left although the leader never knew them as members, as after
+    /// `force-leave` at an agent that has run for longer.
+    pub(super) unknown_left: &'a BTreeSet<NodeName>,
     /// Names of the servers whose own description of their node is still to be written.
     pub(super) changed_servers: &'a BTreeSet<Str>,
 }
@@ -135,6 +138,10 @@ fn plan_row(view: View<'_>, row: AgentNode, member: Option<&Member>, plan: &mut 
     let is_maintained = row.serf_health.as_deref().is_some_and(is_gossip_check)
         && !node.id.is_empty()
         && !row.is_awaited;
+    let has_left = member.is_none()
+        && !is_server
+        && (is_maintained || row.is_awaited && follows_gossip(view.store, &row))
+        && view.unknown_left.contains(&node.node.folded());
     let change = match member.filter(is_own_row).map(|member| member.status) {
         Some(MemberStatus::Left) if !is_server => {
             Some(deregistration(&row, "deregistering member that left", ""))
@@ -151,6 +158,7 @@ fn plan_row(view: View<'_>, row: AgentNode, member: Option<&Member>, plan: &mut 
             stale_mark(&row, member.is_some_and(|it| it.tag(tag::STALE).is_some()))
         }
         Some(MemberStatus::Leaving) => None,
+        None if has_left => Some(deregistration(&row, "deregistering member that left", "")),
         None if !is_maintained => None,
         None if member.is_none() && view.known.contains(&node.node.folded()) => {
             Some(deregistration(&row, "deregistering member that was reaped", ""))

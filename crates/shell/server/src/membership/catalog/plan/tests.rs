@@ -15,6 +15,7 @@ struct Leader {
     members: BTreeMap<Str, Arc<Member>>,
     servers: Vec<RosterEntry>,
     known: BTreeSet<NodeName>,
+    unknown_left: BTreeSet<NodeName>,
 }
 
 impl Leader {
@@ -61,6 +62,7 @@ impl Leader {
                 servers: &self.servers,
                 leader: &empty_server(1).registration.node,
                 known: &self.known,
+                unknown_left: &self.unknown_left,
                 changed_servers: &BTreeSet::new(),
             });
             self.known = self.members.keys().map(|name| NodeName::of(name).folded()).collect();
@@ -253,4 +255,26 @@ fn check_that_a_member_reports_as_failed_becomes_critical() {
     let checks = leader.store.query(&query);
     let critical = checks.iter().filter(|check| check.status == CheckStatus::Critical);
     assert_eq!(critical.map(|check| &*check.check_id).collect::<Vec<_>>(), ["b"]);
+}
+
+#[test]
+fn leave_of_an_unknown_member_removes_only_an_absent_agents_node() {
+    let mut leader = Leader::default();
+    for (name, id) in [("Awaited", 5), ("absent", 6), ("unnamed", 7), ("alive", 8)] {
+        leader.gossip(name, id, Alive, &[]);
+    }
+    leader.gossip("s2", 2, Alive, SERVER_TAGS);
+    leader.add_to_raft(2);
+    leader.settle();
+    let check = json!([{"Node": "external", "CheckID": "serfHealth", "Status": "passing"}]);
+    leader.register(json!({"Node": "external", "Address": "10.1.1.1", "ID": node_id(9)}), check);
+    leader.members.retain(|name, _| &**name == "alive");
+    leader.known.clear();
+    let nodes = vec![(DEFAULT.into(), "Awaited".into())];
+    leader.apply(Command::NodesAwait { nodes, grace: 1_000 });
+    leader.unknown_left =
+        ["awaited", "absent", "alive", "external", "s2"].map(NodeName::from).into();
+    let names = ["Awaited", "absent", "unnamed", "alive", "external", "s2"];
+    let removed: Vec<_> = names.into_iter().filter(|name| leader.row(name) == "none").collect();
+    assert_eq!(removed, ["Awaited", "absent"]);
 }
