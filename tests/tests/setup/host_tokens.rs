@@ -72,6 +72,16 @@ fn rotation_waits_for_a_stopped_host_and_interrupts_no_call() {
         }
         client.ok(call);
         assert_eq!(leaf(&old).unwrap().status, 403);
+        let setting = "agent_ca.token_rotation_period";
+        let copy = format!("curl -s -H 'X-Consul-Token: {old}' 127.0.0.1:8500/v1/catalog/nodes");
+        assert!(client.eventually(&copy, setting).contains("ACL not found"));
+        let unknown = client.api(Some("unknown"), "GET", "/v1/catalog/nodes", "").unwrap();
+        assert_eq!(unknown.body.trim(), "ACL not found");
+        let validate = format!("consul validate {} 2>&1", client.config_dir().display());
+        assert!(client.ok(&validate).contains(setting));
+        // The rotation below completes although the host has no schedule.
+        client.extra_hcl("agent_ca { token_rotation_period = \"0s\" }");
+        assert!(!client.ok(&validate).contains(setting));
         let second = sidecar_token(&client);
         assert_eq!(host(&second), id);
 

@@ -17,6 +17,7 @@ mod outbound;
 mod own_host;
 mod package;
 mod peer_access;
+mod peer_proxy;
 mod processes;
 mod quick_start;
 mod released;

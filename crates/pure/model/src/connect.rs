@@ -4,6 +4,7 @@ mod ca_settings;
 mod server_name;
 mod spiffe_id;
 mod vault;
+mod written_config;
 
 use std::collections::BTreeMap;
 
@@ -14,6 +15,7 @@ pub use ca_settings::{CaKeyKind, CaSettings, CaSettingsError, PROVIDER_STATE_KEY
 pub use server_name::{is_reserved_for_servers, peered_sni, service_sni};
 pub use spiffe_id::{MeshGatewayId, ServiceId, SpiffeId};
 pub use vault::{KEY_PLACEHOLDER, VaultSettings, VaultState, VaultStatus};
+pub use written_config::WrittenConfig;
 
 use crate::{Secret, Str, Timestamp, shape};
 
@@ -86,6 +88,9 @@ pub struct CaState {
     /// `None` for the built-in provider.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vault: Option<Box<VaultState>>,
+    /// The last update through the API.
+    #[serde(default, skip_serializing_if = "WrittenConfig::is_empty")]
+    pub written: WrittenConfig,
 }
 
 /// The CA configuration as returned by the API.
@@ -116,6 +121,17 @@ impl CaState {
         let (common, _) = CaSettings::read_stored(&self.config);
         let vault = self.vault.as_ref().map(|vault| Box::new(vault.settings.clone()));
         CaSettings { vault, ..common }
+    }
+
+    /// Returns the configuration as the API reports it, without secrets.
+    pub fn public_config(&self) -> BTreeMap<Str, Value> {
+        if !self.written.is_empty() {
+            return self.written.0.clone();
+        }
+        // A configuration from Consul's snapshot may hold a private key, and keys without effect.
+        let mut config = self.settings().config;
+        config.extend(self.vault.iter().flat_map(|vault| vault.settings.redacted()));
+        config
     }
 
     /// Returns the public roots, as served by the API.

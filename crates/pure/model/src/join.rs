@@ -33,7 +33,10 @@ pub use removal::{
 pub use request::{
     JoinAccepted, JoinGrant, JoinRequest, JoinResponse, MAX_CLOCK_SKEW, UDP_TEST_PREFIX,
 };
-pub use rotation::{CurrentToken, CurrentTokens, RotationStatus, RotationStep};
+pub use rotation::{
+    CurrentToken, CurrentTokens, DEFAULT_ROTATION_PERIOD, MIN_ROTATION_PERIOD, RotationStatus,
+    RotationStep,
+};
 pub use stored::{
     CreatedJoinToken, JoinRole, JoinTokenInfo, JoinTokenSpec, JoinTokenStatus, MAX_JOIN_TOKENS,
     StoredJoinToken,

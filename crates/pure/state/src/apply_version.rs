@@ -7,7 +7,7 @@ use model::{ConfigEntry, mesh::config_graph::RouteVerdict};
 use crate::{Command, Store};
 
 /// Highest apply version that this release supports.
-pub const APPLY_VERSION: u32 = 9;
+pub const APPLY_VERSION: u32 = 10;
 
 /// First version in which imported services are patched, within configurable quotas.
 pub const IMPORT_PATCHES_VERSION: u32 = 8;
@@ -42,6 +42,9 @@ pub(crate) const TRUST_DOMAIN_CLAIM_VERSION: u32 = 9;
 /// First version in which reaping also removes the expired tombstones of peerings, and the free
 /// virtual IPs above the highest one in use.
 pub(crate) const LEFTOVER_ROWS_VERSION: u32 = 9;
+
+/// First version that stores the CA configuration as it was written.
+pub const WRITTEN_CA_CONFIG_VERSION: u32 = 10;
 
 /// First version with the Vault CA provider. An earlier release would drop its settings.
 pub const VAULT_CA_VERSION: u32 = 8;
@@ -236,6 +239,9 @@ impl Command {
         }
         if matches!(self, Self::ConfigPut { entry, .. } if entry.has_gateway_jwt_providers()) {
             return GATEWAY_JWT_VERSION;
+        }
+        if matches!(self, Self::CaReplace { ca, .. } if !ca.written.is_empty()) {
+            return WRITTEN_CA_CONFIG_VERSION;
         }
         if matches!(self, Self::CaInitialise(ca) | Self::CaReplace { ca, .. } if ca.vault.is_some())
         {

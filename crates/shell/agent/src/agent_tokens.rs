@@ -141,6 +141,11 @@ impl AgentTokens {
         Ok(())
     }
 
+    /// Returns `true` if a rotation on this host has replaced `secret`.
+    pub fn was_rotated(&self, secret: &Secret<String>) -> bool {
+        self.successor(secret).is_some()
+    }
+
     /// Returns the token that has replaced `secret` through rotations, if any.
     pub(crate) fn successor(&self, secret: &Secret<String>) -> Option<Secret<String>> {
         self.tokens().former.successor(secret).cloned()

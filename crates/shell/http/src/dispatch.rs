@@ -18,6 +18,7 @@ use http::{Method, Request, StatusCode, request::Parts};
 use hyper::body::Body;
 use metrics::Series;
 use model::{Caller, acl::DefaultPolicy};
+use server::RpcError;
 
 use self::audit::ClientAddress;
 use crate::{
@@ -213,7 +214,7 @@ impl HttpApi {
         Ok(Box::pin(async move {
             if !is_resolved {
                 Box::pin(call.cluster().prepare(&call.caller)).await;
-                call.identity()?;
+                require_known_token(&call)?;
             }
             if lacks_tenancy {
                 call.cluster().refresh_tenancies().await;
@@ -257,6 +258,21 @@ impl HttpApi {
         };
         Some(usize::try_from(limit).unwrap_or(usize::MAX))
     }
+}
+
+/// Fails unless the caller's token resolves. The error explains a token that this host has rotated.
+fn require_known_token(call: &Call) -> Result<(), HttpError> {
+    let Err(error) = call.cluster().identify(&call.caller) else { return Ok(()) };
+    let is_rotated = matches!(error, RpcError::TokenNotFound { .. })
+        && call.caller.token().is_some_and(|it| call.api.agent().agent_tokens().was_rotated(it));
+    let mut error = HttpError::from(error);
+    if is_rotated {
+        error.text.push_str(
+            ": this host has rotated the token; use the current one or a separate token. To stop \
+             scheduled rotations, set agent_ca.token_rotation_period = \"0s\"",
+        );
+    }
+    Err(error)
 }
 
 /// Builds a redirect target from `path` and the request's query string.

@@ -2,7 +2,10 @@
 //! answer the same requests from Consul's client agents.
 
 use agent::Agent;
-use model::{Caller, Str, connect::CaSettings};
+use model::{
+    Caller, Str,
+    connect::{CaSettings, WrittenConfig},
+};
 use serde_json::Value;
 use server::{ClusterClient, SetCa, SetVaultCa};
 use syntax::decoder::Fields;
@@ -67,6 +70,7 @@ impl CaConfigurationBody {
             .map_err(|error| HttpError::internal(format!("error configuring provider: {error}")))?;
         let request = SetCa {
             settings,
+            written: WrittenConfig::new(&self.config),
             without_cross_signing: self.without_cross_signing,
             index: (self.modify_index != 0).then_some(self.modify_index),
         };

@@ -20,7 +20,10 @@ use crate::{
     leaf::ServerLeaf,
     name::{peering_server_name, server_uri, trust_domain},
     pem,
-    service_leaf::{ServiceKeyAndCsr, ServiceLeaf, VerifiedCsr, generate_ingress_csr, to_address},
+    service_leaf::{
+        ServiceKeyAndCsr, ServiceLeaf, VerifiedCsr, generate_ingress_csr, generate_service_csr,
+        to_address,
+    },
 };
 
 /// The key of a CSR, and the names that its certificate may have.
@@ -124,6 +127,16 @@ pub fn server_csr(
     let key = key.map_err(|error| error.to_string())?;
     let request = VerifiedCsr::from_pem(&key.csr_pem).map_err(|error| error.to_string())?;
     Ok((key, ApprovedCsr(request)))
+}
+
+/// Generates a CSR like that of a sidecar on a joined host. Its key is discarded, so that the
+/// certificate grants nothing.
+pub fn host_test_csr(root: &CaRoot, datacenter: &str) -> Result<(String, ApprovedCsr), String> {
+    let domain = trust_domain(&root.external_trust_domain);
+    let uri = format!("spiffe://{domain}/ns/default/dc/{datacenter}/svc/consul-ca-test");
+    let csr_pem = generate_service_csr(&uri).map_err(|error| error.to_string())?.csr_pem;
+    let request = VerifiedCsr::from_pem(&csr_pem).map_err(|error| error.to_string())?;
+    Ok((csr_pem, ApprovedCsr(VerifiedCsr { host: Some(HostId(0)), ..request })))
 }
 
 /// Parses the stored certificate for a [`server_csr`]. Returns `None` if there is none.

@@ -24,12 +24,12 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use model::{
     Timestamp,
-    connect::{CaState, VaultStatus},
+    connect::{CaState, VaultStatus, WrittenConfig},
     join::HostId,
 };
 use pki::{LeafCsr, PeeringCertificate};
 use raft::rt;
-use state::{Command, RequestId, TableId};
+use state::{Command, RequestId, TableId, WRITTEN_CA_CONFIG_VERSION};
 use uuid::Uuid;
 
 use crate::{
@@ -103,6 +103,7 @@ impl CaManager {
             roots: vec![root.root],
             private_key: root.private_key,
             config,
+            written: WrittenConfig::default(),
             retired: BTreeMap::new(),
             create_index: 0,
             vault: None,
@@ -281,8 +282,12 @@ impl CaManager {
             let stored = ca.vault.as_ref().map(|stored| &stored.settings);
             vault.keep_credentials(stored).map_err(invalid_request)?;
         }
+        // With an outdated index, a request that differs only in form succeeds as a repetition.
+        let stores_form = !is_stale && store.apply_version() >= WRITTEN_CA_CONFIG_VERSION;
+        let written = if stores_form { params.written.clone() } else { WrittenConfig::default() };
         let changed = if ca.vault.is_none() && params.settings.vault.is_none() {
             let now = rt::unix_millis();
+            let ca = Arc::clone(&ca);
             // Key generation can take seconds, so it runs on a blocking thread.
             let changed = rt::run_blocking(move || updated_ca(&ca, params, now)).await;
             changed.map_err(|error| RpcError::internal(&error))??
@@ -297,7 +302,7 @@ impl CaManager {
         } else {
             self.vault.updated_ca(&ca, params).await?
         };
-        let Some(ca) = changed else { return Ok(()) };
+        let Some(ca) = rotation::with_written_config(&ca, changed, written) else { return Ok(()) };
         // Check the CAS index only after finding that the request changes something, so that
         // repeating an already applied request succeeds despite its outdated index.
         if is_stale {
@@ -441,6 +446,7 @@ mod tests {
             roots: vec![old, new],
             private_key: Secret::default(),
             config: CaSettings::default().config,
+            written: WrittenConfig::default(),
             create_index: 0,
             vault: None,
         }

@@ -170,7 +170,12 @@ impl ClusterLinks {
     /// Their addresses must then be IP addresses.
     #[must_use]
     pub fn with_peer_dial(self, dial: Arc<dyn rpc::Dial>) -> Self {
-        Self { peer_dial: PeerDial(Some(dial)), ..self }
+        Self { peer_dial: PeerDial { simulated: Some(dial), is_direct: true }, ..self }
+    }
+
+    /// Makes the connections to peered clusters ignore `HTTPS_PROXY`.
+    pub const fn dial_peers_directly(&mut self) {
+        self.peer_dial.is_direct = true;
     }
 
     /// Sets, for all clones, the source that says whether `default_intention_policy` is `allow`.
@@ -197,16 +202,19 @@ impl fmt::Debug for ClusterLinks {
 
 /// The source of connections to peered clusters: TCP, unless it has been replaced.
 #[derive(Clone, Default)]
-pub(crate) struct PeerDial(Option<Arc<dyn rpc::Dial>>);
+pub(crate) struct PeerDial {
+    simulated: Option<Arc<dyn rpc::Dial>>,
+    is_direct: bool,
+}
 
 impl PeerDial {
-    /// Returns `true` unless connections are simulated.
-    pub(crate) const fn is_tcp(&self) -> bool {
-        self.0.is_none()
+    /// Returns `true` if `HTTPS_PROXY` does not apply.
+    pub(crate) const fn is_direct(&self) -> bool {
+        self.is_direct
     }
 
     pub(crate) async fn connect(&self, host: &str, port: u16) -> io::Result<Box<dyn rpc::Io>> {
-        if let Some(dial) = &self.0 {
+        if let Some(dial) = &self.simulated {
             let address = SocketAddr::new(host.parse().map_err(io::Error::other)?, port);
             return dial.connect(address).await;
         }
@@ -217,7 +225,7 @@ impl PeerDial {
 
     /// Like [`Self::connect`], but never to a link-local address.
     pub(crate) async fn probe(&self, host: &str, port: u16) -> io::Result<Box<dyn rpc::Io>> {
-        if self.0.is_some() {
+        if self.simulated.is_some() {
             return self.connect(host, port).await;
         }
         Ok(Box::new(connector::connect_routable((host, port)).await?))

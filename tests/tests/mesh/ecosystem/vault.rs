@@ -13,7 +13,7 @@ use pair::{
     CONFIGURATION, ROOTS, Services, active_root, assert_hidden, cli, restart, sign,
     wait_for_finding, wait_until_synced,
 };
-use server::{Vault, text};
+use server::{POLICY, Vault, text};
 
 #[test]
 #[ignore = "release: ecosystem"]
@@ -208,4 +208,35 @@ fn certificate_of_a_host_has_its_id() {
         if reply.status == 200 { Ok(reply.json()) } else { Err(reply.body) }
     });
     assert!(pki::pem_host(&text(&leaf["CertPEM"])).is_some(), "{leaf}");
+}
+
+#[test]
+#[ignore = "release: ecosystem"]
+fn role_with_an_organization_is_refused_only_where_hosts_have_joined() {
+    let scratch = Scratch::new("vault-role").unwrap();
+    let vault = Vault::start(&scratch);
+    vault.create_mounts();
+    let policy = format!(r#"{POLICY} path "leaves/roles/*" {{ capabilities = ["read"] }}"#);
+    vault.write("sys/policies/acl/ca", &json!({"policy": policy}));
+    let write_role = |organization: &[&str]| {
+        let role = json!({
+            "allow_any_name": true, "allowed_uri_sans": "spiffe://*", "key_type": "any",
+            "require_cn": false, "organization": organization,
+        });
+        vault.write("leaves/roles/leaf-cert", &role);
+    };
+    write_role(&["Example"]);
+    let east = ClusterSpec::new("east").with_acls().start(&scratch);
+    let settings = json!({"Token": vault.create_token("1h", "0"), "TLSSkipVerify": false});
+    let mut provider = vault.provider(&settings);
+    east.request("PUT", CONFIGURATION, &provider);
+    provider["Config"]["Token"] = json!("(kept)");
+    assert_eq!(east.get(CONFIGURATION)["Config"], provider["Config"]);
+
+    east.request("PUT", "/v1/cluster/host/web-1", &json!({"Services": ["web"]}));
+    let reply = east.agent().request("PUT", CONFIGURATION, &provider.to_string()).unwrap();
+    assert!(reply.body.contains("such as organization"), "{reply:?}");
+    wait_for_finding(&east, "joined hosts get no certificate");
+    write_role(&[]);
+    east.request("PUT", CONFIGURATION, &provider);
 }

@@ -5,11 +5,14 @@ use std::{
     time::Duration,
 };
 
-use model::agent_ca::{CA_FILE, DIRECTORY, SERVER_FILE};
+use model::{
+    agent_ca::{CA_FILE, DIRECTORY, SERVER_FILE},
+    join::MIN_ROTATION_PERIOD,
+};
 
 use super::tls::{TlsAuthority, TlsConfig};
 use crate::error::{ConfigError, TlsSettingError};
-use crate::read::{duration_at_least, is_enabled};
+use crate::read::{duration, duration_at_least, is_enabled};
 use crate::settings::Settings;
 
 /// Minimum `cert_ttl`. A certificate is renewed after half of its lifetime, and its validity has a
@@ -27,12 +30,20 @@ pub struct AgentCaConfig {
     pub ca_ttl: Duration,
     /// `false` leaves the gossip keys to the members, as in Consul.
     pub manages_keyring: bool,
+    /// Age at which the host's ACL tokens are rotated; `None` if only an operator rotates them.
+    pub token_rotation_period: Option<Duration>,
 }
 
 impl AgentCaConfig {
     pub(super) fn build(settings: &Settings, tls: &TlsConfig) -> Result<Option<Self>, ConfigError> {
         let cert_ttl = duration_at_least(settings, "agent_ca.cert_ttl", MIN_CERT_TTL, "4s")?;
         let ca_ttl = duration_at_least(settings, "agent_ca.ca_ttl", MIN_CA_TTL, "10s")?;
+        let key = "agent_ca.token_rotation_period";
+        let token_rotation_period = if duration(settings, key)?.is_zero() {
+            None
+        } else {
+            Some(duration_at_least(settings, key, MIN_ROTATION_PERIOD, "24h, or 0s for never")?)
+        };
         if !is_enabled(settings, "agent_ca.enabled") {
             return Ok(None);
         }
@@ -66,6 +77,6 @@ impl AgentCaConfig {
             "another cert_file for HTTPS and gRPC, because only RPC gets the renewed certificate",
         )?;
         let manages_keyring = is_enabled(settings, "agent_ca.manage_keyring");
-        Ok(Some(Self { directory, cert_ttl, ca_ttl, manages_keyring }))
+        Ok(Some(Self { directory, cert_ttl, ca_ttl, manages_keyring, token_rotation_period }))
     }
 }

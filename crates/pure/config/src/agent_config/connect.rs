@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 
 use crate::error::ConfigError;
 use crate::network::Network;
+use crate::read::is_enabled;
 use crate::settings::Settings;
 use crate::warning::Warning;
 
@@ -50,6 +51,8 @@ pub struct ConnectConfig {
     pub cluster_id: Option<String>,
     /// `connect.ca_config`: initial CA configuration of a new cluster.
     pub ca: CaSettings,
+    /// `peering.use_https_proxy`.
+    pub dials_peers_through_proxy: bool,
     /// `xds.allowed_cidrs`.
     xds_networks: Vec<Network>,
 }
@@ -112,6 +115,7 @@ impl ConnectConfig {
             })
         });
         Ok(Self {
+            dials_peers_through_proxy: is_enabled(settings, "peering.use_https_proxy"),
             xds_networks: networks.collect::<Result<_, _>>()?,
             // Auto-encrypt needs the CA, so it enables the service mesh, as in Consul.
             enabled: settings.bool("connect.enabled").unwrap_or(true)

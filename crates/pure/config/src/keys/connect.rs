@@ -18,6 +18,13 @@ pub(super) const KEYS: &[Key] = &[
          and prepared query failover.",
     ),
     key(
+        "peering.use_https_proxy",
+        Bool,
+        "On servers, dials peers through the proxy in `HTTPS_PROXY`, if that is set. With `false`, \
+         they are dialed directly.",
+    )
+    .default("true"),
+    key(
         "peering.test_allow_peer_registrations",
         Bool,
         "Allows tests to register imported services.",
@@ -168,6 +175,12 @@ pub(super) const KEYS: &[Key] = &[
         "Distributes the gossip keys, and replaces them when a host is removed. Set on servers.",
     )
     .default("true"),
+    key(
+        "agent_ca.token_rotation_period",
+        Duration,
+        "Age at which this host replaces its ACL tokens: at least `24h`, or `0s` for never.",
+    )
+    .default("720h"),
     key("auto_encrypt.tls", Bool, "Requests a client TLS certificate from the servers."),
     key("auto_encrypt.allow_tls", Bool, "Allows this server to issue TLS certificates to clients."),
     key("auto_encrypt.dns_san", StringList, "Additional DNS SANs for auto-encrypt certificates."),

@@ -325,7 +325,7 @@ impl CaSettings {
 
 /// Returns the first certificate block in a PEM string, or an empty string if there is none. The
 /// input may also contain a private key.
-fn first_certificate(pem: &str) -> &str {
+pub(super) fn first_certificate(pem: &str) -> &str {
     const END: &str = "-----END CERTIFICATE-----";
     let block = pem.find("-----BEGIN CERTIFICATE-----").and_then(|begin| pem.get(begin..));
     let end = |block: &str| Some(block.find(END)? + END.len());
@@ -338,20 +338,22 @@ fn read_non_empty_string(fields: &mut Fields<'_, '_>, name: &'static str) -> Opt
     (!value.is_empty()).then(|| value.to_string())
 }
 
+/// The keys of [`CaSettings::config`].
+pub(super) const STORED_KEYS: [&str; 11] = [
+    MAX_CONCURRENT_KEY,
+    MAX_PER_SECOND_KEY,
+    "IntermediateCertTTL",
+    "LeafCertTTL",
+    "PrivateKey",
+    "PrivateKeyBits",
+    "PrivateKeyType",
+    "RootCert",
+    "RootCertTTL",
+    "RotationPeriod",
+    PROVIDER_STATE_KEY,
+];
+
 fn redacted_config(config: &Value, settings: &CaSettings) -> BTreeMap<Str, Value> {
-    const STORED_KEYS: [&str; 11] = [
-        MAX_CONCURRENT_KEY,
-        MAX_PER_SECOND_KEY,
-        "IntermediateCertTTL",
-        "LeafCertTTL",
-        "PrivateKey",
-        "PrivateKeyBits",
-        "PrivateKeyType",
-        "RootCert",
-        "RootCertTTL",
-        "RotationPeriod",
-        PROVIDER_STATE_KEY,
-    ];
     let mut problems = Vec::new();
     let mut fields = Fields::new("", config, &mut problems);
     let mut redacted = BTreeMap::new();

@@ -13,7 +13,7 @@ use crate::{Secret, Str, Timestamp};
 pub const KEY_PLACEHOLDER: &str = "(kept)";
 
 /// Login parameters that the API reveals. Every other one is treated as a credential.
-const PUBLIC_PARAMS: [&str; 16] = [
+pub(super) const PUBLIC_PARAMS: [&str; 16] = [
     "filename",
     "header_value",
     "name",
@@ -230,9 +230,9 @@ impl VaultSettings {
         Ok(())
     }
 
-    /// Returns the settings as the API reports them, with [`KEY_PLACEHOLDER`] for credentials.
-    pub fn redacted(&self) -> BTreeMap<Str, Value> {
-        let texts = [
+    /// Returns the text settings that are not secret, with their keys.
+    pub(super) fn texts(&self) -> [(&'static str, &Str); 11] {
+        [
             ("Address", &self.address),
             ("Namespace", &self.namespace),
             ("RootPKIPath", &self.root_path),
@@ -244,8 +244,12 @@ impl VaultSettings {
             ("CertFile", &self.cert_file),
             ("KeyFile", &self.key_file),
             ("TLSServerName", &self.tls_server_name),
-        ];
-        let texts = texts.into_iter().filter(|(_, text)| !text.is_empty());
+        ]
+    }
+
+    /// Returns the settings as the API reports them, with [`KEY_PLACEHOLDER`] for credentials.
+    pub fn redacted(&self) -> BTreeMap<Str, Value> {
+        let texts = self.texts().into_iter().filter(|(_, text)| !text.is_empty());
         let mut config: BTreeMap<Str, Value> =
             texts.map(|(name, text)| (name.into(), Value::from(&**text))).collect();
         if self.tls_skip_verify {

@@ -7,13 +7,17 @@
 //! The agent token sets the pace: the other tokens are due when it is, or while it has a
 //! predecessor. Only the agent knows which of them no operator has copied, so it names them.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::host::{HostToken, JoinedHost, TokenPurpose};
 use crate::{NodeName, Str, Timestamp};
 
-/// Age at which a host's agent token is rotated: 30 days.
-const INTERVAL_NANOS: i64 = 30 * 24 * 3_600 * 1_000_000_000;
+/// Default age at which a host's agent token is rotated.
+pub const DEFAULT_ROTATION_PERIOD: Duration = Duration::from_secs(30 * 86_400);
+/// Minimum of that age, which bounds the writes that a host can cause.
+pub const MIN_ROTATION_PERIOD: Duration = Duration::from_secs(86_400);
 
 impl JoinedHost {
     /// Returns the host's tokens without the predecessors of an unfinished rotation.
@@ -44,10 +48,18 @@ impl CurrentTokens {
         self.0.iter().find(|it| it.token.purpose == TokenPurpose::Agent)
     }
 
-    /// Returns those of the `managed` purposes that should get a successor.
-    pub fn due(&self, managed: &[TokenPurpose], now: Timestamp) -> Vec<TokenPurpose> {
+    /// Returns those of the `managed` purposes that should get a successor. Without a `period`,
+    /// only a rotation that an operator has begun makes them due.
+    pub fn due(
+        &self,
+        managed: &[TokenPurpose],
+        period: Option<Duration>,
+        now: Timestamp,
+    ) -> Vec<TokenPurpose> {
         let Some(agent) = self.agent() else { return Vec::new() };
-        let is_old = now.0.saturating_sub(agent.created.0) >= INTERVAL_NANOS;
+        let age = u64::try_from(now.0.saturating_sub(agent.created.0)).unwrap_or_default();
+        let age = Duration::from_nanos(age);
+        let is_old = period.is_some_and(|period| age >= period.max(MIN_ROTATION_PERIOD));
         let is_due = |it: &&CurrentToken| match agent.predecessor {
             Some(_) => it.created < agent.created,
             None => is_old && managed.contains(&TokenPurpose::Agent),
@@ -106,6 +118,9 @@ mod tests {
     use super::*;
     use crate::Secret;
 
+    const DAY_NANOS: i64 = 86_400_000_000_000;
+    const PERIOD: Option<Duration> = Some(DEFAULT_ROTATION_PERIOD);
+
     fn token(purpose: TokenPurpose, created: i64, is_rotating: bool) -> CurrentToken {
         let token = HostToken { purpose, accessor_id: "a".into(), secret_id: Secret::default() };
         let predecessor = is_rotating.then(|| token.clone());
@@ -113,19 +128,33 @@ mod tests {
     }
 
     #[test]
+    fn period_has_a_minimum_and_does_not_hold_back_a_begun_rotation() {
+        use TokenPurpose::{Agent, Dns};
+        let tokens = CurrentTokens(vec![token(Agent, 0, false)]);
+        let is_due = |period, now| !tokens.due(&[Agent], period, Timestamp(now)).is_empty();
+        assert!(!is_due(None, i64::MAX));
+        let long = Some(MIN_ROTATION_PERIOD * 90);
+        assert!(!is_due(long, 89 * DAY_NANOS) && is_due(long, 90 * DAY_NANOS));
+        let short = Some(Duration::ZERO);
+        assert!(!is_due(short, -1) && !is_due(short, DAY_NANOS - 1) && is_due(short, DAY_NANOS));
+        let begun = CurrentTokens(vec![token(Agent, 1, true), token(Dns, 0, false)]);
+        assert_eq!(begun.due(&[Agent, Dns], None, Timestamp(2)), [Dns]);
+    }
+
+    #[test]
     fn managed_tokens_are_due_with_the_agent_token() {
         use TokenPurpose::{Agent, Dns, Gateway};
         let managed = [Agent, Dns];
         let tokens = CurrentTokens([Agent, Dns, Gateway].map(|it| token(it, 0, false)).into());
-        assert_eq!(tokens.due(&managed, Timestamp(INTERVAL_NANOS - 1)), []);
-        assert_eq!(tokens.due(&managed, Timestamp(INTERVAL_NANOS)), managed);
-        assert_eq!(tokens.due(&[Dns], Timestamp(INTERVAL_NANOS)), []);
+        assert_eq!(tokens.due(&managed, PERIOD, Timestamp(30 * DAY_NANOS - 1)), []);
+        assert_eq!(tokens.due(&managed, PERIOD, Timestamp(30 * DAY_NANOS)), managed);
+        assert_eq!(tokens.due(&[Dns], PERIOD, Timestamp(30 * DAY_NANOS)), []);
         assert_eq!(tokens.successor_time(Timestamp(-5)), Timestamp(1));
 
         let begun = CurrentTokens(vec![token(Agent, 1, true), token(Dns, 0, false)]);
-        assert_eq!(begun.due(&managed, Timestamp(2)), [Dns]);
+        assert_eq!(begun.due(&managed, PERIOD, Timestamp(2)), [Dns]);
         assert_eq!(begun.status(), RotationStatus { pending: vec![Agent], unchanged: vec![Dns] });
         let followed = CurrentTokens(vec![token(Agent, 1, true), token(Dns, 1, false)]);
-        assert_eq!(followed.due(&managed, Timestamp(2 * INTERVAL_NANOS)), []);
+        assert_eq!(followed.due(&managed, PERIOD, Timestamp(60 * DAY_NANOS)), []);
     }
 }

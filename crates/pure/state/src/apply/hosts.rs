@@ -130,3 +130,8 @@ fn add_purpose(services: &mut CertifiedServices, purpose: &TokenPurpose) {
         TokenPurpose::Service(_) | TokenPurpose::Gateway => services.any = true,
     }
 }
+
+/// Returns `true` if any partition has a host from `cluster init` or `cluster join`.
+pub fn has_joined_hosts(store: &Store) -> bool {
+    store.joined_hosts.rows.values().next().is_some()
+}

@@ -484,6 +484,7 @@ fn ca_replace_is_check_and_set() {
         config: [("LeafCertTTL".into(), leaf_ttl.into())].into(),
         retired: Default::default(),
         vault: None,
+        written: Default::default(),
         create_index: 0,
     };
     let replace = |ca, index| Command::CaReplace { ca, index };

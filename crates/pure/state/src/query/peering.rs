@@ -296,9 +296,7 @@ impl Reader<'_> {
 
 fn read_ca_configuration(reader: &Reader<'_>) -> Option<CaConfiguration> {
     let ca = reader.ca()?;
-    // A configuration from Consul's snapshot may hold a private key, and keys that have no effect.
-    let mut config = ca.settings().config;
-    config.extend(ca.vault.iter().flat_map(|vault| vault.settings.redacted()));
+    let config = ca.public_config();
     Some(CaConfiguration {
         uses_vault: ca.vault.is_some(),
         config,

@@ -215,6 +215,7 @@ fn names_a_refusing_proxy_and_suggests_a_token_only_if_the_peer_is_unreachable()
         "the proxy proxy:3128 opens no tunnel to 10.9.0.1:8503 (status 403), for 2 min 31 s"
     );
     assert!(suggests_token(&refused));
+    assert!(refused.details.iter().any(|line| line.contains("peering.use_https_proxy = false")));
     let starting = fixture.diagnose_dial_failure(Finding::PeerStarting { address: ADDRESS.into() });
     assert!(!suggests_token(&starting));
 }

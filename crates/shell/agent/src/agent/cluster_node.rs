@@ -77,6 +77,9 @@ impl ClusterNode {
         links.secret_store = config.state_dir().map(|path| Arc::new(SecretFile::new(path)) as _);
         links.agent_ca = agent_ca;
         links.admits_any_server = config.raft.admits_any_server;
+        if !config.connect.dials_peers_through_proxy {
+            links.dial_peers_directly();
+        }
         let doctor = DoctorState::new();
         pool.serf().set_responder(Arc::clone(&doctor) as _);
         let Some(rpc_socket) = rpc_socket else {

@@ -107,11 +107,12 @@ async fn advance(agent: &Agent, data_dir: &Path, tokens: &CurrentTokens) -> Resu
         let tokens = tokens.clone();
         spawn_blocking(move || save(&agent_tokens, &data_dir, &tokens))
     };
-    let managed = saving.await.map_err(|it| it.to_string())?.map_err(|it| it.to_string())?;
+    let mut managed = saving.await.map_err(|it| it.to_string())?.map_err(|it| it.to_string())?;
     let mut retired: Vec<Str> = Vec::new();
     let mut result = Ok(());
+    let period = agent.startup_config().agent_ca.as_ref().and_then(|it| it.token_rotation_period);
     // Retire nothing while successors are due, because the agent token's predecessor keeps them so.
-    if tokens.due(&managed, now()).is_empty() {
+    if tokens.due(&managed, period, now()).is_empty() {
         for predecessor in tokens.0.iter().filter_map(|it| it.predecessor.as_ref()) {
             match require_unused(agent, predecessor) {
                 Ok(()) => retired.push(predecessor.accessor_id.clone()),
@@ -121,14 +122,17 @@ async fn advance(agent: &Agent, data_dir: &Path, tokens: &CurrentTokens) -> Resu
         if retired.is_empty() {
             return result;
         }
+        // Ask for no successor, or a leader that assumes the default period could begin a rotation.
+        managed.clear();
         sleep(RETIREMENT_DELAY).await;
     }
     let node = agent.local().node();
     let agent_token = own.token.secret_id.clone();
+    let period_secs = period.as_ref().map(Duration::as_secs);
     let request = RotateHostTokens {
         partition: node.partition.clone(),
         node: node.node.clone(),
-        action: RotationAction::Continue { agent_token, managed, retired },
+        action: RotationAction::Continue { agent_token, managed, retired, period_secs },
     };
     agent.cluster().operate(&Caller::ANONYMOUS, request).await.map_err(|it| it.to_string())?;
     result

@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use crate::{StartError, storage::small_file};
 
 pub(super) const FILE: &str = "former-tokens.json";
-/// Maximum number of former secrets of one token, which lasts for ten years of rotations.
-const MAX_FORMER: usize = 128;
+/// Maximum number of former secrets of one token, which lasts for ten years of daily rotations.
+const MAX_FORMER: usize = 3_660;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Lineage {
@@ -132,8 +132,9 @@ mod tests {
     fn bounded_record_leads_from_former_secrets_to_the_current_one() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(FILE);
-        let mut record = FormerTokens::load(&path).unwrap();
-        for generation in 1..=200 {
+        let mut record = FormerTokens::load(&path).unwrap().updated(&rotating(1));
+        record.0[0].former.resize(MAX_FORMER, "other".into());
+        for generation in 198..=200 {
             record = record.updated(&rotating(generation));
         }
         assert_eq!(record.updated(&rotating(200)), record);

@@ -43,7 +43,7 @@ pub(crate) fn link(config: &AgentConfig) -> Result<Option<Arc<AgentCaLink>>, Sta
     let Some(settings) = config.agent_ca.as_ref().filter(|_| config.server) else {
         return Ok(None);
     };
-    let AgentCaConfig { directory, cert_ttl, ca_ttl, manages_keyring } = settings.clone();
+    let AgentCaConfig { directory, cert_ttl, ca_ttl, manages_keyring, .. } = settings.clone();
     let link = AgentCaLink { cert_ttl, ca_ttl, manages_keyring, ..AgentCaLink::default() };
     let token = small_file::read(&directory.join(BOOTSTRAP_TOKEN_FILE))?.trim().to_owned();
     *link.bootstrap_token.lock() = (!token.is_empty()).then(|| Secret::new(token));

@@ -1,7 +1,8 @@
 //! `consul validate`.
 
 use config::{AgentArgs, AgentConfig, ConfigError, FileDefinitions, Format};
-use model::Timestamp;
+use connector::forward::ProxySettings;
+use model::{Timestamp, peering::PeeringEnabled};
 use tls_files::{CertificateUses, TlsFiles};
 
 use crate::config_files::{self, ConfigFile};
@@ -96,6 +97,8 @@ impl Subcommand for Validate {
         let report =
             problems.iter().map(|it| format!("Warning: {it}")).fold(report, Report::notice);
         let notices = agent.mesh_access_notices().into_iter().chain(acl_notices(&agent));
+        let notices = notices.chain(rotation_notice(&agent)).map(str::to_owned);
+        let notices = notices.chain(proxy_notice(&agent, call.environment, &call.args));
         let report = notices.filter(|_| !self.quiet).fold(report, Report::notice);
         let only_joins = agent.server
             && agent.raft.mode == config::BootstrapMode::Join
@@ -131,6 +134,54 @@ fn acl_notices(agent: &AgentConfig) -> Vec<&'static str> {
         (agent.acl.enforces_host_node && agent.agent_ca.is_some(), HOST_NODE_NOTICE),
     ];
     notices.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text).collect()
+}
+
+const ROTATION_NOTICE: &str = "This host replaces its ACL tokens every 30 days, which ends every \
+    copy of them: give other programs their own tokens, or set agent_ca.token_rotation_period = \
+    \"0s\".";
+
+fn rotation_notice(agent: &AgentConfig) -> Option<&'static str> {
+    let is_chosen = agent.settings.is_explicit("agent_ca.token_rotation_period");
+    (agent.acl.enabled && agent.agent_ca.is_some() && !is_chosen).then_some(ROTATION_NOTICE)
+}
+
+/// Names the forward proxy of a server, and says whether its peerings use it.
+fn proxy_notice(
+    agent: &AgentConfig,
+    environment: &Environment,
+    paths: &[String],
+) -> Option<String> {
+    if !agent.server || agent.peering == PeeringEnabled::Off {
+        return None;
+    }
+    // The service gets its variables from `consul.env`, which the operator's shell has not read.
+    let in_files = paths.iter().filter_map(|path| {
+        let path = environment.resolve_path(path);
+        let directory = if path.is_dir() { path.as_path() } else { path.parent()? };
+        let text = std::fs::read_to_string(directory.join("consul.env")).ok()?;
+        Some(("consul.env", ProxySettings::from_variables(|name| assigned_value(&text, name))))
+    });
+    let own = ProxySettings::from_variables(|name| environment.variable(name).map(str::to_owned));
+    let (source, address) = in_files
+        .chain([("this environment", own)])
+        .find_map(|(source, settings)| Some((source, settings.address().transpose()?)))?;
+    let address = address.unwrap_or_else(|error| error.to_string());
+    let proxy = format!("HTTPS_PROXY of {source} ({address})");
+    Some(if agent.connect.dials_peers_through_proxy {
+        format!(
+            "This server dials peers through {proxy}, except those in NO_PROXY: check that the \
+             proxy reaches them, or set peering.use_https_proxy = false."
+        )
+    } else {
+        format!("This server dials peers directly, despite {proxy}.")
+    })
+}
+
+/// Returns the last value of a variable in one of systemd's environment files.
+fn assigned_value(text: &str, name: &str) -> Option<String> {
+    let mut assignments = text.lines().filter_map(|line| line.split_once('='));
+    let (_, value) = assignments.rfind(|(key, _)| key.trim() == name)?;
+    Some(value.trim().trim_matches(['"', '\'']).to_owned())
 }
 
 fn check_data_dir(agent: &AgentConfig, environment: &Environment) -> Result<(), ConfigError> {

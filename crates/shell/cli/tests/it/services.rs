@@ -309,6 +309,31 @@ fn validate_names_the_export_guard_where_it_applies() {
 }
 
 #[test]
+fn validate_names_the_proxy_of_a_server_without_its_password() {
+    let scratch = ScratchDir::new("peer-proxy");
+    let notices = |hcl: &str, url: &str| {
+        scratch.write("agent.hcl", &format!("data_dir = \"data\"\n{hcl}\n"));
+        let run = CliRunner::default().directory(scratch.path()).variable("HTTPS_PROXY", url);
+        let outcome = run.consul(&["validate", "agent.hcl"]);
+        assert!(outcome.exit == 0 && !outcome.stderr.contains("hunter2"), "{}", outcome.stderr);
+        outcome.stderr
+    };
+    let url = "http://user:hunter2@proxy.example:3128";
+    let server = "server = true";
+    let named = notices(server, url);
+    assert!(named.contains("(proxy.example:3128)") && named.contains("use_https_proxy = false"));
+    assert!(notices(server, "http://user:hunter2").contains("invalid or unsupported URL"));
+    let direct = notices("server = true peering { use_https_proxy = false }", url);
+    assert!(direct.contains("dials peers directly"), "{direct}");
+    for (hcl, url) in [(server, ""), ("", url), ("server = true peering { enabled = false }", url)]
+    {
+        assert!(!notices(hcl, url).contains("HTTPS_PROXY"), "{hcl}");
+    }
+    scratch.write("consul.env", &format!("https_proxy=\"{url}\"\n# https_proxy=http://old\n"));
+    assert!(notices(server, "").contains("HTTPS_PROXY of consul.env (proxy.example:3128)"));
+}
+
+#[test]
 fn validate_checks_files_without_an_agent() {
     let scratch = ScratchDir::new("validate");
     scratch.write("good.hcl", "data_dir = \"data\"\ndatacenter = \"dc1\"\n");

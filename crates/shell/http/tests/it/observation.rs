@@ -137,12 +137,15 @@ async fn reads_and_updates_ca_configuration() {
     let read = response.json()["ModifyIndex"].as_u64().unwrap();
     // The configuration round-trips. Only a change of key settings rotates the root.
     assert_eq!(set(&response.body).await.status, 200);
-    // Setting a field explicitly to its default value is also a no-op that leaves the index
-    // unchanged.
+    assert_eq!(cluster.get("/v1/connect/ca/configuration").await.body, response.body);
+    // Fields that change nothing read back too. The repetition has an outdated index.
     let mut named = response.json();
     named["Config"]["PrivateKeyBits"] = 256.into();
-    assert_eq!(set(&named.to_string()).await.status, 200);
-    assert_eq!(cluster.get("/v1/connect/ca/configuration").await.body, response.body);
+    named["Config"]["SkipValidate"] = false.into();
+    for _ in 0..2 {
+        assert_eq!(set(&named.to_string()).await.status, 200);
+    }
+    assert_eq!(cluster.get("/v1/connect/ca/configuration").await.json()["Config"], named["Config"]);
     let custom = r#"{"Provider": "consul", "Config": {"test_state": {"a": "b"}}}"#;
     assert_eq!(set(custom).await.status, 200);
     let state = cluster.get("/v1/connect/ca/configuration").await.json()["State"].clone();

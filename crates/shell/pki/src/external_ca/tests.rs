@@ -84,6 +84,20 @@ fn certificate_of_a_host_must_have_exactly_its_subject() {
 }
 
 #[test]
+fn host_test_reveals_a_role_that_adds_subject_fields() {
+    let [root, signer] = [(); 2].map(|()| authority());
+    let issuer = signed_by(&signer, &root);
+    let (_, request) = host_test_csr(&root.root, "dc1").unwrap();
+    let name = format!("CN={}", request.common_name().unwrap());
+    let uri = request.0.uri.as_str();
+    let accept = |names: &[&str]| {
+        request.accept(&certify(&signer, &request, names), &issuer, &root.root, NOW)
+    };
+    accept(&[uri, name.as_str()]).unwrap();
+    assert_eq!(accept(&[uri, name.as_str(), "O=corp"]), Err(ExternalCaError::NotApproved));
+}
+
+#[test]
 fn first_request_of_a_consul_agent_is_accepted_for_its_own_node_only() {
     let [root, signer] = [(); 2].map(|()| authority());
     let issuer = signed_by(&signer, &root);

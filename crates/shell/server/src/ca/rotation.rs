@@ -3,7 +3,7 @@
 use model::{
     Tenancy,
     acl::{Access::Write, Permission, Required, Resource},
-    connect::{CaRoot, CaSettings, CaState, KEY_PLACEHOLDER, VaultSettings},
+    connect::{CaRoot, CaSettings, CaState, KEY_PLACEHOLDER, VaultSettings, WrittenConfig},
 };
 use pki::NewRoot;
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,9 @@ pub struct SetCa {
     pub without_cross_signing: bool,
     /// Check-and-set index: if set, it must equal the CA's modify index.
     pub index: Option<u64>,
+    /// Empty if an agent of an earlier release has received the request.
+    #[serde(default, skip_serializing_if = "WrittenConfig::is_empty")]
+    pub written: WrittenConfig,
 }
 
 /// A [`SetCa`] that selects Vault. It is a separate operation so that a server of an earlier
@@ -71,6 +74,17 @@ pub(super) fn updated_ca(
         replace_root(&mut updated, next, without_cross_signing, now)?;
     }
     Ok(Some(updated))
+}
+
+/// Returns the CA to store after an update; `None` if neither its settings nor their form change.
+pub(super) fn with_written_config(
+    stored: &CaState,
+    changed: Option<CaState>,
+    written: WrittenConfig,
+) -> Option<CaState> {
+    let has_new_form = !written.is_empty() && written.0 != stored.public_config();
+    let ca = changed.or_else(|| has_new_form.then(|| stored.clone()))?;
+    Some(CaState { written, ..ca })
 }
 
 /// Returns `true` if the settings equal the CA's once defaults are applied.
@@ -170,6 +184,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn update_without_a_written_form_leaves_no_outdated_one() {
+        let stored = serde_json::json!({
+            "cluster_id": "c1", "roots": [], "private_key": "k", "written": {"LeafCertTTL": "72h"},
+        });
+        let stored: CaState = serde_json::from_value(stored).unwrap();
+        assert_eq!(with_written_config(&stored, None, WrittenConfig::default()), None);
+        let config = [("LeafCertTTL".into(), "2h".into())].into();
+        let changed = Some(CaState { config, ..stored.clone() });
+        let updated = with_written_config(&stored, changed, WrittenConfig::default()).unwrap();
+        assert_eq!(updated.public_config()["LeafCertTTL"], "2h");
+    }
+
+    #[test]
     fn new_vault_login_requires_acl_write() {
         let may_set = |address: &str, login_type: &str, rules: &str| {
             let vault = VaultSettings {
@@ -178,7 +205,12 @@ mod tests {
                 ..VaultSettings::default()
             };
             let settings = CaSettings { vault: Some(Box::new(vault)), ..CaSettings::default() };
-            let request = SetVaultCa(SetCa { settings, without_cross_signing: false, index: None });
+            let request = SetVaultCa(SetCa {
+                settings,
+                written: WrittenConfig::default(),
+                without_cross_signing: false,
+                index: None,
+            });
             let authorizer = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
             let required = request.required_permissions(None);
             required.is_met(&Caller::ANONYMOUS, &|permission| authorizer.allows(permission))
@@ -202,6 +234,7 @@ mod tests {
             retired: Default::default(),
             create_index: 0,
             vault: None,
+            written: Default::default(),
         };
         for _ in 0..40 {
             replace_root(&mut ca, root(), false, 1_000_000).unwrap();

@@ -18,7 +18,7 @@ use cloud::{Environment, vault::VaultClient};
 use futures_util::future::BoxFuture;
 use model::{
     Secret, Timestamp,
-    connect::{CaRoot, CaSettings, CaState, VaultStatus},
+    connect::{CaRoot, CaSettings, CaState, VaultStatus, WrittenConfig},
 };
 use parking_lot::Mutex;
 use pki::{
@@ -233,8 +233,11 @@ impl VaultProvider {
             !leaf.server_name.eq_ignore_ascii_case(&name)
                 || is_due(leaf.not_before, leaf.not_after, end, now_secs())
         });
+        // This failure is returned last, so that the servers' certificate is still renewed.
+        let mut host_test = Ok(());
         if self.needs_signature.swap(false, Ordering::Relaxed) || is_leaf_due || !is_current {
             let state = issuer.certify_servers(root, datacenter).await?;
+            host_test = self.test_hosts(&issuer, root).await;
             if is_leaf_due {
                 ca.vault = Some(state);
             }
@@ -250,7 +253,15 @@ impl VaultProvider {
         {
             status.error = Some(format!("failed to store the certificates from Vault: {error}"));
         }
-        Ok(())
+        host_test
+    }
+
+    /// Tests a host's certificate. A cluster without hosts works with any subject, so it passes.
+    async fn test_hosts(&self, issuer: &VaultIssuer, root: &CaRoot) -> Result<(), String> {
+        if !state::hosts::has_joined_hosts(&self.replica.store()) {
+            return Ok(());
+        }
+        Box::pin(issuer.test_host_certificate(root, &self.replica.options().datacenter)).await
     }
 
     async fn replace_intermediate(
@@ -286,6 +297,7 @@ impl VaultProvider {
             roots: vec![root],
             private_key: Secret::default(),
             config: issuer.settings.config.clone(),
+            written: WrittenConfig::default(),
             retired: BTreeMap::new(),
             create_index: 0,
         };
@@ -398,6 +410,7 @@ impl VaultProvider {
         }
         let state = issuer.certify_servers(&root, &self.replica.options().datacenter).await;
         let vault = Some(state.map_err(failed)?);
+        self.test_hosts(&issuer, &root).await.map_err(failed)?;
         if root == *active && has_same_settings(ca, settings) {
             return Ok(None);
         }

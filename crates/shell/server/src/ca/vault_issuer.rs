@@ -124,6 +124,26 @@ impl VaultIssuer {
         approved.accept(&leaf, &issuer, root, now_secs()).map_err(LeafError::Discarded)
     }
 
+    /// Fails unless Vault signs a joined host's certificate, whose subject must be exact.
+    pub(super) async fn test_host_certificate(
+        &self,
+        root: &CaRoot,
+        datacenter: &str,
+    ) -> Result<(), String> {
+        let (csr_pem, approved) = external_ca::host_test_csr(root, datacenter)?;
+        let cause = match self.sign(root, &csr_pem, &approved).await {
+            Ok(_) => return Ok(()),
+            Err(LeafError::Discarded(ExternalCaError::NotApproved)) => {
+                "Vault changes the subject or the names".to_owned()
+            }
+            Err(error) => error.to_string(),
+        };
+        Err(format!(
+            "joined hosts get no certificate ({cause}); the role leaf-cert at IntermediatePKIPath \
+             must allow the common name h-HOST_ID, and set no subject field such as organization"
+        ))
+    }
+
     /// Returns the provider's state with a new server certificate, which proves that Vault signs.
     pub(super) async fn certify_servers(
         &self,

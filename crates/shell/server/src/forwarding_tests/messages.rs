@@ -99,7 +99,8 @@ async fn peering_and_mesh_operations_survive() {
     run(cluster, ChangeIntention(IntentionChange::Create { destination, source })).await;
     let config = json!({"LeafCertTTL": "2h", "PrivateKeyBits": 384, "CSRMaxPerSecond": 1.5});
     let settings = CaSettings::read("Config", &config).unwrap();
-    run(cluster, SetCa { settings, without_cross_signing: false, index: None }).await;
+    let written = model::connect::WrittenConfig::new(&config);
+    run(cluster, SetCa { settings, written, without_cross_signing: false, index: None }).await;
     let domain = cluster.server(0).store().ca_state().unwrap().trust_domain();
     let csr = pki::generate_service_csr(&format!("spiffe://{domain}/ns/default/dc/dc1/svc/web"));
     run(cluster, SignLeaf { csr_pem: csr.unwrap().csr_pem }).await;

@@ -1,9 +1,14 @@
 //! Begins and continues the rotation of a host's ACL tokens; see [`model::join::CurrentTokens`].
 
+use std::time::Duration;
+
 use model::{
     NodeName, Secret, Str, Tenancy,
     acl::{Access::Write, Permission, Required, Resource},
-    join::{CurrentTokens, HostToken, RotationStatus, RotationStep, TokenPurpose},
+    join::{
+        CurrentTokens, DEFAULT_ROTATION_PERIOD, HostToken, RotationStatus, RotationStep,
+        TokenPurpose,
+    },
 };
 use serde::{Deserialize, Serialize};
 use state::{Command, Reader, RequestId, query::host_tokens};
@@ -30,6 +35,9 @@ pub enum RotationAction {
         agent_token: Secret<String>,
         managed: Vec<TokenPurpose>,
         retired: Vec<Str>,
+        /// The host's rotation period. The default applies without it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        period_secs: Option<u64>,
     },
 }
 
@@ -55,13 +63,14 @@ impl RotateHostTokens {
         let tokens = read();
         let now = replica.now();
         let (due, retired) = match action {
-            RotationAction::Continue { agent_token, managed, retired } => {
+            RotationAction::Continue { agent_token, managed, retired, period_secs } => {
                 let agent = tokens.agent().map(|it| &it.token.secret_id);
                 if !agent.is_some_and(|secret| secret.constant_time_eq(&agent_token)) {
                     let text = "Permission denied: this is not the host's current agent token";
                     return Err(RpcError::PermissionDenied(text.to_owned()));
                 }
-                (tokens.due(&managed, now), predecessors_among(&tokens, &retired))
+                let period = period_secs.map_or(DEFAULT_ROTATION_PERIOD, Duration::from_secs);
+                (tokens.due(&managed, Some(period), now), predecessors_among(&tokens, &retired))
             }
             _ if tokens.agent().is_none() => {
                 return Err(invalid_request(

@@ -35,6 +35,9 @@ const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Error message for an address that does not respond.
 pub(crate) const TIMEOUT_MESSAGE: &str =
     "timed out; check that the address is reachable from this server";
+/// The last advice in every error at a forward proxy.
+pub(super) const DIRECT_HINT: &str =
+    "to dial all peers directly, set peering.use_https_proxy = false on the servers";
 /// Interval between HTTP/2 pings. Consul acceptors close connections that ping more often than
 /// every 15 s (`peering/T-9` in `tests/inventory/peering.md`).
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
@@ -61,7 +64,7 @@ impl DialTarget {
     /// Returns the forward proxy to connect through. It is the way out of the local network, so
     /// the local gateways are dialed directly.
     pub(super) fn proxy(&self) -> Option<ForwardProxy> {
-        if self.is_local_gateway || !self.dial.is_tcp() {
+        if self.is_local_gateway || self.dial.is_direct() {
             return None;
         }
         let (host, port) = split_host_port(&self.address).ok()?;
@@ -90,8 +93,9 @@ impl ConnectError {
         let proxy = proxy.address();
         let reason = error.to_string();
         let remedy = error.remedy();
-        let text =
-            format!("the proxy {proxy} in HTTPS_PROXY opened no tunnel ({reason}); {remedy}");
+        let text = format!(
+            "the proxy {proxy} in HTTPS_PROXY opened no tunnel ({reason}); {remedy}; {DIRECT_HINT}"
+        );
         Self::new(
             Finding::ProxyFailed { address: address.into(), proxy: proxy.into(), reason },
             text,

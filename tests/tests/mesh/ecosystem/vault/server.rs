@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::call::HttpCall;
 
 /// The policy of the guide for mounts that the operator has created.
-const POLICY: &str = r#"
+pub(super) const POLICY: &str = r#"
     path "root/root/sign-intermediate" { capabilities = ["update"] }
     path "root/root/sign-self-issued" { capabilities = ["update", "sudo"] }
     path "leaves/*" { capabilities = ["create", "read", "update", "delete"] }"#;

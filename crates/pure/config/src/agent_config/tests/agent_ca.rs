@@ -36,3 +36,16 @@ fn rejects_other_files_and_missing_verification() {
         assert!(error.contains("agent_ca") && error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn token_rotation_can_be_changed_or_turned_off() {
+    let period = |setting: &str| {
+        let hcl = SERVER.replace("enabled = true", &format!("enabled = true {setting}"));
+        let (config, _) = build(&[], &hcl).map_err(|error| error.to_string())?;
+        Ok::<_, String>(config.agent_ca.unwrap().token_rotation_period)
+    };
+    assert_eq!(period(""), Ok(Some(model::join::DEFAULT_ROTATION_PERIOD)));
+    assert_eq!(period("token_rotation_period = \"24h\"").unwrap().unwrap().as_secs(), 86_400);
+    assert_eq!(period("token_rotation_period = \"0s\""), Ok(None));
+    assert!(period("token_rotation_period = \"23h\"").unwrap_err().contains("0s for never"));
+}

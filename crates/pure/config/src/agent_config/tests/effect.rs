@@ -20,6 +20,7 @@ fn different_value(path: &str, kind: Kind, current: Option<&Value>) -> Value {
         "limits.request_limits.mode" => json!("enforcing"),
         "bootstrap_expect" | "performance.raft_multiplier" => json!(3),
         "ports.sidecar_max_port" => json!(22_000),
+        "agent_ca.token_rotation_period" => json!("48h"),
         "connect.ca_config.leaf_cert_ttl" => json!("2h"),
         "connect.ca_config.intermediate_cert_ttl" => json!("8000h"),
         "connect.ca_config.root_cert_ttl" => json!("9000h"),

@@ -108,6 +108,7 @@ format!("the archive does not contain the CA private key (provider \"{provider}\
             retired: roots.iter().filter_map(retired).collect(),
             roots: parsed_roots,
             config: settings,
+            written: Default::default(),
             create_index: number("CreateIndex"),
             vault,
         };

@@ -150,7 +150,7 @@ pub(in crate::peerings) fn render_finding(
             Report::new(format!("the proxy {proxy} opens no tunnel to {address} ({reason})"))
                 .with_detail("HTTPS_PROXY names this proxy in the leader's environment. Status 407 means wrong or missing credentials,")
                 .with_detail("403 that the proxy forbids the address or port, and 502 to 504 that it cannot reach the peer.")
-                .with_detail("To connect directly, add the address to NO_PROXY on the servers and restart them.")
+                .with_detail("To connect directly, set peering.use_https_proxy = false on the servers, or add the address to NO_PROXY, and restart them.")
         }
         Finding::NoMeshGateway => Report::default().with_detail(format!("Warning: {NO_GATEWAY_WARNING}.")),
         Finding::GatewayBypassed { reason } => {

@@ -311,7 +311,7 @@ macro_rules! table {
             CertificateOtherCa "certificate.other-ca" Warning, "The RPC certificate of a client agent or a single server is not from a CA in its own `ca_file`. It works only if the other agents trust its CA.", "Add that CA to `ca_file`, or replace the certificate.";
             AgentCaRotation "agent-ca.rotation" Warning | Broken | Ok, "A rotation of the [agent CA](../operations/keys.md#rotate-the-agent-ca) has waited for a server for more than 5 s. The commands that rotate the CA also report their result with this code.", "Start that server, or remove it.";
             AgentCaMissing "agent-ca.missing" Warning, "The servers set `agent_ca.enabled`, but their data has no CA.", remedies::FOLLOW_DETAILS;
-            CaCannotSign "ca.cannot-sign" Broken, "Vault is sealed or unreachable, or rejects the mesh CA's token. The finding says how long the leaf, peering and intermediate certificates last.", "Unseal or repair Vault, or give the CA a valid token.";
+            CaCannotSign "ca.cannot-sign" Broken, "Vault is sealed or unreachable, rejects the mesh CA's token, or cannot certify joined hosts. The finding says how long the leaf, peering and intermediate certificates last.", "Unseal or repair Vault, or give the CA a valid token.";
             CaAtRisk "ca.at-risk" Warning, "The Vault CA signs, but a renewal fails, or its token cannot be renewed and has less than 7 days left. Also: the root mount has another default issuer, or the root has an unsupported key or only Vault's default lifetime.", remedies::FIX_CAUSE;
             CaUnchecked "ca.unchecked" Unknown, "A new leader has yet to check Vault.", "Run this again shortly.";
         }
@@ -391,7 +391,7 @@ macro_rules! table {
         }
         "Conditions of a peering" {
             PeeringUnreachable "peering.unreachable" Broken, "The peer's address does not resolve, has no route, or accepts no connection.", "Start the peer, allow TCP to its address, or correct the address.";
-            PeeringProxyFailed "peering.proxy-failed" Broken, "The forward proxy in `HTTPS_PROXY` opens no tunnel to the peer.", remedies::FIX_CAUSE;
+            PeeringProxyFailed "peering.proxy-failed" Broken, "The forward proxy in `HTTPS_PROXY` opens no tunnel to the peer.", "Repair the proxy, or dial directly with `peering.use_https_proxy = false` on the servers.";
             PeeringClockSkew "peering.clock-skew" Broken, "The peer's certificate is not valid at the local time.", "Correct the clocks, or renew the peer's certificate.";
             PeeringUntrusted "peering.untrusted" Broken, "The server's certificate is not from the peer's CA.", "Correct the address, or use a new peering token.";
             PeeringPeerStarting "peering.peer-starting" Broken, "The peer's server has no certificate yet.", "Wait for the next attempt.";

@@ -33,7 +33,8 @@ impl Subcommand for RotateTokens {
         usage: &["[options] NODE"],
         about: &[
             "Replaces the ACL tokens of a host's agent, gateway and installed services now, as its \
-             agent does every 30 days. The previous tokens are deleted once the agent has saved \
+             agent does every 30 days unless agent_ca.token_rotation_period is set. \
+             The previous tokens are deleted once the agent has saved \
              the new ones. Calls continue. Requires acl:write.",
             "The agent completes the rotation, even if this command is interrupted. A copy of the \
              agent token can fetch the new tokens too, so if that token has leaked, remove the \

@@ -19,6 +19,7 @@ fn store(new_root: pki::NewRoot) -> Store {
         private_key: new_root.private_key,
         config: CaSettings::default().config,
         vault: None,
+        written: Default::default(),
         retired: std::collections::BTreeMap::new(),
         create_index: 0,
     });

@@ -59,6 +59,7 @@ fn continuation(agent: &HostToken, retired: &[HostToken]) -> RotationAction {
         agent_token: agent.secret_id.clone(),
         managed: vec![TokenPurpose::Agent, TokenPurpose::Dns, TokenPurpose::Gateway],
         retired: retired.iter().map(|it| it.accessor_id.clone()).collect(),
+        period_secs: None,
     }
 }
 
@@ -107,6 +108,25 @@ async fn predecessors_stay_valid_until_the_host_retires_them() {
     assert_eq!(policies(), policy_count);
     let gateway = caller(&read(server, &agent).unwrap().0[2].token);
     assert_eq!(sign(server, &gateway, "gateway/mesh/dc/dc1").await.unwrap(), host);
+    server.shutdown().await;
+}
+
+#[tokio::test]
+async fn leader_applies_the_period_of_the_host() {
+    let server = &start().await;
+    assert!(!state::hosts::has_joined_hosts(&server.store()));
+    let tokens = add_host(server, "a", false).await;
+    assert!(state::hosts::has_joined_hosts(&server.store()));
+    raft::rt::CLOCK_SKEW_MS.set(2 * 86_400_000);
+    for (period_secs, begun) in [(None, 0), (Some(3 * 86_400), 0), (Some(86_400), 1)] {
+        let action = RotationAction::Continue {
+            agent_token: tokens[0].secret_id.clone(),
+            managed: vec![TokenPurpose::Agent],
+            retired: Vec::new(),
+            period_secs,
+        };
+        assert_eq!(rotate(server, action).await.unwrap().pending.len(), begun, "{period_secs:?}");
+    }
     server.shutdown().await;
 }
 

@@ -12,7 +12,7 @@ use crate::{
     peers::{
         PeeringManager,
         addresses::is_local_address,
-        channel::{self, ConnectError, DialTarget, TIMEOUT_MESSAGE},
+        channel::{self, ConnectError, DIRECT_HINT, DialTarget, TIMEOUT_MESSAGE},
         gateways::are_only_route,
     },
 };
@@ -61,7 +61,7 @@ impl ExchangeError {
         let Some(proxy) = target.proxy() else { return Self::Timeout };
         Self::ProxyTimeout(format!(
             "timed out; check that the proxy {} in HTTPS_PROXY can reach the address, or add it to \
-             NO_PROXY",
+             NO_PROXY; {DIRECT_HINT}",
             proxy.address()
         ))
     }
