@@ -36,6 +36,7 @@ mod struct_hash;
 mod caller;
 
 pub mod byte_size;
+pub mod cluster_time;
 pub mod comparison;
 pub mod elapsed;
 pub mod error_phrase;

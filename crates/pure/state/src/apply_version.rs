@@ -27,6 +27,10 @@ const HEADER_LIMIT_VERSION: u32 = 9;
 /// First version in which hosts have IDs, and a removal leaves a record.
 pub const REMOVALS_VERSION: u32 = 9;
 
+/// First version in which log time leaves out a sole server's long downtime, and the record of a
+/// removal lasts for its period in log time too.
+pub const RUNNING_TIME_VERSION: u32 = 10;
+
 /// First version with peering terms, and with peering tokens that expire.
 pub const TERMS_VERSION: u32 = 9;
 

@@ -5,13 +5,19 @@
 //!
 //! Wall time is steady time plus all step adjustments of the system clock since initialization. All
 //! user-visible times are wall time.
+//!
+//! Deadlines follow [`Clock::cluster_time`], which checks wall time against the other voters.
 
 use std::{
     sync::atomic::{AtomicI64, Ordering},
     time::Duration,
 };
 
-use model::Timestamp;
+use model::{
+    Timestamp,
+    cluster_time::{ClusterTime, OffsetRange},
+};
+use parking_lot::Mutex;
 
 use crate::rt::{self, Instant};
 
@@ -33,6 +39,9 @@ pub struct Clock {
     boot_time: i64,
     /// Sum of all step adjustments to the wall clock since this clock was created, in milliseconds.
     offset: AtomicI64,
+    /// The voters' wall clocks, as last measured or as announced by the leader. It outlasts the
+    /// term, so that a leader task that has yet to stop never acts on the local clock alone.
+    majority: Mutex<Option<OffsetRange>>,
 }
 
 impl Clock {
@@ -49,6 +58,7 @@ impl Clock {
                 initial_suspend_time: rt::suspended_time(),
                 boot_time: boot_time(wall, before),
                 offset: AtomicI64::new(0),
+                majority: Mutex::default(),
             };
             (rt::uptime().saturating_sub(before), clock)
         };
@@ -70,6 +80,32 @@ impl Clock {
     /// Returns the current wall time.
     pub fn wall(&self) -> Timestamp {
         Timestamp::from_millis(self.millis().saturating_add_signed(self.wall_offset()))
+    }
+
+    /// Returns the time by the clocks of a majority of the voters. It is wall time on a sole voter,
+    /// and until the first contact with the others.
+    pub fn cluster_time(&self) -> ClusterTime {
+        self.cluster_time_at(self.millis())
+    }
+
+    pub(crate) fn cluster_time_at(&self, steady: u64) -> ClusterTime {
+        let local = self.wall_offset();
+        let majority = *self.majority.lock();
+        majority.unwrap_or_else(|| OffsetRange::exact(local)).at(steady, local)
+    }
+
+    /// Returns the system time in milliseconds, corrected if a majority contradicts it.
+    pub fn corrected_millis(&self) -> u64 {
+        rt::unix_millis().saturating_add_signed(self.cluster_time().correction_ms)
+    }
+
+    pub(crate) fn set_majority(&self, majority: Option<OffsetRange>) {
+        *self.majority.lock() = majority;
+    }
+
+    /// Returns another server's wall time minus this one's steady time, in milliseconds.
+    pub(crate) fn offset_of(&self, wall: u64) -> i64 {
+        wall.wrapping_sub(self.millis()).cast_signed()
     }
 
     /// Returns wall time minus steady time, in milliseconds. It changes only when the wall clock is
@@ -94,15 +130,16 @@ impl Clock {
             failures::notice!(
                 warn,
                 seconds = step.saturating_add(500 * step.signum()) / 1_000,
-                "the system clock was stepped; token expiration and timestamps follow it, TTLs and lock delays do not"
+                "the system clock was stepped; token expiration and timestamps follow it unless most servers disagree, TTLs and lock delays do not"
             );
         }
         max_offset
     }
 
-    /// Waits until wall time reaches `at`, even if the clock is stepped in the meantime.
+    /// Waits until a majority's clocks have passed `at`, even if they are stepped in the meantime.
     pub async fn sleep_until(&self, at: Timestamp) {
-        while let Ok(left @ 1..) = u64::try_from(at.0.saturating_sub(self.wall().0)) {
+        while let Ok(left @ 1..) = u64::try_from(at.0.saturating_sub(self.cluster_time().passed.0))
+        {
             rt::sleep(Duration::from_nanos(left).min(POLL_INTERVAL)).await;
         }
     }

@@ -76,6 +76,7 @@ impl Inbound {
             age: self.view.applied_age(),
             is_stalled: self.log.stall().is_some(),
             is_quarantined: self.view.is_quarantined(),
+            time: Some(rt::unix_millis()),
         };
         stored::encode(&Response { report, body })
     }
@@ -116,7 +117,12 @@ impl Inbound {
             RequestBody::Heartbeat(append) => {
                 let append = append.into_request().ok_or(MALFORMED)?;
                 self.report_skew(append.vote.leader_id.term, request.time);
-                self.append(append, true).await
+                let offset = self.view.time.clock.offset_of(request.time);
+                let response = self.append(append, true).await?;
+                if matches!(response, ResponseBody::Accepted | ResponseBody::Conflict) {
+                    self.view.record_leader_clock(offset);
+                }
+                Ok(response)
             }
             RequestBody::Append(append) => {
                 self.append(append.into_request().ok_or(MALFORMED)?, false).await
@@ -318,7 +324,7 @@ impl Inbound {
         if self.skew.lock().observe(term, skew, self.view.now()) {
             tracing::warn!(
                 seconds = skew / 1_000,
-                "this server's clock differs from the leader's; token expiration follows the leader's clock, so synchronize the clocks"
+                "this server's clock differs from the leader's; synchronize the clocks"
             );
         }
     }

@@ -14,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use model::cluster_time::{OffsetRange, measured_offset};
 use openraft::{ServerState, metrics::RaftServerMetrics};
 use parking_lot::Mutex;
 
@@ -21,9 +22,11 @@ use crate::{
     error::NotReady,
     freshness::Freshness,
     identity::{ClusterId, CurrentCluster, ServerInfo},
+    leader_time::LogClock,
     message::Report,
     published::Publisher,
     rt::{self, Instant, channel::watch},
+    skew::SkewDetector,
     timers::Timers,
     types::{LogId, StoredMembership, TypeConfig, Vote},
 };
@@ -48,6 +51,8 @@ pub(crate) struct Follower {
     term: u64,
     /// Time until which the server votes for no other candidate.
     promised_until: Duration,
+    /// Its wall clock minus this server's steady time, in milliseconds.
+    clock_offset: Option<i64>,
     /// Arrival time and content of its last acknowledgement.
     pub(crate) last_report: Option<(Duration, Report)>,
     /// Last entry that it has acknowledged as durable.
@@ -64,6 +69,7 @@ pub(crate) struct Follower {
 pub(crate) struct ClusterView {
     pub(crate) local: ServerInfo,
     pub(crate) timers: Timers,
+    pub(crate) time: Arc<LogClock>,
     pub(crate) max_apply_version: u32,
     /// Set only after it is durable.
     pub(crate) cluster_id: CurrentCluster,
@@ -96,6 +102,7 @@ struct State {
     /// Vote and arrival time of the last message from a leader.
     last_heard: Option<(Vote, Duration)>,
     freshness: Freshness,
+    skew: SkewDetector,
     /// `None` once Raft has stopped.
     senders: Option<(watch::Sender<Leadership>, watch::Sender<Option<ServerInfo>>)>,
 }
@@ -138,6 +145,7 @@ impl ClusterView {
         Self {
             local,
             timers,
+            time: Arc::new(LogClock::start()),
             max_apply_version,
             cluster_id: CurrentCluster::new(cluster_id),
             publisher,
@@ -277,6 +285,9 @@ impl ClusterView {
             state.followers.retain(|id, _| membership.membership().get_node(id).is_some());
             let is_sole_voter = membership.membership().voter_ids().eq([self.local.raft_id]);
             self.is_sole_voter.store(is_sole_voter, Ordering::SeqCst);
+            if is_sole_voter {
+                self.time.clock.set_majority(None);
+            }
             state.membership = membership;
         });
     }
@@ -307,6 +318,8 @@ impl ClusterView {
     /// Records that `raft_id` accepted this server as the leader of `term`, in response to a
     /// message sent at `sent_at`.
     pub(crate) fn record_ack(&self, raft_id: u64, term: u64, sent_at: Duration, report: Report) {
+        // The clock comes first, so that a leader with a lease knows a majority's clocks.
+        self.record_follower_clock(raft_id, term, sent_at, report.time);
         // A tenth of the lease allows for clocks that run at different rates.
         let promised_until = sent_at + report.lease.min(self.timers.lease()) * 9 / 10;
         self.update_follower(raft_id, term, |follower| {
@@ -314,6 +327,44 @@ impl ClusterView {
             follower.last_report = Some((self.now(), report));
         });
         self.refresh();
+    }
+
+    fn record_follower_clock(&self, raft_id: u64, term: u64, sent_at: Duration, time: Option<u64>) {
+        let clock = &self.time.clock;
+        let local = clock.wall_offset();
+        // A server that reports no time counts as agreeing, so that expiry works during an upgrade.
+        let offset = time.map_or(local, |time| {
+            measured_offset(clock.offset_of(time), self.now().saturating_sub(sent_at), local)
+        });
+        self.update_follower(raft_id, term, |follower| follower.clock_offset = Some(offset));
+        let mut state = self.state.lock();
+        let offsets = state.membership.membership().voter_ids().map(|voter| {
+            if voter == self.local.raft_id {
+                return Some(local);
+            }
+            state.followers.get(&voter).filter(|it| it.term == term)?.clock_offset
+        });
+        let majority = OffsetRange::of_voters(offsets);
+        if majority.is_none() || self.is_sole_voter() {
+            return;
+        }
+        clock.set_majority(majority);
+        let skew = clock.cluster_time().correction_ms.unsigned_abs();
+        if state.skew.observe(term, skew, self.now()) {
+            tracing::warn!(
+                seconds = skew / 1_000,
+                "this server's clock differs from the majority's; synchronize the clocks"
+            );
+        }
+    }
+
+    /// Takes over the time of an accepted heartbeat, as an offset from steady time.
+    pub(crate) fn record_leader_clock(&self, offset: i64) {
+        // The lock orders this with `observe_raft`.
+        let _state = self.state.lock();
+        if !self.is_sole_voter() {
+            self.time.clock.set_majority(Some(OffsetRange::exact(offset)));
+        }
     }
 
     /// Calls `change` with the record of `raft_id`, unless `term` is over.

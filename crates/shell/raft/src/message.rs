@@ -24,7 +24,7 @@ pub(crate) struct Request<'a> {
     pub(crate) to: u64,
     /// The cluster's apply version, which the receiver must support.
     pub(crate) version: u32,
-    /// The sender's wall clock, in milliseconds since the Unix epoch.
+    /// The sender's wall clock as the majority corrects it, in milliseconds since the Unix epoch.
     pub(crate) time: u64,
     /// The recoveries that led to `cluster`, in a probe to a server that may have missed them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -233,6 +233,9 @@ pub(crate) struct Report {
     /// Set while the responder's state differs from the majority's.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_quarantined: bool,
+    /// The responder's own wall clock, in milliseconds since the Unix epoch. Release 0.5.0 omits it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) time: Option<u64>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

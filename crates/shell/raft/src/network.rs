@@ -129,7 +129,7 @@ impl Connection {
             cluster: view.cluster_id.for_message()?.ok_or("this server belongs to no cluster")?,
             to: self.target.raft_id,
             version: view.publisher.version().store.apply_version(),
-            time: rt::unix_millis(),
+            time: view.time.clock.corrected_millis(),
             recoveries: self.recoveries.clone(),
             body,
         };

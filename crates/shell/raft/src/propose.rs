@@ -3,12 +3,15 @@
 
 use std::{sync::Arc, time::Duration};
 
+use model::join::RemovalChange;
 use openraft::{
     Raft,
     async_runtime::watch::WatchReceiver,
     errors::{ClientWriteError, Fatal, ForwardToLeader, RaftError},
 };
-use state::{Annotations, Command, FORMAT, Reply, RequestId, WALL_CLOCK_VERSION};
+use state::{
+    Annotations, Command, FORMAT, RUNNING_TIME_VERSION, Reply, RequestId, WALL_CLOCK_VERSION,
+};
 
 use crate::{
     error::ProposeError,
@@ -60,6 +63,7 @@ impl Proposer {
         options: &Options,
     ) -> Self {
         let Options { max_in_flight_bytes, max_queued_bytes, .. } = *options;
+        let time = Arc::clone(&view.time);
         Self {
             raft,
             view,
@@ -70,7 +74,7 @@ impl Proposer {
             queue: Arc::new(Semaphore::new(max_queued_bytes as usize)),
             queue_capacity: max_queued_bytes,
             apply_version: options.apply_version,
-            time: Arc::new(LogClock::start()),
+            time,
         }
     }
 
@@ -88,7 +92,7 @@ impl Proposer {
             _ => (command.since(), current),
         };
         check_version(required, command.name(), current)?;
-        let (now, wall_clock) = self.now();
+        let (now, wall_clock) = self.time_of(command);
         let annotations = Annotations { wall_clock, first_attempt_index };
         let bytes = command.encode_entry(FORMAT, now, request_id, annotations)?;
         let size = bytes.len();
@@ -182,8 +186,29 @@ impl Proposer {
     /// equals the log time, or if the cluster's apply version predates `WALL_CLOCK_VERSION`.
     pub(crate) fn now(&self) -> (u64, Option<u64>) {
         let store = self.view.publisher.version().store.clone();
+        if store.apply_version() >= RUNNING_TIME_VERSION {
+            self.time.resume(store.now());
+        }
         let (now, wall) = self.time.now(store.now());
         (now, (wall != now && store.apply_version() >= WALL_CLOCK_VERSION).then_some(wall))
+    }
+
+    /// Like [`Self::now`], but a command that sets a deadline is dated like certificates. The time
+    /// that a majority has passed can be that of one slow clock, which would shorten a denial.
+    pub(crate) fn time_of(&self, command: &Command) -> (u64, Option<u64>) {
+        let (now, passed) = self.now();
+        let sets_deadline = matches!(
+            command,
+            Command::Removal(RemovalChange::Remove(_))
+                | Command::CaReplace { .. }
+                | Command::PeeringTermsPut { .. }
+        );
+        if !sets_deadline
+            || self.view.publisher.version().store.apply_version() < WALL_CLOCK_VERSION
+        {
+            return (now, passed);
+        }
+        (now, u64::try_from(self.time.clock.cluster_time().estimate.0 / 1_000_000).ok())
     }
 
     /// Retries until the command is applied or rejected. Retries are safe because the store

@@ -1,4 +1,4 @@
-//! Detects a difference between the wall clocks of this server and the leader.
+//! Detects a difference between the wall clocks of this server and the leader or the majority.
 //!
 //! Heartbeats that were queued during a pause or a partition also carry an old time, but they
 //! arrive in one burst. A difference therefore counts only if it lasts.

@@ -1,6 +1,7 @@
 //! Runs openraft's storage test suite, in memory and on disk.
 
 mod adoption;
+mod clocks;
 mod cluster;
 mod comparison;
 mod elections;

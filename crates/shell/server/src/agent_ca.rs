@@ -92,7 +92,8 @@ pub(crate) async fn rotate(replica: &Replica, request: RequestId) -> Result<u64,
         for (server, _) in replica.consensus().configuration() {
             record_server(replica, &server.name).await?;
         }
-        let new = pki::agent_ca::rotate(&old, link.ca_ttl, rt::unix_millis() / 1_000)
+        let now = replica.clock().corrected_millis() / 1_000;
+        let new = pki::agent_ca::rotate(&old, link.ca_ttl, now)
             .map_err(|error| RpcError::internal(&error))?;
         let generation = new.generation;
         // If a concurrent request wins, its rotation serves this request too.
@@ -214,7 +215,7 @@ async fn advance(replica: &Replica) -> Result<Duration, RpcError> {
     }
     if ca.previous.is_none() {
         link.progress.lock().clear();
-        let remaining = ca.not_after.0.saturating_sub(replica.now().0);
+        let remaining = ca.not_after.0.saturating_sub(replica.cluster_time().passed.0);
         let reserve = ca.not_after.0.saturating_sub(ca.created_at.0) / 3;
         if !ca.needs_rotation
             && let Ok(nanos @ 1..) = u64::try_from(remaining.saturating_sub(reserve))

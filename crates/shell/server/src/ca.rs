@@ -92,7 +92,7 @@ impl CaManager {
         let cluster_id = self.replica.options().cluster_id.clone();
         let cluster_id = cluster_id.unwrap_or_else(|| Uuid::new_v4().to_string());
         let (settings, id) = (self.replica.options().ca.clone(), cluster_id.clone());
-        let now = rt::unix_millis() / 1_000;
+        let now = self.replica.clock().corrected_millis() / 1_000;
         let config = settings.config.clone();
         // Key generation can take seconds, so it runs on a blocking thread.
         let root = rt::run_blocking(move || pki::new_root(&id, &settings, now)).await;
@@ -210,7 +210,7 @@ impl CaManager {
     async fn prune_periodically(&self, term: &Term) {
         let mut changes = self.replica.consensus().watch_tables(&[TableId::Ca]);
         loop {
-            let result = self.prune_old_roots(rt::unix_millis()).await;
+            let result = self.prune_old_roots(self.replica.cluster_time().passed).await;
             if let Err(error) = &result {
                 tracing::error!(%error, "failed to prune old CA roots; retrying");
             }
@@ -226,10 +226,10 @@ impl CaManager {
     }
 
     /// Removes retired roots once all certificates that they signed have expired.
-    async fn prune_old_roots(&self, now: u64) -> Result<(), RpcError> {
+    async fn prune_old_roots(&self, now: Timestamp) -> Result<(), RpcError> {
         let store = self.replica.store();
         let Some(ca) = store.ca_state() else { return Ok(()) };
-        let pruned = without_old_roots(&ca, Timestamp::from_millis(now));
+        let pruned = without_old_roots(&ca, now);
         if pruned == *ca {
             return Ok(());
         }
@@ -286,8 +286,8 @@ impl CaManager {
         let stores_form = !is_stale && store.apply_version() >= WRITTEN_CA_CONFIG_VERSION;
         let written = if stores_form { params.written.clone() } else { WrittenConfig::default() };
         let changed = if ca.vault.is_none() && params.settings.vault.is_none() {
-            let now = rt::unix_millis();
             let ca = Arc::clone(&ca);
+            let now = self.replica.clock().corrected_millis();
             // Key generation can take seconds, so it runs on a blocking thread.
             let changed = rt::run_blocking(move || updated_ca(&ca, params, now)).await;
             changed.map_err(|error| RpcError::internal(&error))??
@@ -361,7 +361,7 @@ impl CaManager {
             self.vault.sign(&request, &params.csr_pem).await?
         } else {
             let datacenter = self.replica.options().datacenter.clone();
-            let now = rt::unix_millis() / 1_000;
+            let now = self.replica.clock().corrected_millis() / 1_000;
             let mut ttl = leaf_ttl(&ca);
             if let LeafCsr::Agent(_) = request
                 && let Some(link) = &self.replica.options().links.agent_ca

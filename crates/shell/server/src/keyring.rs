@@ -111,7 +111,7 @@ async fn advance(
 
     let store = replica.store();
     let seen = Observation {
-        now: replica.now(),
+        now: replica.cluster_time().estimate,
         is_confirmed: progress.is_confirmed,
         waited: rt::now().saturating_duration_since(progress.since),
         servers: &removed_servers(replica, keyring),

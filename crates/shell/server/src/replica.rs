@@ -21,7 +21,7 @@ use std::sync::{
 };
 
 use metrics::Metrics;
-use model::{Str, Timestamp};
+use model::{Str, Timestamp, cluster_time::ClusterTime};
 use raft::{
     Consensus, OpenError, ServerInfo, Storage,
     clock::Clock,
@@ -296,7 +296,13 @@ impl Replica {
         self.consensus().clock()
     }
 
-    /// Returns the wall-clock time, which can move backwards.
+    /// Returns the time by the clocks of a majority of the voters.
+    pub(crate) fn cluster_time(&self) -> ClusterTime {
+        self.clock().cluster_time()
+    }
+
+    /// Returns this server's wall-clock time, which can move backwards. To set or check a deadline,
+    /// use [`Self::cluster_time`].
     pub(crate) fn now(&self) -> Timestamp {
         self.clock().wall()
     }

@@ -227,6 +227,22 @@ async fn future_log_time_does_not_expire_valid_tokens() {
 }
 
 #[tokio::test]
+async fn removal_outlasts_a_start_with_a_clock_that_is_a_year_ahead() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = start_server(Some(directory.path())).await;
+    let order = json!({
+        "partition": "default", "node": "gone", "kind": "removed", "node_id": "", "raft_ids": [7],
+    });
+    apply_command(&server, json!({"Removal": {"Remove": order}})).await;
+    server.shutdown().await;
+    rt::CLOCK_SKEW_MS.set(365 * 24 * HOUR_MS);
+    let server = start_server(Some(directory.path())).await;
+    apply_command(&server, json!({"Removal": "Expire"})).await;
+    assert_eq!(state::removals::all(&server.store()).count(), 1);
+    server.shutdown().await;
+}
+
+#[tokio::test]
 async fn accepts_expiration_time_after_backward_clock_step() {
     rt::CLOCK_SKEW_MS.set(2 * HOUR_MS);
     let server = start_server(None).await;

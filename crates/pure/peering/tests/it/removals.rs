@@ -113,7 +113,7 @@ fn list_outlasts_a_restore_and_ends_with_the_peering() {
     let mut archive = pair.importer.store.clone();
     remove(&mut pair.exporter, "a");
     pair.run();
-    state::restore_access::keep(&mut archive, &pair.importer.store, None);
+    state::restore_access::keep(&mut archive, &pair.importer.store, None, model::Timestamp(0));
     assert_eq!(stored(&archive).len(), 1);
 
     let importer = &mut pair.importer;

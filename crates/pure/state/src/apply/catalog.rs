@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Time for which a removed host's name cannot be registered, unless a host joins under it.
-const REMOVAL_HOLD_MILLIS: u64 = 10_000;
+pub(super) const REMOVAL_HOLD_MILLIS: u64 = 10_000;
 
 pub(super) fn register(
     tx: &mut Transaction<'_>,

@@ -3,6 +3,9 @@
 //! A record denies the host's certificates until all of them have expired. It then remains for 30
 //! days, so that admission and diagnosis still recognize the host. The record of a server also
 //! remains until the agent CA whose key it has is no longer trusted.
+//!
+//! Both periods must also pass in log time, because a single server has no other clock to check
+//! its own against.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -21,6 +24,7 @@ use super::{
 };
 use crate::{
     Key, Reply, Store,
+    apply_version::RUNNING_TIME_VERSION,
     keys::{node_key, removal_key},
 };
 
@@ -268,27 +272,39 @@ pub fn has_trusted_key(store: &Store, removal: &Removal) -> bool {
     })
 }
 
+/// Limits `now` to the date of the removal plus the log time that has passed since.
+fn confirmed_time(store: &Store, removal: &Removal, now: Timestamp, log_time: u64) -> Timestamp {
+    if store.apply_version < RUNNING_TIME_VERSION {
+        return now;
+    }
+    let elapsed = Timestamp::from_millis(log_time.saturating_sub(removal.log_time));
+    now.min(Timestamp(removal.removed_at.0.saturating_add(elapsed.0)))
+}
+
 fn is_obsolete(store: &Store, removal: &Removal, now: Timestamp) -> bool {
     removal.denied_until.0.saturating_add(RETENTION_NANOS) <= now.0
         && !has_trusted_key(store, removal)
 }
 
-fn is_due(store: &Store, removal: &Removal, now: Timestamp) -> bool {
+fn is_due(store: &Store, removal: &Removal, now: Timestamp, log_time: u64) -> bool {
+    let now = confirmed_time(store, removal, now, log_time);
     (removal.is_denied && removal.denied_until <= now) || is_obsolete(store, removal, now)
 }
 
 /// Returns `true` if [`RemovalChange::Expire`] would change anything.
-pub fn has_expired(store: &Store, now: Timestamp) -> bool {
-    all(store).any(|removal| is_due(store, removal, now))
+pub fn has_expired(store: &Store, now: Timestamp, log_time: u64) -> bool {
+    all(store).any(|removal| is_due(store, removal, now, log_time))
         || !former_peers::obsolete(store).is_empty()
 }
 
 fn expire(tx: &mut Transaction<'_>) -> Reply {
     let now = tx.now();
-    let due: Vec<Removal> = all(tx.store).filter(|it| is_due(tx.store, it, now)).cloned().collect();
+    let log_time = tx.store.now;
+    let due: Vec<Removal> =
+        all(tx.store).filter(|it| is_due(tx.store, it, now, log_time)).cloned().collect();
     for removal in due {
         let key = removal_key(&removal);
-        if is_obsolete(tx.store, &removal, now) {
+        if is_obsolete(tx.store, &removal, confirmed_time(tx.store, &removal, now, log_time)) {
             tx.remove(|store| &mut store.removals, &key);
         } else {
             tx.put(|store| &mut store.removals, key, Removal { is_denied: false, ..removal });

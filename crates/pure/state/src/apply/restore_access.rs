@@ -26,13 +26,18 @@ const RENAMED_PREFIX: &str = "kept-";
 
 /// Replaces the joined hosts of `archive` with those of `running`, and adds the `caller`'s token.
 /// Returns warnings for the operator. Changes nothing unless `running` has an agent CA.
-pub fn keep(archive: &mut Store, running: &Store, caller: Option<&Secret<String>>) -> Vec<String> {
+pub fn keep(
+    archive: &mut Store,
+    running: &Store,
+    caller: Option<&Secret<String>>,
+    now: Timestamp,
+) -> Vec<String> {
     super::peer_removals::keep(&mut Transaction::new(archive), running);
     if running.agent_ca.rows.is_empty() {
         return Vec::new();
     }
     let tx = &mut Transaction::new(archive);
-    let certificates = record_other_hosts(tx, running);
+    let certificates = record_other_hosts(tx, running, now);
     let mut warnings = Vec::from_iter(remove_other_hosts(tx, running));
     warnings.extend(certificates);
     for (key, row) in running.joined_hosts.rows.iter() {
@@ -73,8 +78,7 @@ pub fn keep(archive: &mut Store, running: &Store, caller: Option<&Secret<String>
 
 /// Records the archive's hosts that `running` has neither as hosts nor as removed, so that an
 /// operator can still deny their certificates. Returns a warning if there are any.
-fn record_other_hosts(tx: &mut Transaction<'_>, running: &Store) -> Option<String> {
-    let now = Timestamp::from_millis(running.now);
+fn record_other_hosts(tx: &mut Transaction<'_>, running: &Store, now: Timestamp) -> Option<String> {
     let until = leaf_horizon::at(tx.store, now);
     let hosts = tx.store.joined_hosts.clone();
     let servers = awaited_nodes::server_node_names(tx.store);

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     Key, Store,
+    apply_version::RUNNING_TIME_VERSION,
     keys::{acl_key, node_key},
 };
 
@@ -25,6 +26,7 @@ pub(super) fn unite(tx: &mut Transaction<'_>, running: &Store) {
     leaf_horizon::keep(tx, leaf_horizon::at(running, tx.now()));
     former_peers::keep(tx, running);
     forget_other_agent_cas(tx, running);
+    restart_periods(tx);
     let tokens = tx.store.acl_tokens.rows.values();
     let identities: BTreeSet<NodeName> = tokens
         .flat_map(|row| join::identified_nodes(&row.value.grants))
@@ -71,6 +73,21 @@ fn united_record(tx: &Transaction<'_>, key: &Key, running: &Removal) -> Removal 
         united.index = tx.index();
     }
     united
+}
+
+/// Counts the running time of the snapshot's records anew, because their log time may be that of
+/// another cluster. The running cluster's own records replace theirs afterwards.
+fn restart_periods(tx: &mut Transaction<'_>) {
+    if tx.store.apply_version < RUNNING_TIME_VERSION {
+        return;
+    }
+    // Backdated, so that the hosts do not count as just removed.
+    let log_time = tx.store.now.saturating_sub(catalog::REMOVAL_HOLD_MILLIS);
+    let records = tx.store.removals.clone();
+    for (key, row) in records.rows.iter() {
+        let removal = Removal { log_time, ..Removal::clone(&row.value) };
+        tx.put(|store| &mut store.removals, key.clone(), removal);
+    }
 }
 
 /// Clears the CA generation of the servers that only the snapshot records. The running agent CA

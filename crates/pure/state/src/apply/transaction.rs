@@ -31,8 +31,8 @@ impl<'s> Transaction<'s> {
         self.store.index
     }
 
-    /// Returns the leader's wall-clock time. This clock can step backwards, so use `store.now` to
-    /// measure durations.
+    /// Returns the wall-clock time that came with the command. It can step backwards, so use
+    /// `store.now` to measure durations.
     pub(super) fn now(&self) -> Timestamp {
         Timestamp::from_millis(self.wall_clock.unwrap_or(self.store.now))
     }

@@ -17,7 +17,9 @@ use tempfile::TempDir;
 use crate::{
     Channel, ClusterId, Consensus, OpenError, Options, ProposeError, ServerInfo, SimulatedDisk,
     Storage, Transport, TransportError,
+    message::Response,
     rt::{self, simulation::Simulation},
+    stored,
 };
 
 const LATENCY: Duration = Duration::from_millis(1);
@@ -35,6 +37,8 @@ pub(super) struct Network {
     pub(super) traffic: BTreeMap<Channel, (usize, usize)>,
     /// Number of snapshot chunks that are still to be corrupted.
     pub(super) corrupt_chunks: usize,
+    /// Milliseconds that are added to the time that a server reports.
+    pub(super) clock_offsets: BTreeMap<usize, i64>,
 }
 
 #[derive(Debug)]
@@ -71,7 +75,13 @@ impl Transport for Link {
             }
             let server = network.lock().servers.get(&to).cloned();
             let server = server.ok_or_else(|| TransportError("connection refused".into()))?;
-            let response = server.handle(request.into()).await;
+            let mut response = server.handle(request.into()).await;
+            let offset = network.lock().clock_offsets.get(&to).copied();
+            if let Some(offset) = offset {
+                let mut decoded: Response = stored::decode(&response).unwrap();
+                decoded.report.time = Some(rt::unix_millis().saturating_add_signed(offset));
+                response = stored::encode(&decoded).into();
+            }
             rt::sleep(LATENCY).await;
             if network.lock().cuts.contains(&(to, from)) {
                 std::future::pending::<()>().await;

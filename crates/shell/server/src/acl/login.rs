@@ -88,8 +88,9 @@ impl LoginManager {
         let (caller, meta) = match credential {
             LoginCredential::Bearer { text, meta } => {
                 check_meta(&meta)?;
+                let now = self.replica.cluster_time().latest;
                 let caller =
-                    providers::identify(&provider, &self.provider_keys, text.expose()).await;
+                    providers::identify(&provider, &self.provider_keys, text.expose(), now).await;
                 (caller.map_err(RpcError::InvalidRequest)?, meta)
             }
             LoginCredential::Code { code, state, nonce } => {
@@ -116,7 +117,8 @@ impl LoginManager {
         settings: &auth::JwtSettings,
         jwt: &Secret<String>,
     ) -> Result<Attributes, String> {
-        providers::identify_jwt(settings, &self.provider_keys, jwt.expose()).await
+        let now = self.replica.cluster_time().latest;
+        providers::identify_jwt(settings, &self.provider_keys, jwt.expose(), now).await
     }
 
     fn load_provider(

@@ -56,7 +56,8 @@ fn next_expiration(replica: &Replica) -> Option<Timestamp> {
 }
 
 async fn expire_tokens(replica: &Replica) -> Result<(), RpcError> {
-    let has_expired = || next_expiration(replica).is_some_and(|expiry| expiry <= replica.now());
+    let has_expired =
+        || next_expiration(replica).is_some_and(|expiry| expiry <= replica.cluster_time().passed);
     while has_expired() {
         let command = Command::Acl(AclCommand::Expire);
         if replica.command(command).await? != Accepted::Bool(true) {

@@ -120,7 +120,9 @@ impl AclResolver {
         let (TokenRules { token, policies, index, host_node }, registration) =
             self.read_rules(secret_fingerprint)?;
         let authorizer = self.identities.rules.authorizer(&policies)?;
-        let expires_at = token.as_ref().and_then(|token| token_deadline(token, self.replica.now()));
+        let expires_at = token
+            .as_ref()
+            .and_then(|token| token_deadline(token, self.replica.cluster_time().latest));
         Ok(Identity::from_token(token, authorizer, index, expires_at, registration)
             .confined_to(host_node)
             .with_rule_bytes(RuleCache::estimate_bytes(&policies)))
@@ -131,7 +133,7 @@ impl AclResolver {
     fn read_rules(&self, secret_fingerprint: &Str) -> Result<(TokenRules, Registration), RpcError> {
         // The anonymous secret is equivalent to no token.
         let is_anonymous = *secret_fingerprint == fingerprint(ANONYMOUS_SECRET);
-        let now = self.replica.now();
+        let now = self.replica.cluster_time().latest;
         let (found, index, registration) = self.replica.read_and_watch(|reader| {
             let token =
                 read_token(reader, secret_fingerprint).filter(|token| !token.is_expired(now))?;

@@ -163,7 +163,7 @@ impl TokenWriter {
             "" => token.secret_id = new_secret(),
             id => Token::check_id("SecretID", id).map_err(invalid_request)?,
         }
-        token.create_time = self.replica.now();
+        token.create_time = self.replica.cluster_time().estimate;
         let expiry = token.expiration_time.take();
         token.with_expiration(ttl, expiry).map_err(invalid_request)
     }
@@ -174,7 +174,10 @@ impl TokenWriter {
         if !is_uuid(accessor) {
             return reject("AccessorID is not a valid UUID".to_owned());
         }
-        let stored = self.replica.store().acl_token_by_accessor(accessor, self.replica.now());
+        let stored = self
+            .replica
+            .store()
+            .acl_token_by_accessor(accessor, self.replica.cluster_time().estimate);
         let stored = stored.filter(|stored| stored.tenancy() == token.tenancy());
         let Some(stored) = stored else {
             return reject(format!("Cannot find token {accessor:?}"));
@@ -207,7 +210,7 @@ impl TokenWriter {
         description: &Str,
     ) -> Result<Token, RpcError> {
         let stored = self.stored_token(tenancy, accessor)?;
-        if stored.is_expired(self.replica.now()) {
+        if stored.is_expired(self.replica.cluster_time().estimate) {
             return Err(token_not_found());
         }
         if !stored.auth_method.is_empty() {
@@ -273,7 +276,11 @@ impl TokenWriter {
                 if !is_uuid(text) {
                     return Err(RpcError::InvalidRequest("uuid string is wrong length".to_owned()));
                 }
-                let is_taken = self.replica.store().acl_token(text, self.replica.now()).is_some();
+                let is_taken = self
+                    .replica
+                    .store()
+                    .acl_token(text, self.replica.cluster_time().estimate)
+                    .is_some();
                 if is_taken || text.starts_with(model::acl::RESERVED_ID_PREFIX) {
                     let text = "Provided token cannot be used because a token with that secret already exists.";
                     return Err(RpcError::InvalidRequest(text.to_owned()));
@@ -284,7 +291,7 @@ impl TokenWriter {
         let mut token = Token::new(&Tenancy::default(), uuid_from_request(request), secret);
         token.description = "Bootstrap Token (Global Management)".into();
         token.grants.policies = vec![management_policy_link()];
-        token.create_time = self.replica.now();
+        token.create_time = self.replica.cluster_time().estimate;
         let accessor = token.accessor_id.clone();
         self.wait_for_management_policy().await?;
         let reset = self.take_reset_index().await?;

@@ -205,7 +205,12 @@ impl SnapshotRestorer {
                 state::restore::discard_agent_ca(&mut store);
             }
             let token = caller_token.as_ref();
-            warnings.extend(state::restore_access::keep(&mut store, &replica.store(), token));
+            warnings.extend(state::restore_access::keep(
+                &mut store,
+                &replica.store(),
+                token,
+                replica.cluster_time().estimate,
+            ));
             let is_current =
                 |name: &String| servers.iter().any(|server| server.node.node.matches_ascii(name));
             let mut former_servers = state::restore::server_nodes(&store);

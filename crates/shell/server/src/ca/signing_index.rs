@@ -11,7 +11,12 @@ use crate::replica::Replica;
 const MAX_SHARED_MILLIS: u64 = 300_000;
 
 pub(super) async fn next(replica: &Replica, now_millis: u64) -> u64 {
-    let is_idle = now_millis.saturating_sub(replica.store().now()) > MAX_SHARED_MILLIS;
+    // Log time leaves out downtime, so a new leader must ask the wall clock. Later, the lag of log
+    // time behind that clock would cause a write for every certificate.
+    let led_millis = replica.now().0.abs_diff(replica.leader_since().0) / 1_000_000;
+    let is_new_leader = led_millis <= 2 * MAX_SHARED_MILLIS;
+    let now = if is_new_leader { now_millis } else { replica.consensus().log_time() };
+    let is_idle = now.saturating_sub(replica.store().now()) > MAX_SHARED_MILLIS;
     // Raise the index with an empty batch, which changes no row. A failure is only logged, because
     // it must not keep other agents from renewing.
     if is_idle && let Err(error) = replica.command(Command::CoordinatesPut(Vec::new())).await {

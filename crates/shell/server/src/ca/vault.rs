@@ -364,13 +364,13 @@ impl VaultProvider {
             let mut updated =
                 CaState { config: settings.config.clone(), vault: None, ..ca.clone() };
             let id = ca.cluster_id.clone();
-            let now = now_secs();
+            let now = self.replica.clock().corrected_millis() / 1_000;
             let next = rt::run_blocking(move || pki::new_root(&id, &settings, now)).await;
             let mut next = next.map_err(|it| RpcError::internal(&it))?.map_err(invalid_request)?;
             if !without_cross_signing {
                 self.cross_sign(ca, &mut next.root).await?;
             }
-            activate_root(&mut updated, next, rt::unix_millis());
+            activate_root(&mut updated, next, self.replica.clock().corrected_millis());
             Ok(Some(updated))
         })
     }
@@ -416,7 +416,7 @@ impl VaultProvider {
         }
         let mut updated = CaState { config: settings.config.clone(), vault, ..ca.clone() };
         let next = NewRoot { root, private_key: Secret::default() };
-        activate_root(&mut updated, next, rt::unix_millis());
+        activate_root(&mut updated, next, self.replica.clock().corrected_millis());
         Ok(Some(updated))
     }
 
@@ -424,7 +424,8 @@ impl VaultProvider {
     async fn cross_sign(&self, ca: &CaState, new: &mut CaRoot) -> Result<(), RpcError> {
         let old = active_root(ca)?;
         if ca.vault.is_none() {
-            return pki::attach_cross_signed(old, &ca.private_key, new, now_secs())
+            let now = self.replica.clock().corrected_millis() / 1_000;
+            return pki::attach_cross_signed(old, &ca.private_key, new, now)
                 .map_err(cross_sign_error);
         }
         let issuer = self.issuer(ca.settings()).map_err(cross_sign_error)?;

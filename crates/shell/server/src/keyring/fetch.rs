@@ -159,7 +159,9 @@ impl KeySource<'_> {
         let Some(peer) = peer.filter(|_| keyring.is_managed()) else { return Ok(()) };
         let identity = self.acl.resolve(&Caller::Client(request.token.clone()))?;
         // The resolver's cache may be a moment older than `store`.
-        let find = |secret: &Secret<String>| store.acl_token(secret.expose(), self.replica.now());
+        let find = |secret: &Secret<String>| {
+            store.acl_token(secret.expose(), self.replica.cluster_time().latest)
+        };
         let token = request.token.as_ref().map(find);
         if matches!(token, Some(None)) {
             return Err(RpcError::TokenNotFound { is_bootstrapped: true });

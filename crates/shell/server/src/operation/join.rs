@@ -65,7 +65,9 @@ impl CreateJoinToken {
         replica.wait_ready().await?;
         let store = replica.store();
         let id: Str = uuid_from_request(request).rsplit('-').next().unwrap_or_default().into();
-        let info = spec.build(id.clone(), partition, replica.now()).map_err(invalid_request)?;
+        let info = spec
+            .build(id.clone(), partition, replica.cluster_time().estimate)
+            .map_err(invalid_request)?;
         let ca = agent_ca(replica, &store)?;
         state::join::check_tenancies(
             &store,
@@ -145,7 +147,8 @@ async fn admit(
 ) -> Result<JoinAccepted, RpcError> {
     replica.wait_ready().await?;
     let store = replica.store();
-    let now = replica.now();
+    let time = replica.cluster_time();
+    let now = time.estimate;
     let secret_hash = fingerprint(params.secret.expose());
     let token =
         state::join::authenticate(&store, &params.token_id, &secret_hash).map_err(rejected)?;
@@ -161,8 +164,9 @@ async fn admit(
     let claim = JoinClaim { token_id: token.id.clone(), secret_hash, attempt_hash, role };
     let workloads = Workloads { services: token.services.clone(), gateway: params.gateway };
     let purposes = TokenPurpose::all(&workloads);
-    let attempt = state::join::check(&store, &token.partition, &node, &claim, &purposes, now)
-        .map_err(rejected)?;
+    let attempt =
+        state::join::check(&store, &token.partition, &node, &claim, &purposes, time.latest)
+            .map_err(rejected)?;
     if attempt == Attempt::First && is_member(replica, &node) {
         return Err(rejected(JoinError::NameInUse { node: params.node, owner: NameOwner::Gossip }));
     }
@@ -245,7 +249,7 @@ async fn commit_host(
         let accessor_id = Uuid::new_v4().to_string().into();
         let secret_id = Secret::new(Uuid::new_v4().to_string());
         let token = HostToken { purpose: purpose.clone(), accessor_id, secret_id };
-        token.propose(&identity, partition, replica.now())
+        token.propose(&identity, partition, replica.cluster_time().estimate)
     };
     let command = Command::HostJoin {
         partition: partition.clone(),

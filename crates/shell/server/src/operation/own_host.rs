@@ -149,15 +149,22 @@ fn propose(
     secret: &Secret<String>,
 ) -> Result<HostServiceChange, RpcError> {
     let store = replica.store();
-    let now = replica.now();
+    let time = replica.cluster_time();
     let secret_hash = fingerprint(secret.expose());
     let rejected = |error: JoinError| {
         invalid_request(format!(
             "{error}; create one on a server with `consul cluster token create -service SERVICE`"
         ))
     };
-    host_services::check_join_token(&store, &host.partition, id, &secret_hash, purpose, now)
-        .map_err(rejected)?;
+    host_services::check_join_token(
+        &store,
+        &host.partition,
+        id,
+        &secret_hash,
+        purpose,
+        time.latest,
+    )
+    .map_err(rejected)?;
     state::join::check_tenancies(&store, &host.partition, std::slice::from_ref(purpose))?;
     let datacenter = replica.options().datacenter.clone();
     let identity = NodeIdentity { node_name: host.node.as_shared().clone(), datacenter };
@@ -166,6 +173,6 @@ fn propose(
         accessor_id: Uuid::new_v4().to_string().into(),
         secret_id: Secret::new(Uuid::new_v4().to_string()),
     };
-    let token = Box::new(token.propose(&identity, &host.partition, now));
+    let token = Box::new(token.propose(&identity, &host.partition, time.estimate));
     Ok(HostServiceChange::Add { join_token: id.clone(), secret_hash, token })
 }

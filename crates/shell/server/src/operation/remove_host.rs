@@ -67,7 +67,8 @@ impl RemoveHost {
         removal.strays = state::hosts::strays(&store, partition, node, is_confined);
         removal.raised =
             removals::latest(&store, partition, node).is_some_and(|it| it.kind < self.kind);
-        let planned = removals::plan(&store, &order, replica.now()).filter(|_| has_records);
+        let planned =
+            removals::plan(&store, &order, replica.cluster_time().estimate).filter(|_| has_records);
         if removal.found && !has_records {
             removal.unrecorded = Some(Unrecorded::ApplyVersion);
         }
@@ -76,7 +77,8 @@ impl RemoveHost {
         }
         if self.dry_run {
             let earlier = removals::latest(&store, partition, node);
-            let earlier = earlier.map(|it| it.raised_to(self.kind, replica.now()));
+            let earlier =
+                earlier.map(|it| it.raised_to(self.kind, replica.cluster_time().estimate));
             removal.record = planned.or(earlier).map(Box::new);
             return Ok(removal);
         }

@@ -61,7 +61,7 @@ impl RotateHostTokens {
         let read =
             || host_tokens(&Reader::new(&replica.store()), &partition, &node).unwrap_or_default();
         let tokens = read();
-        let now = replica.now();
+        let now = replica.cluster_time().estimate;
         let (due, retired) = match action {
             RotationAction::Continue { agent_token, managed, retired, period_secs } => {
                 let agent = tokens.agent().map(|it| &it.token.secret_id);

@@ -196,7 +196,7 @@ impl PeerStreamHandler {
         if !presented.expose().is_empty()
             && stored.is_some_and(|stored| stored.constant_time_eq(presented))
         {
-            let now = self.peerings.replica.now();
+            let now = self.peerings.replica.cluster_time().latest;
             let Some(at) = secrets.as_ref().and_then(|it| it.token_expired_at(now)) else {
                 return Ok(());
             };

@@ -44,7 +44,8 @@ async fn suspend_overdue(replica: &Replica) -> Duration {
     let all = replica.store().query(&PeeringTermsList { partition: ALL_PARTITIONS.into() });
     for terms in all {
         let Some(end) = terms.ends_at.filter(|_| !terms.suspended) else { continue };
-        if let Ok(left @ 1..) = u64::try_from(end.0.saturating_sub(replica.now().0)) {
+        let now = replica.cluster_time().settled_by(replica.consensus().log_time());
+        if let Ok(left @ 1..) = u64::try_from(end.0.saturating_sub(now.0)) {
             delay = delay.min(Duration::from_nanos(left));
             continue;
         }

@@ -110,9 +110,15 @@ fn denials(store: &Store) -> Vec<Denial> {
 }
 
 fn expire_at(store: &mut Store, now: u64) {
-    store.now = now;
-    let was_due = removals::has_expired(store, Timestamp::from_millis(now));
-    let applied = apply(store, Command::Removal(RemovalChange::Expire));
+    expire_by_clock(store, now, now);
+}
+
+fn expire_by_clock(store: &mut Store, wall_clock: u64, log_time: u64) {
+    store.now = log_time;
+    let was_due = removals::has_expired(store, Timestamp::from_millis(wall_clock), log_time);
+    let index = next_index(store);
+    let envelope = envelope(index, Command::Removal(RemovalChange::Expire));
+    let applied = store.apply_with_wall_clock(index, &envelope, Some(wall_clock));
     assert_eq!(was_due, !applied.touched.is_empty());
 }
 
@@ -289,6 +295,38 @@ fn denial_outlasts_the_longest_leaf_lifetime_and_its_record_thirty_days_more() {
 }
 
 #[test]
+fn removal_ends_only_once_both_the_clock_and_the_running_time_have_passed() {
+    for (version, clock, running, expected) in [
+        (9, 9_000, 1, (0, 0)),
+        (10, 9_000, 72, (1, 1)),
+        (10, 72, 9_000, (1, 1)),
+        (10, 9_000, 74, (0, 1)),
+        (10, 9_000, 794, (0, 0)),
+    ] {
+        let mut store = cluster(version);
+        join_host(&mut store, "a", 1);
+        remove(&mut store, "a", RemovalKind::Removed);
+        expire_by_clock(&mut store, clock * HOUR, running * HOUR);
+        let found = (denials(&store).len(), removals::all(&store).count());
+        assert_eq!(found, expected, "version {version} at hour {clock}, after {running} hours");
+    }
+}
+
+#[test]
+fn running_time_of_another_clusters_removal_counts_from_the_restore() {
+    let mut lost = cluster(10);
+    join_host(&mut lost, "a", 1);
+    remove(&mut lost, "a", RemovalKind::Removed);
+    let mut store = cluster(10);
+    store.now = 9_000 * HOUR;
+    restore(&mut store, &lost);
+    for (hours, denied) in [(9_072, 1), (9_074, 0)] {
+        expire_at(&mut store, hours * HOUR);
+        assert_eq!(denials(&store).len(), denied, "at hour {hours}");
+    }
+}
+
+#[test]
 fn removal_ends_the_connections_of_a_host_whose_certificates_have_expired_since_it_left() {
     let mut store = cluster(9);
     join_host(&mut store, "a", 1);
@@ -379,7 +417,7 @@ fn hosts_of_a_lost_cluster_are_denied_only_when_they_are_removed() {
     let id = marks(&lost, 1)[0];
     let mut store = cluster(9);
     set_agent_ca(&mut store, 1);
-    let warnings = restore_access::keep(&mut lost, &store, None);
+    let warnings = restore_access::keep(&mut lost, &store, None, Timestamp::from_millis(store.now));
     assert!(warnings.iter().any(|line| line.contains("stay valid until")), "{warnings:?}");
     restore(&mut store, &lost);
     assert_eq!((marks(&store, 1).len(), denials(&store).len()), (0, 0));
@@ -405,7 +443,7 @@ fn restore_of_a_newer_snapshot_denies_a_host_that_was_only_omitted() {
     let mut store = cluster(9);
     set_agent_ca(&mut store, 1);
     for (mut archive, is_denied) in [(older.clone(), false), (lost, true), (older, true)] {
-        restore_access::keep(&mut archive, &store, None);
+        restore_access::keep(&mut archive, &store, None, Timestamp::from_millis(store.now));
         restore(&mut store, &archive);
         let record = removals::latest(&store, "default", "s").unwrap();
         let kind = if is_denied { RemovalKind::Removed } else { RemovalKind::Omitted };

@@ -5,6 +5,7 @@ use auth::{
     ServiceAccount, SignedRequest, aws_error_code,
 };
 use http::{Method as HttpMethod, StatusCode};
+use model::Timestamp;
 use raft::rt;
 use serde_json::Value;
 
@@ -24,9 +25,10 @@ pub(super) async fn identify(
     method: &Method,
     key_cache: &ProviderKeyCache,
     bearer: &str,
+    now: Timestamp,
 ) -> Result<Attributes, String> {
     match method {
-        Method::Jwt(settings) => identify_jwt(settings, key_cache, bearer).await,
+        Method::Jwt(settings) => identify_jwt(settings, key_cache, bearer, now).await,
         Method::Kubernetes(settings) => identify_service_account(settings, bearer).await,
         Method::AwsIam(settings) => identify_aws_principal(settings, bearer).await,
         Method::Oidc(_) => {
@@ -94,13 +96,14 @@ pub(super) async fn identify_jwt(
     settings: &JwtSettings,
     key_cache: &ProviderKeyCache,
     bearer: &str,
+    now: Timestamp,
 ) -> Result<Attributes, String> {
     if bearer.is_empty() {
         return Err("missing jwt".to_owned());
     }
     let jwt = Jwt::parse(bearer).map_err(|reason| format!("error parsing token: {reason}"))?;
     check_signature(settings, key_cache, &jwt).await?;
-    settings.identify(&jwt, unix_seconds()).map_err(|error| error.to_string())
+    settings.identify(&jwt, now.0 / 1_000_000_000).map_err(|error| error.to_string())
 }
 
 /// Returns the current Unix time, in seconds.

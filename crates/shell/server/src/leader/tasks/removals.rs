@@ -12,7 +12,8 @@ const INTERVAL: Duration = Duration::from_secs(600);
 
 pub(super) async fn expire_removals(replica: &Replica, term: &Term) {
     loop {
-        if state::removals::has_expired(&replica.store(), replica.now())
+        let now = replica.cluster_time().passed;
+        if state::removals::has_expired(&replica.store(), now, replica.consensus().log_time())
             && let Err(error) = replica.command(Command::Removal(RemovalChange::Expire)).await
         {
             tracing::warn!(%error, "failed to expire the records of removed hosts; retrying");

@@ -139,7 +139,8 @@ pub(crate) async fn generate_token(
     let command = Command::PeeringGenerate {
         peering: new_acceptor_row(&peer_name, &partition, meta),
         establishment: Secret::new(Uuid::new_v4().to_string()),
-        expires_at: expires_in.map(|lifetime| expiry(peerings.replica.now(), lifetime)),
+        expires_at: expires_in
+            .map(|lifetime| expiry(peerings.replica.cluster_time().estimate, lifetime)),
     };
     peerings.replica.commit(request, command).await?;
     tracing::info!("generated a peering token for {peer_name}");
