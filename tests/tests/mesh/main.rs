@@ -37,6 +37,7 @@ mod peer_limits;
 mod proxy_status;
 mod reasons;
 mod renderings;
+mod restores;
 mod shared_data;
 mod sidecar;
 mod suspension;

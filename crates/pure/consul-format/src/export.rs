@@ -190,6 +190,7 @@ fn write_table(writer: &mut Writer<'_>, table: TableId) {
         | TableId::PeeringOutages
         | TableId::GatewayTunnels
         | TableId::PeerTunnels
+        | TableId::PeeringHistory
         | TableId::AgentCa
         | TableId::GossipKeyring
         | TableId::PendingRoutes

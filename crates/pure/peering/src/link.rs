@@ -50,7 +50,7 @@ use crate::truncate::truncate_untrusted;
 use crate::{Code, ExportSource, StoredServices};
 
 pub use event::{DeltaMismatch, Effect, Event, ExportsChanged, LocalQuota, Ticket};
-pub use frame::restart_notice;
+pub use frame::{loss_notice, restart_notice};
 pub use inquiries::{InquiryEffect, InquiryError, MAX_OPEN_INQUIRIES};
 pub use removal_feed::RemovalStatus;
 pub use status::{LinkStatus, NackRecord, VerifiedProof};
@@ -333,6 +333,11 @@ impl Link {
             Some(Payload::Response(response)) => self.on_response(response, now),
             Some(Payload::Heartbeat(heartbeat)) if heartbeat.restart => {
                 self.fail(Code::FailedPrecondition, "the peer is resynchronizing".to_owned());
+            }
+            Some(Payload::Heartbeat(heartbeat)) if heartbeat.lost => {
+                let message = "the peer restored a snapshot without this peering; it must restore \
+                               one that has it, or peer again";
+                self.fail(Code::Unknown, message.to_owned());
             }
             Some(Payload::Heartbeat(heartbeat)) => {
                 self.status.last_heartbeat = Some(now);

@@ -39,6 +39,7 @@ pub mod migration;
 pub mod node_ids;
 pub mod peer_removals;
 pub mod peering;
+pub(crate) mod peering_history;
 pub mod peering_outages;
 mod peering_terms;
 pub mod peering_tombstones;

@@ -34,6 +34,9 @@ pub const RUNNING_TIME_VERSION: u32 = 10;
 /// First version with peering terms, and with peering tokens that expire.
 pub const TERMS_VERSION: u32 = 9;
 
+/// First version in which a restore keeps ended peering tokens, lifted terms and deletions.
+pub(crate) const PEERING_HISTORY_VERSION: u32 = 10;
+
 /// First version with peerings of outbound-only clusters.
 pub const TUNNELS_VERSION: u32 = 9;
 

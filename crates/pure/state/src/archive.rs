@@ -15,6 +15,7 @@ pub use contents::Record;
 use flate2::read::GzDecoder;
 use limits::Limits;
 pub use limits::{MAX_ARCHIVE_BYTES, MAX_STATE_BYTES};
+use model::Timestamp;
 use serde::{Deserialize, Serialize};
 pub use write::{PreparedArchive, write_consul_archive};
 
@@ -54,6 +55,11 @@ impl ArchiveMeta {
     /// Returns the Unix time at which the snapshot was taken, if its ID has the usual form.
     pub fn saved_millis(&self) -> Option<u64> {
         self.id.rsplit('-').next()?.parse().ok()
+    }
+
+    /// Like [`Self::saved_millis`], in whole seconds for display.
+    pub fn saved_at(&self) -> Option<Timestamp> {
+        self.saved_millis().map(|millis| Timestamp::from_millis(millis - millis % 1_000))
     }
 
     /// Parses `meta.json`. Fails if the format version is unsupported, or if the recorded size

@@ -30,7 +30,7 @@ impl HistorySize {
 }
 
 /// Returns the size of each kind of history in `store`.
-pub fn history_sizes(store: &Store) -> [HistorySize; 8] {
+pub fn history_sizes(store: &Store) -> [HistorySize; 9] {
     let (replies, reply_bytes) = store.replies.size();
     let groups = store.feed.groups.len();
     let feed_bytes = groups * GROUP_BYTES + store.feed.capacity() * CHANGE_BYTES;
@@ -43,6 +43,7 @@ pub fn history_sizes(store: &Store) -> [HistorySize; 8] {
         HistorySize::of_table("free_virtual_ips", &store.free_virtual_addresses, 0),
         HistorySize::of_table("reserved_names", &store.reserved_names, 0),
         HistorySize::of_table("deleted_peerings", &store.farewells, PEERING_BYTES),
+        HistorySize::of_table("peering_history", &store.peering_history, 0),
         HistorySize::of_table("removed_hosts", &store.removals, REMOVAL_BYTES),
     ]
 }

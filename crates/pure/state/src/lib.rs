@@ -83,6 +83,7 @@ mod chain_warnings;
 mod history;
 mod permissions;
 pub mod references;
+pub mod restore_report;
 pub mod spelling;
 mod usage;
 pub mod validation;

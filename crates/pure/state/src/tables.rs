@@ -168,6 +168,9 @@ macro_rules! tables {
             /// For each peer that is a site, the keys in `gateway_tunnels` of the healthy gateways
             /// that hold its tunnels. Key: as in `peerings`.
             peer_tunnels: PeerTunnels of Vec<crate::Key>,
+            /// Index of each event of a peering that a restore must know of. Key: (peering ID,
+            /// event).
+            peering_history: PeeringHistory of u64,
         }
     };
 }

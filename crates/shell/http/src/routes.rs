@@ -256,6 +256,10 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
         body_type: BodyType::Archive,
         ..endpoint!("/v1/snapshot", [GET, PUT], snapshot::save_or_restore)
     },
+    Endpoint {
+        body_type: BodyType::Archive,
+        ..endpoint!("/v1/snapshot/dry-run", [PUT], snapshot::dry_run)
+    },
     open!("/v1/status/leader", [GET], status::leader),
     open!("/v1/status/peers", [GET], status::peers),
     endpoint!("/v1/internal/ui/services", [GET], ui::services),

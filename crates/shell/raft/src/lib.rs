@@ -93,6 +93,7 @@ pub use membership::ReplicationStatus;
 pub use options::{COMMAND_OVERHEAD_BYTES, MAX_COMMAND_BYTES, STANDBY_DIRECTORY};
 pub use options::{Options, SnapshotSchedule, Storage};
 pub use published::{Change, CommittedBatch, Subscription, TableWatch};
+pub use snapshot_file::read_snapshot_file;
 pub use transport::{Channel, Transport, TransportError};
 
 #[cfg(test)]

@@ -179,6 +179,19 @@ pub(crate) fn parse(from: &mut (impl Read + Seek)) -> Result<StoreVersion, ReadE
     Ok(StoreVersion { store, applied: meta.last_log_id, membership: meta.last_membership })
 }
 
+/// Verifies and decodes a snapshot file, and returns its store and Raft term. Returns `None` for a
+/// file of another format.
+///
+/// # Errors
+/// Fails if the file is unreadable, damaged or from a newer release.
+pub fn read_snapshot_file(mut file: &File) -> io::Result<Option<(Arc<Store>, u64)>> {
+    match parse(&mut file) {
+        Ok(it) => Ok(Some((it.store, it.applied.map_or(0, |id| id.leader_id.term)))),
+        Err(ReadError::NotASnapshot) => Ok(None),
+        Err(error) => Err(io::Error::other(error.to_string())),
+    }
+}
+
 /// Consumes a big-endian `u32` from a header whose length has already been checked.
 fn take_u32(numbers: &mut &[u8]) -> u32 {
     let Some((number, rest)) = numbers.split_first_chunk() else { return 0 };

@@ -22,5 +22,6 @@ pub use save::{ConsulFormat, SaveArchive, SavedArchive};
 pub(crate) use settle::{SETTLE, serve_settle};
 pub use transfer::ArchiveUpload;
 pub(crate) use transfer::{
-    Destination, RESTORE, SAVE, download_from, serve_restore, serve_save, upload_to,
+    DRY_RUN, Destination, RESTORE, SAVE, download_from, serve_restore, serve_save, upload_to,
 };
+pub(crate) use upload::RestoreMode;

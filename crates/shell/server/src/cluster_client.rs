@@ -24,15 +24,17 @@ use state::{
 };
 
 use crate::{
-    AnyQuery, AnyResult, ArchiveUpload, ClientOptions, ClusterStatus, Consistency, Identity,
-    Operate, Operation, Outcome, QueryResult, ReadOptions, RestoreOptions, RpcError, RpcLimits,
-    RpcQuery, SaveArchive, SavedArchive, ServerHealth, TxnOutcome, WithMeta,
+    AnyQuery, AnyResult, ClientOptions, ClusterStatus, Consistency, Identity, Operate, Operation,
+    Outcome, QueryResult, ReadOptions, RpcError, RpcLimits, RpcQuery, ServerHealth, TxnOutcome,
+    WithMeta,
     forward::{decode, encode},
     local_backend::LocalBackend,
     read::{message::Payload, rpc_query::DecodeOutput},
     remote_backend::RemoteBackend,
     rpc_service::read::PageType,
 };
+
+mod snapshots;
 
 /// A handle for authorized requests to the cluster. Clones share the backend.
 #[derive(Clone, Debug)]
@@ -545,56 +547,6 @@ impl ClusterClient {
         match &self.backend {
             Backend::Local(local) => Box::pin(local.transact(caller, operations, consistency)),
             Backend::Remote(remote) => Box::pin(remote.transact(caller, operations, consistency)),
-        }
-    }
-
-    /// Saves a snapshot archive.
-    ///
-    /// # Errors
-    ///
-    /// [`RpcError::PermissionDenied`] without `acl:write`, or [`RpcError::NoLeader`] unless the
-    /// request allows a stale read.
-    pub fn save_archive<'a>(
-        &'a self,
-        caller: &'a Caller,
-        params: SaveArchive,
-    ) -> BoxFuture<'a, Result<SavedArchive, RpcError>> {
-        match &self.backend {
-            Backend::Local(local) => Box::pin(local.save_archive(caller, params)),
-            Backend::Remote(remote) => Box::pin(remote.save_archive(caller, params)),
-        }
-    }
-
-    /// Authorizes a restore and returns an empty upload for its archive. If another restore is
-    /// running, waits for it to finish.
-    ///
-    /// # Errors
-    /// [`RpcError::PermissionDenied`] without `acl:write`, or [`RpcError::NoLeader`].
-    pub fn begin_restore<'a>(
-        &'a self,
-        caller: &'a Caller,
-    ) -> BoxFuture<'a, Result<ArchiveUpload, RpcError>> {
-        match &self.backend {
-            Backend::Local(local) => Box::pin(local.begin_restore(caller)),
-            Backend::Remote(remote) => Box::pin(remote.begin_restore(caller)),
-        }
-    }
-
-    /// Replaces the cluster's state with the uploaded archive, and returns one-line warnings about
-    /// what was omitted or changed. The restore completes even if this future is dropped.
-    ///
-    /// # Errors
-    /// Fails without changing anything if the caller has lost `acl:write`, or the archive is
-    /// invalid or cannot be committed in full.
-    pub fn finish_restore<'a>(
-        &'a self,
-        caller: &'a Caller,
-        upload: ArchiveUpload,
-        params: RestoreOptions,
-    ) -> BoxFuture<'a, Result<Vec<String>, RpcError>> {
-        match &self.backend {
-            Backend::Local(local) => Box::pin(local.finish_restore(caller, upload, params)),
-            Backend::Remote(remote) => Box::pin(remote.finish_restore(caller, upload, params)),
         }
     }
 }

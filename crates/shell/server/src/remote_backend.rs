@@ -33,6 +33,7 @@ use crate::{
     AnyResult, ArchiveUpload, ClusterStatus, Consistency, Identity, Operation, Outcome,
     ReadOptions, RestoreOptions, RpcError, SaveArchive, SavedArchive, ServerHealth, TxnOutcome,
     WithMeta,
+    archives::RestoreMode,
     bounded_cache::SWEEP_INTERVAL,
     read::{
         message::{Payload, ReadMeta, Subject, Target},
@@ -335,8 +336,12 @@ impl RemoteBackend {
         self.upstream.supervise(self.writes.save_archive(caller, params)).await
     }
 
-    pub(crate) async fn begin_restore(&self, caller: &Caller) -> Result<ArchiveUpload, RpcError> {
-        self.upstream.supervise(self.writes.begin_restore(caller)).await
+    pub(crate) async fn begin_restore(
+        &self,
+        caller: &Caller,
+        mode: RestoreMode,
+    ) -> Result<ArchiveUpload, RpcError> {
+        self.upstream.supervise(self.writes.begin_restore(caller, mode)).await
     }
 
     pub(crate) async fn finish_restore(

@@ -8,7 +8,8 @@ use futures_util::{FutureExt, future::BoxFuture};
 use rpc::{Body, ClusterInfo, LocalServer, Peer, Rejection};
 
 use crate::{
-    agent_ca, archives,
+    agent_ca,
+    archives::{self, RestoreMode},
     forward::{unary, unary_up_to},
     key_confirmations::CONFIRMATIONS,
     keyring::fetch::{FetchKeyring, KeySource},
@@ -138,7 +139,8 @@ impl RpcService {
                 unary(body, |()| async move { Ok(list) }).boxed()
             }
             archives::SAVE => save(backend, peer, body).boxed(),
-            archives::RESTORE => restore(backend, peer, body).boxed(),
+            archives::RESTORE => restore(backend, peer, body, RestoreMode::Apply).boxed(),
+            archives::DRY_RUN => restore(backend, peer, body, RestoreMode::DryRun).boxed(),
             archives::SETTLE => {
                 peer.require_server(method)?;
                 unary(body, |index| async move {
@@ -230,10 +232,12 @@ async fn restore(
     backend: Arc<LocalBackend>,
     peer: Arc<Peer>,
     body: Body,
+    mode: RestoreMode,
 ) -> Result<Body, Rejection> {
     let finisher = Arc::clone(&backend);
-    let begin =
-        |caller, may_relay| async move { backend.serve_begin_restore(&caller, may_relay).await };
+    let begin = |caller, may_relay| async move {
+        backend.serve_begin_restore(&caller, mode, may_relay).await
+    };
     let finish =
         |caller, upload, params| async move { finisher.restore(&caller, upload, params).await };
     archives::serve_restore(&peer, body, begin, finish).await

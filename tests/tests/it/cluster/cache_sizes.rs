@@ -48,6 +48,7 @@ const CACHES: &[(&str, Option<u64>, Option<u64>)] = &[
     ("lock_delays", Some(ROUNDS), None),
     ("peer_replies", Some(0), None),
     ("peer_streams", Some(1), None),
+    ("peering_history", Some(2 * ROUNDS / ROUNDS_PER_PEERING + 20), None),
     ("provider_keys", Some(0), None),
     ("proxy_feeds", Some(0), Some(0)),
     ("proxy_records", Some(0), Some(0)),

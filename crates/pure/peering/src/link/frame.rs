@@ -89,6 +89,7 @@ pub(super) fn heartbeat(
         suspended: period.suspended,
         ends_at: period.ends_at.map(|at| at.0),
         restart: false,
+        lost: false,
     }))
 }
 
@@ -107,6 +108,7 @@ pub(super) const fn proof_request(number: u64) -> ReplicationMessage {
         suspended: false,
         ends_at: None,
         restart: false,
+        lost: false,
     }))
 }
 
@@ -114,6 +116,11 @@ pub(super) const fn proof_request(number: u64) -> ReplicationMessage {
 /// dialer cannot send one.
 pub fn restart_notice() -> ReplicationMessage {
     frame(Payload::Heartbeat(Heartbeat { restart: true, ..Heartbeat::default() }))
+}
+
+/// Builds the last frame for a peering that a restore has removed.
+pub fn loss_notice() -> ReplicationMessage {
+    frame(Payload::Heartbeat(Heartbeat { lost: true, ..Heartbeat::default() }))
 }
 
 pub(super) const fn terminated() -> ReplicationMessage {

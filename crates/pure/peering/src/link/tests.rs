@@ -38,3 +38,16 @@ fn restart_notice_ends_the_stream_with_the_code_for_a_restart() {
     assert!(matches!(effect, Some(Effect::Fail { code: Code::FailedPrecondition, .. })));
     assert_eq!(link.poll_effect(), None);
 }
+
+#[test]
+fn loss_notice_fails_the_stream_with_the_reason_and_terminates_nothing() {
+    let options =
+        LinkOptions { role: Role::Acceptor, peer_name: "east".into(), partition: "default".into() };
+    let mut link = Link::new(options, 0);
+    link.handle(Event::Frame(loss_notice()), 1);
+    let Some(Effect::Fail { code: Code::Unknown, message }) = link.poll_effect() else {
+        panic!("expected the stream to fail")
+    };
+    assert!(message.contains("restored a snapshot"), "{message}");
+    assert_eq!(link.poll_effect(), None);
+}

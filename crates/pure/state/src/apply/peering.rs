@@ -8,7 +8,9 @@ use model::{
 };
 
 use super::{
-    catalog, former_peers, import_budget, import_staging, peering_tombstones,
+    catalog, former_peers, import_budget, import_staging,
+    peering_history::{self, Event},
+    peering_tombstones,
     transaction::Transaction,
 };
 use crate::{
@@ -85,6 +87,7 @@ pub(super) fn generate_token(
             row.peering.id.clone()
         }
     };
+    peering_history::end_token(tx, &id);
     let mut secrets = secrets(tx.store, &id);
     secrets.establishment = Some(establishment.clone());
     secrets.expires_at = expires_at;
@@ -107,6 +110,7 @@ pub(super) fn exchange_secret(
     if let Some(at) = secrets.token_expired_at(tx.now()) {
         return Err(ApplyError::TokenExpired(at));
     }
+    peering_history::end_token(tx, id);
     secrets.expires_at = None;
     secrets.pending = Some(pending.clone());
     tx.put(|store| &mut store.secrets, Key::of(&[id]), secrets);
@@ -160,6 +164,7 @@ pub(super) fn put_dialer(
 /// No tombstone remains, because notifying the peer would end the original cluster's peering.
 pub fn discard_dialers(store: &mut Store) {
     store.index = store.index.saturating_add(1);
+    let history = store.peering_history.clone();
     let tx = &mut Transaction::new(store);
     for row in tx.store.all_peerings().iter().filter(|row| row.is_dialer()) {
         delete(tx, &row.peering.partition, &row.peering.name);
@@ -171,6 +176,8 @@ pub fn discard_dialers(store: &mut Store) {
     for id in ids {
         peering_tombstones::remove(tx, &id);
     }
+    // An omission must not be recorded as a deletion.
+    tx.store.peering_history = history;
 }
 
 pub(super) fn put_route(tx: &mut Transaction<'_>, id: &str, route: Option<&PeerRoute>) -> Reply {
@@ -289,6 +296,8 @@ pub(super) fn terminate(tx: &mut Transaction<'_>, id: &Str, epoch: Option<u64>) 
 /// Removes a peering's secrets and import epoch, so that no new stream can be opened and existing
 /// streams can no longer import data.
 fn revoke_stream(tx: &mut Transaction<'_>, id: &Str) {
+    peering_history::end_token(tx, id);
+    peering_history::record(tx, id, Event::Deleted);
     tx.remove(|store| &mut store.secrets, &Key::of(&[id]));
     tx.remove(|store| &mut store.imports, &Key::of(&[id]));
     import_staging::discard(tx.store, id);
@@ -422,6 +431,20 @@ pub fn check_can_establish(store: &Store, partition: &str, name: &str) -> Result
 /// Returns `true` if a terminated peering still holds CA certificates that cleanup should remove.
 fn has_leftover_roots(store: &Store, row: &StoredPeering) -> bool {
     store.apply_version >= PEERING_TOMBSTONES_VERSION && !row.peering.peer_ca_pems.is_empty()
+}
+
+/// Returns `true` if an open stream of this peering must tell the peer of a deletion. A peering
+/// that a restore has taken away is not deleted, because another restore can bring it back.
+pub fn is_deleted(store: &Store, id: &str) -> bool {
+    let Some(row) = store.peering_by_id(id) else {
+        return store.restored_at() == 0 || peering_tombstones::get(store, id).is_some();
+    };
+    match row.peering.state {
+        // A dialer keeps its ID when it peers again, so a restored termination can be older than
+        // the stream's peering.
+        PeeringState::Terminated => row.peering.modify_index >= store.restored_at(),
+        state => !state.is_live(),
+    }
 }
 
 /// Returns `true` if the peer has ever connected. For such a peering, a missing stream counts as a

@@ -2,7 +2,10 @@
 
 use model::peering::{PeeringTerms, PeriodStatus};
 
-use super::transaction::{Transaction, cas_matches};
+use super::{
+    peering_history::{self, Event},
+    transaction::{Transaction, cas_matches},
+};
 use crate::{ApplyError, Key, Reply, Store, keys::peering_key};
 
 /// Maximum number of names with terms. It bounds the table, because terms outlive their peerings.
@@ -20,6 +23,11 @@ pub(super) fn put(
         return Ok(Reply::Bool(false));
     }
     if terms.is_empty() {
+        if let Some(row) = tx.store.peerings.get(&key).cloned()
+            && let Some(written) = stored
+        {
+            peering_history::record_at(tx, &row.peering.id, Event::TermsLifted, written);
+        }
         tx.remove(|store| &mut store.peering_terms, &key);
         return Ok(Reply::Bool(true));
     }
@@ -33,6 +41,10 @@ pub(super) fn put(
         return Err(ApplyError::PeeringTerms(format!(
             "{MAX_ROWS} peers have terms, which is the maximum; delete those of former peers"
         )));
+    }
+    // A restore can drop these terms with their partition. The next must not treat them as lifted.
+    if let Some(row) = tx.store.peerings.get(&key).cloned() {
+        peering_history::forget(tx, &row.peering.id, Event::TermsLifted);
     }
     tx.put_row(|store| &mut store.peering_terms, key, terms.clone());
     Ok(Reply::Bool(true))

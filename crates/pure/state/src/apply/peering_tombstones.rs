@@ -49,6 +49,24 @@ pub(super) fn create(tx: &mut Transaction<'_>, row: &StoredPeering) {
     tx.put(|store| &mut store.farewells, id, PeeringTombstone { row, secret });
 }
 
+/// Adds the tombstones of `running` to a restored store, so that a peer that was offline still
+/// learns of a deletion. A peering that returns with the snapshot gets none.
+pub(super) fn keep(tx: &mut Transaction<'_>, running: &Store) {
+    let mut live = tx.store.all_peerings();
+    live.retain(|row| row.peering.state.is_live());
+    for tombstone in all(running) {
+        let deleted = &tombstone.row.peering;
+        let returns = live.iter().any(|row| {
+            row.peering.id == deleted.id
+                || (row.is_dialer() && row.peering.peer_id == deleted.peer_id)
+        });
+        if !returns && get(tx.store, &deleted.id).is_none() {
+            prune(tx);
+            tx.put(|store| &mut store.farewells, Key::of(&[&deleted.id]), tombstone.clone());
+        }
+    }
+}
+
 /// Removes expired tombstones, then evicts the oldest ones until the table is below its size limit.
 fn prune(tx: &mut Transaction<'_>) {
     loop {

@@ -9,12 +9,13 @@ use model::{
 use serde_bytes::ByteBuf;
 
 use super::{
-    agent_ca, autopilot, awaited_nodes, catalog, config_rows, import_quota, peering_terms,
-    restore_removals, restored_delays, transaction::Transaction, virtual_address_sync,
+    agent_ca, autopilot, awaited_nodes, catalog, config_rows, import_quota, peering_history,
+    peering_terms, peering_tombstones, restore_removals, restored_delays, transaction::Transaction,
+    virtual_address_sync,
 };
 use crate::{
     ApplyError, Key, Reply, Store, TableId,
-    apply_version::REMOVALS_VERSION,
+    apply_version::{PEERING_HISTORY_VERSION, REMOVALS_VERSION},
     keys::{node_key, node_sessions_prefix},
     restored::unpack_from_log,
     table::Table,
@@ -113,6 +114,13 @@ pub(super) fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result
     if let Some(current) = quota {
         import_quota::put(tx, &current, Some(0));
     }
+    if apply_version >= PEERING_HISTORY_VERSION {
+        peering_history::keep(tx, &running);
+        peering_tombstones::keep(tx, &running);
+    } else {
+        // A server of an earlier release drops the archive's records, and all must agree.
+        tx.store.peering_history = Table::new(TableId::PeeringHistory);
+    }
     peering_terms::keep(tx, &running);
     // Keep the running cluster's agent CA, because the agents trust it. The archive may hold a CA
     // that has since been rotated out.
@@ -206,4 +214,12 @@ fn is_node_in_use(store: &Store, scope: &Scope, node: &str) -> bool {
     store.services.range(&prefix).next().is_some()
         || store.sessions_by_node.range(&sessions).next().is_some()
         || store.checks.range(&prefix).any(|(_, row)| &*row.value.check_id != SERF_HEALTH)
+}
+
+/// Returns the store that restoring `archive` would produce.
+pub(crate) fn preview(archive: Store, running: &Store) -> Result<Store, ApplyError> {
+    let mut restored = running.clone();
+    restored.index += 1;
+    replace_store(&mut Transaction::new(&mut restored), archive)?;
+    Ok(restored)
 }

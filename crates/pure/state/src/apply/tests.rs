@@ -16,6 +16,7 @@ mod peering_tombstones;
 mod prepared_queries;
 mod probe;
 mod removals;
+mod restored_peers;
 mod service_exports;
 mod sessions;
 mod tenancies;

@@ -98,13 +98,44 @@ fn restore_uploads_file_and_prints_warnings() {
 }
 
 #[test]
+fn dry_run_never_reaches_the_restore_route_of_an_older_agent() {
+    let (scratch, _) = setup_snapshot_dir("snapshot-dry-run");
+    let server = MockServer::start(vec![MockResponse::new("PUT", "/v1/snapshot/dry-run", 404, "")]);
+    let run = CliRunner::against(&server).directory(scratch.path());
+    let message = "Nothing was restored: the agent has no dry run; upgrade it first\n";
+    assert_eq!(run.consul(&["snapshot", "restore", "-dry-run", "a.snap"]), failure(1, message));
+    assert_eq!(server.requests().len(), 1);
+}
+
+#[test]
+fn raft_snapshot_file_is_verified_and_read_as_an_archive() {
+    let scratch = ScratchDir::new("snapshot-raft");
+    let recorded = project::path("crates/shell/raft/tests/data/release-0.4/raft/snapshot-10");
+    let mut bytes = std::fs::read(recorded).unwrap();
+    std::fs::write(scratch.path().join("intact"), &bytes).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    std::fs::write(scratch.path().join("damaged"), &bytes).unwrap();
+    let server = MockServer::start(vec![MockResponse::new("PUT", "/v1/snapshot", 200, "")]);
+    let run = CliRunner::against(&server).directory(scratch.path());
+    let message = "Error reading Raft snapshot file: it is corrupt (checksum mismatch)\n";
+    for (verb, part) in [("inspect", "\n kv "), ("decode", "\"kv\""), ("restore", "Restored")] {
+        assert_eq!(run.consul(&["snapshot", verb, "damaged"]), failure(1, message));
+        let outcome = run.consul(&["snapshot", verb, "intact"]);
+        assert!(outcome.stdout.contains(part), "{outcome:?}");
+    }
+    let uploaded = state::Archive::read(&server.requests()[0].body).unwrap();
+    assert!(uploaded.to_store().unwrap().store.usage().kv_entries > 0);
+}
+
+#[test]
 fn inspect_uses_consul_layout() {
     let (_scratch, run) = setup_snapshot_dir("snapshot-inspect");
     let output = run.consul(&["snapshot", "inspect", "-kvdetails", "a.snap"]);
     let text = &output.stdout;
     assert!(text.starts_with(" ID           2-8-1700\n Size         "), "{text}");
     for part in [
-        "\n Index        8\n Term         2\n Version      2\n\n Type       Count      Size\n",
+        "\n Index        8\n Term         2\n Version      2\n Datacenter   unknown\n",
+        "\n Saved        1970-01-01T00:00:01Z\n\n Type       Count      Size\n",
         "\n ----       ----       ----\n kv         2          ",
         "\n\n Key Name      Count      Size\n ----          ----       ----\n app/a         1          ",
     ] {
@@ -147,6 +178,7 @@ fn consul_snapshots_use_consul_type_names_and_hide_secrets() {
     for row in [["Register", "27", "24KB"], ["ConfigEntry", "26", "15.6KB"]] {
         assert!(rows.iter().any(|output| *output == row), "{row:?}\nin\n{output}");
     }
+    assert!(output.contains("\n Datacenter   amber\n"), "{output}");
     let decoded = run.consul(&["snapshot", "decode", "1.22-accepts.snap"]).stdout;
     assert!(decoded.contains(r#""Type":"ACLToken"}"#));
     for secret in ["5e11f00d-0000-4000-8000-00000000c0de", "PRIVATE KEY"] {

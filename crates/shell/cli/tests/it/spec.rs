@@ -243,7 +243,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("services register", "CSM", "id name address port socket meta tag tagged-address kind"),
     ("snapshot decode", "", ""),
     ("snapshot inspect", "", "kvdetails kvdepth kvfilter format"),
-    ("snapshot restore", "CS", "node-grace omit-dialing-peerings"),
+    ("snapshot restore", "CS", "node-grace omit-dialing-peerings dry-run"),
     ("snapshot save", "CS", "append-filename format consul-version omit-unsupported"),
     (
         "tls ca create",

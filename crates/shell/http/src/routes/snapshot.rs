@@ -26,8 +26,14 @@ const MAX_WARNING_HEADER_BYTES: usize = 3_000;
 pub(super) async fn save_or_restore(call: Call) -> Result<Reply, HttpError> {
     match call.method {
         Method::GET => save(&call).await,
-        _ => restore(call).await,
+        _ => restore(call, false).await,
     }
+}
+
+/// `PUT /v1/snapshot/dry-run`. It is a route, because an earlier release would ignore a parameter
+/// and restore the snapshot.
+pub(super) async fn dry_run(call: Call) -> Result<Reply, HttpError> {
+    restore(call, true).await
 }
 
 async fn save(call: &Call) -> Result<Reply, HttpError> {
@@ -72,12 +78,12 @@ fn consul_format(call: &Call) -> Result<Option<ConsulFormat>, HttpError> {
     }
 }
 
-async fn restore(mut call: Call) -> Result<Reply, HttpError> {
+async fn restore(mut call: Call, is_dry_run: bool) -> Result<Reply, HttpError> {
     let mut body = call
         .upload
         .take()
         .ok_or_else(|| HttpError::internal("the request body was already consumed"))?;
-    let (upload, request) = match receive_archive(&call, &mut body).await {
+    let (upload, request) = match receive_archive(&call, &mut body, is_dry_run).await {
         Ok(received) => received,
         Err(failure) => {
             body.discard().await;
@@ -94,6 +100,7 @@ async fn restore(mut call: Call) -> Result<Reply, HttpError> {
 async fn receive_archive(
     call: &Call,
     body: &mut Upload,
+    is_dry_run: bool,
 ) -> Result<(ArchiveUpload, RestoreOptions), HttpError> {
     call.require_datacenter()?;
     if call.params.has("stale") {
@@ -109,7 +116,14 @@ async fn receive_archive(
     if call.flag_param("once")? {
         request = request.only_once();
     }
-    let mut upload = call.cluster().begin_restore(&call.caller).await?;
+    if call.flag_param("summary")? {
+        request = request.with_summary();
+    }
+    let mut upload = if is_dry_run {
+        call.cluster().begin_dry_run(&call.caller).await?
+    } else {
+        call.cluster().begin_restore(&call.caller).await?
+    };
     ArchiveUpload::check_size(body.declared_size())?;
     while let Some(chunk) = body.next_chunk().await? {
         upload = upload.append(&chunk).await?;

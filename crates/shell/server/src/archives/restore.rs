@@ -16,10 +16,13 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use state::{
     Archive, ArchiveError, Command, DEFAULT_NODE_GRACE_MS, Store, TERMS_VERSION, pack_for_log,
-    query,
+    query, restore_report,
 };
 
-use super::{settle::settle, upload::LocalUpload};
+use super::{
+    settle::settle,
+    upload::{LocalUpload, RestoreMode},
+};
 use crate::{
     RpcError,
     acl::maintenance::write_builtin_acl,
@@ -48,6 +51,8 @@ pub struct RestoreOptions {
     omits_dialers: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     only_once: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_summary: bool,
     /// Set if the cluster that took the snapshot is known to stop. The warning that both clusters
     /// would dial the same peers is then omitted.
     #[serde(skip)]
@@ -71,6 +76,7 @@ impl Default for RestoreOptions {
             node: None,
             omits_dialers: false,
             only_once: false,
+            has_summary: false,
             is_cutover: false,
         }
     }
@@ -100,6 +106,12 @@ impl RestoreOptions {
     #[must_use]
     pub fn only_once(self) -> Self {
         Self { only_once: true, ..self }
+    }
+
+    /// Precedes the warnings with a line about the snapshot's cluster, datacenter and date.
+    #[must_use]
+    pub fn with_summary(self) -> Self {
+        Self { has_summary: true, ..self }
     }
 
     pub(crate) fn for_cutover() -> Self {
@@ -172,7 +184,8 @@ impl SnapshotRestorer {
         }
     }
 
-    /// Restores an uploaded archive and returns warnings for the operator, one line each.
+    /// Restores an uploaded archive and returns warnings for the operator, one line each. A dry run
+    /// stops before the first write.
     ///
     /// # Errors
     /// Fails without changing anything if the archive is invalid or cannot be committed in full.
@@ -187,7 +200,7 @@ impl SnapshotRestorer {
             return Ok(Restored { index: self.replica.store().index(), warnings });
         }
         let replica = self.replica.clone();
-        let (spool, restore_lock) = (upload.spool, upload.lock);
+        let LocalUpload { mode, spool, lock: restore_lock, .. } = upload;
         let options = self.replica.options();
         let requester = params.node.clone().unwrap_or_else(|| NodeName::from(&options.node_name));
         let members = options.links.gossip.members().borrow().clone();
@@ -199,15 +212,23 @@ impl SnapshotRestorer {
         // The decoded store is dropped in this closure, before the state machine builds a second
         // copy.
         let prepared = rt::run_blocking(move || {
-            let archive = Archive::open_for_restore(Box::new(spool))?;
-            let state::Restored { mut store, mut warnings, .. } = params.read(&archive)?;
+            let invalid = |error: ArchiveError| {
+                RpcError::InvalidRequest(format!("nothing was restored: {error}"))
+            };
+            let archive = Archive::open_for_restore(Box::new(spool)).map_err(invalid)?;
+            let state::Restored { mut store, mut warnings, .. } =
+                params.read(&archive).map_err(invalid)?;
+            let running = replica.store();
+            let summary = (params.has_summary || mode == RestoreMode::DryRun)
+                .then(|| restore_report::summary(&store, archive.meta().saved_at(), &running));
+            warnings.extend(restore_report::unknown_history_warning(&store, &running));
             if replica.options().links.agent_ca.is_none() {
                 state::restore::discard_agent_ca(&mut store);
             }
             let token = caller_token.as_ref();
             warnings.extend(state::restore_access::keep(
                 &mut store,
-                &replica.store(),
+                &running,
                 token,
                 replica.cluster_time().estimate,
             ));
@@ -225,18 +246,26 @@ impl SnapshotRestorer {
             warnings.extend(absent_agents_warning(absent_agents, node_grace, until));
             let uses_vault = store.ca_state().is_some_and(|ca| ca.vault.is_some());
             let has_terms = state::restore::has_partner_settings(&store);
-            Ok::<_, ArchiveError>((pack_for_log(&store), warnings, uses_vault, has_terms))
+            let packed = (mode == RestoreMode::Apply).then(|| pack_for_log(&store)).transpose();
+            let packed = packed.map_err(|error| RpcError::internal(&error))?;
+            warnings.extend(restore_report::peer_changes(store, &replica.store())?);
+            Ok::<_, RpcError>((packed, summary, warnings, uses_vault, has_terms))
         });
-        let prepared = prepared.await.map_err(|error| RpcError::internal(&error))?;
-        let (packed, mut warnings, uses_vault, has_terms) = prepared
-            .map_err(|error| RpcError::InvalidRequest(format!("nothing was restored: {error}")))?;
-        let packed = packed.map_err(|error| RpcError::internal(&error))?;
+        let (packed, summary, mut warnings, uses_vault, has_terms) =
+            prepared.await.map_err(|error| RpcError::internal(&error))??;
+        let report = |index: u64, warnings: Vec<String>| Restored {
+            index,
+            warnings: summary.into_iter().chain(warnings).collect(),
+        };
         if uses_vault {
             require_vault_support(&self.replica).await?;
         }
         if has_terms {
             require_terms_support(&self.replica).await?;
         }
+        let Some(packed) = packed else {
+            return Ok(report(self.replica.store().index(), warnings));
+        };
         let restore: Str = uuid::Uuid::new_v4().to_string().into();
         let restored = self.send_parts(&restore, packed, node_grace).await;
         if restored.is_err() {
@@ -254,7 +283,7 @@ impl SnapshotRestorer {
         }
         let index = self.replica.store().index();
         warnings.extend(settle(&self.replica, &self.forwarder, index).await);
-        Ok(Restored { index, warnings })
+        Ok(report(index, warnings))
     }
 
     /// Returns the catalog rows of the other servers in the Raft configuration, which must outlast
@@ -352,9 +381,9 @@ impl SnapshotRestorer {
     }
 
     /// Starts an upload, waiting for any running restore to finish.
-    pub(crate) async fn begin_upload(&self) -> LocalUpload {
+    pub(crate) async fn begin_upload(&self, mode: RestoreMode) -> LocalUpload {
         let lock = self.restore_lock.clone().lock_owned().await;
-        LocalUpload::new(lock, self.replica.options().data_dir.clone())
+        LocalUpload::new(mode, lock, self.replica.options().data_dir.clone())
     }
 }
 

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | [`SAVE`] | `BeginSave` | `SaveHeader` or an error, data, an empty message |
 //! | [`RESTORE`] | `BeginRestore`, data, `RestoreOptions` | acceptance or an error, the result |
+//! | [`DRY_RUN`] | as for [`RESTORE`] | as for [`RESTORE`] |
 //!
 //! Only the start of a transfer is retried. A restore takes effect only after its last message, so
 //! an interrupted upload changes nothing.
@@ -22,7 +23,7 @@ use super::{
     frames::{self, Frame, FrameReader, MAX_FRAME_BYTES},
     restore::{RestoreOptions, Restored},
     save::{ConsulFormat, SaveArchive, SavedArchive},
-    upload::LocalUpload,
+    upload::{LocalUpload, RestoreMode},
 };
 use crate::{
     RpcError,
@@ -32,6 +33,8 @@ use crate::{
 
 pub(crate) const SAVE: &str = "snapshot.save";
 pub(crate) const RESTORE: &str = "snapshot.restore";
+/// A separate method, because an earlier release would ignore an option and restore the snapshot.
+pub(crate) const DRY_RUN: &str = "snapshot.dry_run";
 
 #[derive(Serialize, Deserialize)]
 struct BeginSave {
@@ -73,6 +76,7 @@ pub(crate) enum Destination {
 /// The two directions of a [`RESTORE`] call.
 #[derive(Debug)]
 pub(crate) struct RemoteUpload {
+    mode: RestoreMode,
     request: mpsc::Sender<Bytes>,
     response: FrameReader,
 }
@@ -116,7 +120,11 @@ impl ArchiveUpload {
             return Err(RpcError::Internal(text.into()));
         };
         upload.send(frames::message(&params)?).await?;
+        let mode = upload.mode;
         upload.response.message().await.unwrap_or_else(|cause| {
+            if mode == RestoreMode::DryRun {
+                return Err(interrupted(&cause));
+            }
             Err(RpcError::OutcomeUnknown(format!(
                 "the snapshot may or may not have been restored: {cause}; restore it again"
             )))
@@ -195,18 +203,23 @@ pub(crate) async fn upload_to(
     forwarder: &Forwarder,
     server: SocketAddr,
     caller: &Caller,
+    mode: RestoreMode,
     may_relay: bool,
 ) -> Result<ArchiveUpload, Failure> {
+    let method = match mode {
+        RestoreMode::Apply => RESTORE,
+        RestoreMode::DryRun => DRY_RUN,
+    };
     let begin = BeginRestore { credentials: forwarder.credentials(caller), may_relay };
     let (request, later) = mpsc::channel(1);
     let body = stream::iter([frames::message(&begin)]).chain(ReceiverStream::new(later).map(Ok));
-    let response = forwarder.stream(server, RESTORE, Body::from_stream(body)).await?;
+    let response = forwarder.stream(server, method, Body::from_stream(body)).await?;
     let mut response = FrameReader::new(response);
     response.message::<Result<(), RpcError>>().await.map_err(Failure::Lost)??;
-    Ok(ArchiveUpload(Destination::Remote(RemoteUpload { request, response })))
+    Ok(ArchiveUpload(Destination::Remote(RemoteUpload { mode, request, response })))
 }
 
-/// Serves [`RESTORE`]. `begin` is given the caller and `may_relay`.
+/// Serves [`RESTORE`] and [`DRY_RUN`]. `begin` is given the caller and `may_relay`.
 pub(crate) async fn serve_restore<B, F>(
     peer: &Peer,
     request: Body,

@@ -17,9 +17,18 @@ use crate::RpcError;
 /// Size of the upload's write buffer, in bytes.
 const BUFFER_BYTES: usize = 1 << 20;
 
+/// The purpose of an upload. It is fixed before the first byte, so no option can turn a dry run
+/// into a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RestoreMode {
+    Apply,
+    DryRun,
+}
+
 /// An archive being uploaded for a restore. The upload holds the restore lock until it is restored
 /// or dropped, so a server holds at most one uploaded archive at a time.
 pub(crate) struct LocalUpload {
+    pub(crate) mode: RestoreMode,
     pub(super) spool: Spool,
     pub(super) lock: OwnedMutexGuard<()>,
     /// Directory for the spool file; `None` if the server keeps everything in memory.
@@ -35,8 +44,12 @@ pub(super) struct Spool {
 }
 
 impl LocalUpload {
-    pub(super) fn new(lock: OwnedMutexGuard<()>, data_dir: Option<PathBuf>) -> Self {
-        Self { spool: Spool::default(), lock, data_dir, size: 0 }
+    pub(super) fn new(
+        mode: RestoreMode,
+        lock: OwnedMutexGuard<()>,
+        data_dir: Option<PathBuf>,
+    ) -> Self {
+        Self { mode, spool: Spool::default(), lock, data_dir, size: 0 }
     }
 
     pub(crate) fn into_source(self) -> Box<dyn ArchiveSource + Send> {
@@ -124,7 +137,7 @@ mod tests {
 
     async fn upload(data_dir: &Path, size: u64) -> LocalUpload {
         let lock = Arc::new(Mutex::new(())).lock_owned().await;
-        LocalUpload { spool: Spool::default(), lock, data_dir: Some(data_dir.into()), size }
+        LocalUpload { size, ..LocalUpload::new(RestoreMode::Apply, lock, Some(data_dir.into())) }
     }
 
     /// Covers cluster/C-33.

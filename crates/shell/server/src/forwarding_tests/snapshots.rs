@@ -4,7 +4,7 @@ use futures_util::TryStreamExt;
 use raft::rt;
 
 use super::*;
-use crate::{ArchiveUpload, RestoreOptions, SaveArchive, SavedArchive};
+use crate::{ArchiveUpload, RestoreOptions, SaveArchive, SavedArchive, archives::RestoreMode};
 
 const CURRENT: SaveArchive = SaveArchive { is_stale: false, consul: None };
 
@@ -31,7 +31,7 @@ async fn restore_through_any_agent_wakes_readers_on_every_server() {
     let archive = collect(agent.save_archive(root, CURRENT).await).await;
     let is_denied = |error| matches!(error, Some(RpcError::PermissionDenied(_)));
     assert!(is_denied(agent.save_archive(ANONYMOUS, CURRENT).await.err()));
-    assert!(is_denied(agent.begin_restore(ANONYMOUS).await.err()));
+    assert!(is_denied(agent.begin_restore(ANONYMOUS, RestoreMode::Apply).await.err()));
 
     for is_client_agent in [false, true] {
         server.command(root, put("key", 2)).await.unwrap();
@@ -41,7 +41,8 @@ async fn restore_through_any_agent_wakes_readers_on_every_server() {
             rt::sleep(SECOND).await;
             let params = RestoreOptions::default();
             if is_client_agent {
-                let upload = append(agent.begin_restore(root).await, &archive).await;
+                let upload =
+                    append(agent.begin_restore(root, RestoreMode::Apply).await, &archive).await;
                 agent.finish_restore(root, upload, params).await
             } else {
                 let upload = append(server.begin_restore(root).await, &archive).await;
@@ -67,8 +68,9 @@ async fn interrupted_or_invalid_upload_restores_nothing() {
     let params = RestoreOptions::default;
 
     // An abandoned upload must also release the leader's restore lock.
-    drop(append(agent.begin_restore(ANONYMOUS).await, &archive).await);
-    let truncated = append(agent.begin_restore(ANONYMOUS).await, &archive[..100]).await;
+    drop(append(agent.begin_restore(ANONYMOUS, RestoreMode::Apply).await, &archive).await);
+    let truncated =
+        append(agent.begin_restore(ANONYMOUS, RestoreMode::Apply).await, &archive[..100]).await;
     let invalid = agent.finish_restore(ANONYMOUS, truncated, params()).await;
     let orphaned = append(server.begin_restore(ANONYMOUS).await, &archive).await;
     cluster.kill(leader).await;
@@ -116,5 +118,18 @@ async fn restore_drops_a_consul_service_outside_the_raft_configuration() {
     let upload = append(client.begin_restore(ANONYMOUS).await, &archive).await;
     client.finish_restore(ANONYMOUS, upload, RestoreOptions::default()).await.unwrap();
     assert_eq!(servers(), [TestCluster::name(0).to_string()]);
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn relayed_dry_run_restores_nothing() {
+    let cluster = TestCluster::start(3).await;
+    let leader = cluster.leader().await;
+    let agent = client_agent(&cluster, cluster.followers().await[0]);
+    let archive = collect(agent.save_archive(ANONYMOUS, CURRENT).await).await;
+    let upload = append(agent.begin_restore(ANONYMOUS, RestoreMode::DryRun).await, &archive).await;
+    let report = agent.finish_restore(ANONYMOUS, upload, RestoreOptions::default()).await.unwrap();
+    assert!(report[0].starts_with("Snapshot of this cluster, "), "{report:?}");
+    assert_eq!(cluster.server(leader).store().restored_at(), 0);
     cluster.shutdown().await;
 }

@@ -11,7 +11,7 @@ use raft::rt;
 use super::LocalBackend;
 use crate::{
     ArchiveUpload, Consistency, RestoreOptions, RpcError, SaveArchive, SavedArchive,
-    archives::{self, Destination, Restored},
+    archives::{self, Destination, RestoreMode, Restored},
     forward::{Effect, Hold, Leader, LeaderRoute},
 };
 
@@ -35,43 +35,49 @@ impl LocalBackend {
         }
     }
 
-    pub(crate) async fn begin_restore(&self, caller: &Caller) -> Result<ArchiveUpload, RpcError> {
+    pub(crate) async fn begin_restore(
+        &self,
+        caller: &Caller,
+        mode: RestoreMode,
+    ) -> Result<ArchiveUpload, RpcError> {
         if !self.replica.gate().is_open() {
             self.authorize_snapshot(caller)
                 .map_err(|_| RpcError::Unavailable(STANDBY_DENIAL.into()))?;
-            return Ok(ArchiveUpload(Destination::Local(self.restorer.begin_upload().await)));
+            return Ok(ArchiveUpload(Destination::Local(self.restorer.begin_upload(mode).await)));
         }
         // Waits for the election of a sole voter, and reports a failed disk at once.
         self.leads().await?;
         if *caller == Caller::Recovery {
             self.authorize_snapshot(caller)?;
         }
-        self.begin_upload(self.forwarder.begin(Effect::None), caller, true).await
+        self.begin_upload(self.forwarder.begin(Effect::None), caller, mode, true).await
     }
 
     /// Begins a restore for another agent, with one attempt.
     pub(crate) async fn serve_begin_restore(
         &self,
         caller: &Caller,
+        mode: RestoreMode,
         may_relay: bool,
     ) -> Result<ArchiveUpload, RpcError> {
-        self.begin_upload(self.forwarder.once(Effect::None), caller, may_relay).await
+        self.begin_upload(self.forwarder.once(Effect::None), caller, mode, may_relay).await
     }
 
     async fn begin_upload(
         &self,
         hold: Hold,
         caller: &Caller,
+        mode: RestoreMode,
         may_forward: bool,
     ) -> Result<ArchiveUpload, RpcError> {
         let attempt = |leader, _| async move {
             match leader {
                 Leader::Local => {
                     self.authorize_snapshot(caller)?;
-                    Ok(ArchiveUpload(Destination::Local(self.restorer.begin_upload().await)))
+                    Ok(ArchiveUpload(Destination::Local(self.restorer.begin_upload(mode).await)))
                 }
                 Leader::Remote(address) if may_forward => {
-                    archives::upload_to(&self.forwarder, address, caller, false).await
+                    archives::upload_to(&self.forwarder, address, caller, mode, false).await
                 }
                 Leader::Remote(_) => Err(RpcError::NoLeader.into()),
             }
@@ -99,6 +105,10 @@ impl LocalBackend {
         };
         if !self.replica.gate().is_open() {
             self.authorize_snapshot(caller)?;
+            if upload.mode == RestoreMode::DryRun {
+                let text = "a standby has no state to compare with; use `consul snapshot inspect`";
+                return Err(RpcError::InvalidRequest(text.into()));
+            }
             let restored = self.operations.standby.restore(upload.into_source(), params).await?;
             self.status.settled_status().await;
             return Ok(restored);

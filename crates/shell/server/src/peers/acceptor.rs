@@ -432,8 +432,8 @@ impl PeerStreamHandler {
 
     /// Returns the termination frames if the peering was deleted while the stream was opening.
     fn terminate_if_deleted(&self, id: &str) -> Option<FrameStream> {
-        let is_removed = self.peerings.replica.store().peering_by_id(id).is_none();
-        (is_removed || self.is_deleted(id)).then(|| terminated_stream(id))
+        state::peering::is_deleted(&self.peerings.replica.store(), id)
+            .then(|| terminated_stream(id))
     }
 
     async fn start_stream(

@@ -451,7 +451,7 @@ async fn run_dialed_stream(
     let term = peerings.term();
     let epoch = match peerings.begin_import(&dial.id, Some(&dial.remote_id)).await {
         Ok(epoch) => epoch,
-        Err(_) if !peerings.is_live(&dial.id) => {
+        Err(_) if state::peering::is_deleted(&peerings.replica.store(), &dial.id) => {
             return send_termination(peerings, dial, stream).await;
         }
         Err(error) => return Err(Status::aborted(error.to_string())),

@@ -7,7 +7,8 @@ use futures_util::{StreamExt, stream::BoxStream};
 use model::{Elapsed, PeerName, Str, peering::TunnelRole};
 use peering::{
     ConnectEvent, Effect, Event, ImportRequest, ImportWriterOptions, Link, LinkOptions, Role,
-    Termination, link::restart_notice,
+    Termination,
+    link::{loss_notice, restart_notice},
 };
 use raft::rt::{
     self, Instant,
@@ -93,12 +94,17 @@ impl Pump {
         };
         let end = end.unwrap_or_else(|| self.fail(leadership_lost()));
         let error = match &end {
+            // Either the reconciler or the import writer notices a restore first.
+            StreamEnd::Replaced | StreamEnd::Restart { .. } if self.is_lost() => {
+                Box::pin(self.announce(loss_notice, "a restore has removed the peering")).await;
+                None
+            }
             StreamEnd::Broken { status } => Some(status.message().to_owned()),
             StreamEnd::Done { .. } | StreamEnd::Replaced => None,
             StreamEnd::Restart { reason } => {
                 tracing::info!(peer_name = %self.peer_name, %reason, "restarting the peering stream");
                 peerings.streams.end_for_restart(&id, epoch, peerings.replica.clock().millis());
-                Box::pin(self.announce_restart(reason)).await;
+                Box::pin(self.announce(restart_notice, reason)).await;
                 return end;
             }
         };
@@ -110,12 +116,19 @@ impl Pump {
         end
     }
 
-    /// Tells the peer that the stream has not failed, and that a dialer may reconnect at once.
-    async fn announce_restart(&mut self, reason: &str) {
+    /// Returns `true` if a restore has removed the peering.
+    fn is_lost(&self) -> bool {
+        let store = self.peerings.replica.store();
+        store.peering_by_id(&self.id).is_none_or(|row| !row.peering.state.is_live())
+            && !state::peering::is_deleted(&store, &self.id)
+    }
+
+    /// Tells the peer why the stream ends, and that a dialer may reconnect at once.
+    async fn announce(&mut self, notice: fn() -> ReplicationMessage, reason: &str) {
         let Some(outbound) = self.outbound.take() else { return };
         let inbound = &mut self.inbound;
         let closing = async move {
-            drop(outbound.send(Box::new(Ok(restart_notice()))).await);
+            drop(outbound.send(Box::new(Ok(notice()))).await);
             drop(outbound.send(Box::new(Err(Status::failed_precondition(reason)))).await);
             while inbound.next().await.is_some_and(|frame| frame.is_ok()) {}
         };

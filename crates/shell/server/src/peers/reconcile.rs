@@ -162,7 +162,9 @@ fn update_stream(peerings: &PeeringManager, store: &Store, id: &Str) {
         peerings.streams.observe(id, peerings.term(), peerings.replica.clock().millis());
     }
     if row.is_none_or(|row| !row.peering.state.is_live()) {
-        peerings.streams.send_control(id, Control::Delete);
+        let is_deleted = state::peering::is_deleted(store, id);
+        let control = if is_deleted { Control::Delete } else { Control::Replaced };
+        peerings.streams.send_control(id, control);
     }
 }
 

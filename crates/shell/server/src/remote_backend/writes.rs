@@ -7,7 +7,7 @@ use state::{Accepted, Command};
 
 use crate::{
     RpcError,
-    archives::{self, ArchiveUpload, RestoreOptions, SaveArchive, SavedArchive},
+    archives::{self, ArchiveUpload, RestoreMode, RestoreOptions, SaveArchive, SavedArchive},
     forward::{Effect, Forwarder, ServerRoute},
     leader::request::{
         Forwarded, LeaderRequest, LeaderResponse, READ_TXN, READY, ReadTxn, STATUS, SUBMIT, Served,
@@ -93,8 +93,12 @@ impl<R: ServerRoute> RemoteWrites<R> {
         self.forwarder.hold(&self.route, Effect::None, download).await
     }
 
-    pub(crate) async fn begin_restore(&self, caller: &Caller) -> Result<ArchiveUpload, RpcError> {
-        let upload = |server, _| archives::upload_to(&self.forwarder, server, caller, true);
+    pub(crate) async fn begin_restore(
+        &self,
+        caller: &Caller,
+        mode: RestoreMode,
+    ) -> Result<ArchiveUpload, RpcError> {
+        let upload = |server, _| archives::upload_to(&self.forwarder, server, caller, mode, true);
         self.forwarder.hold(&self.route, Effect::None, upload).await
     }
 

@@ -170,7 +170,9 @@ fn churn(store: &mut Store, epoch: u64, rounds: usize, alive: usize) {
 }
 
 fn row_counts(store: &Store) -> Vec<(TableId, usize)> {
-    STORED_TABLES.iter().copied().zip(store.each_table().map(|table| table.row_count())).collect()
+    let counts = STORED_TABLES.iter().copied().zip(store.each_table().map(|it| it.row_count()));
+    // The history of peerings must outlast them, and is bounded by its size instead.
+    counts.filter(|(table, _)| *table != TableId::PeeringHistory).collect()
 }
 
 fn history(store: &Store, name: &str) -> crate::HistorySize {

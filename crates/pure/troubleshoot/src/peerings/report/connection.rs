@@ -109,7 +109,7 @@ pub(in crate::peerings) fn render_finding(
         Finding::UnknownToPeer { .. } => with_reestablish_steps(
             Report::new(format!("{peer} no longer recognizes this peering"))
                 .with_detail("It is reachable, but the peering was deleted there while this server was disconnected, or an older")
-                .with_detail("snapshot was restored.")
+                .with_detail("snapshot was restored. If it restores one that has the peering, the stream resumes without a new token.")
                 .with_detail(describe_remaining_imports(context)),
             context,
         ),

@@ -6,8 +6,7 @@
 
 use std::{fs::File, io::Seek};
 
-use model::{Scope, Timestamp, tenancy::default_name};
-use state::{ArchiveMeta, Store, query::NodeServices, restore::ALREADY_RESTORED_NOTICE};
+use state::{ArchiveMeta, Store, restore::ALREADY_RESTORED_NOTICE};
 use syntax::shell::quoted;
 use troubleshoot::report::{Code, Finding};
 
@@ -58,7 +57,7 @@ impl Backup {
             file,
             size,
             meta: archive.meta().clone(),
-            datacenter: stored_datacenter(&store),
+            datacenter: state::restore_report::datacenter(&store),
             peering_commands: peering_commands(&store),
         })
     }
@@ -94,8 +93,7 @@ impl Backup {
                  it; `consul snapshot restore FILE` replaces the data of a running cluster.",
             ));
         }
-        let millis = self.meta.saved_millis();
-        let time = millis.map(|it| format!(" of {}", Timestamp::from_millis(it - it % 1_000)));
+        let time = self.meta.saved_at().map(|at| format!(" of {at}"));
         let counts = self.counts.map(|(kind, count)| format!("{kind}: {count}")).join(", ");
         out.step(is_needed, format!("Restore {}{} ({counts})", self.path, time.unwrap_or_default()))
     }
@@ -151,14 +149,6 @@ pub(super) fn check_repeat(
         )),
         _ => Ok(()),
     }
-}
-
-fn stored_datacenter(store: &Store) -> Option<String> {
-    state::restore::server_nodes(store).into_iter().find_map(|name| {
-        let query =
-            NodeServices { scope: Scope::default(), namespace: default_name(), node: name.into() };
-        Some(store.query(&query)?.0.datacenter.to_string()).filter(|name| !name.is_empty())
-    })
 }
 
 fn peering_commands(store: &Store) -> Vec<String> {

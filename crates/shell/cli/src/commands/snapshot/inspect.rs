@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use model::{catalog::CONSUL_SERVICE_NAME, sanitize_name, tenancy::DEFAULT};
 use serde_json::{Value, json};
 use state::{Archive, ArchiveMeta, Record};
 
@@ -62,13 +63,45 @@ impl Subcommand for Inspect {
             return Err(Failure::new(text));
         }
         let archive = open_archive(call.environment, &file_argument(call)?)?;
-        let (kinds, keys) =
+        let (kinds, keys, datacenter) =
             self.collect_stats(&archive).context("Error extracting snapshot data")?;
-        match &*self.format {
+        let meta = archive.meta();
+        let datacenter = datacenter.as_deref();
+        Ok(match &*self.format {
             "json" => {
-                Ok(Report::json(&to_json(archive.meta(), &kinds, &keys), Layout::Indented("   ")))
+                Report::json(&to_json(meta, datacenter, &kinds, &keys), Layout::Indented("   "))
             }
-            _ => Ok(Report::text(format_text(archive.meta(), &kinds, &keys))),
+            _ => Report::text(format_text(meta, datacenter, &kinds, &keys)),
+        })
+    }
+}
+
+/// A search of the records for the servers' datacenter. Other nodes may name another.
+#[derive(Default)]
+struct DatacenterSearch {
+    /// The datacenter of each local node. Nodes precede their services.
+    by_node: BTreeMap<String, String>,
+}
+
+impl DatacenterSearch {
+    /// Returns the datacenter if `record` is the `consul` service of a server.
+    fn visit(&mut self, record: &Record) -> Option<String> {
+        let data = &record.data;
+        let key = &data["Key"];
+        let is_local = key[0] == DEFAULT && key[1] == "";
+        match record.kind {
+            "nodes" if is_local => {
+                let datacenter = data["Row"]["Datacenter"].as_str()?;
+                self.by_node.insert(key[2].as_str()?.to_owned(), datacenter.to_owned());
+                None
+            }
+            "services" if is_local && key[4] == CONSUL_SERVICE_NAME => {
+                self.by_node.remove(key[2].as_str()?)
+            }
+            "Register" if data["Service"]["Service"] == CONSUL_SERVICE_NAME => {
+                data["Datacenter"].as_str().map(str::to_owned)
+            }
+            _ => None,
         }
     }
 }
@@ -84,20 +117,26 @@ struct RecordStats {
 type NamedStats = Vec<(String, RecordStats)>;
 
 impl Inspect {
-    /// Returns the statistics by record type and, with `-kvdetails`, by key prefix.
+    /// Returns the statistics by record type and, with `-kvdetails`, by key prefix, and the
+    /// datacenter.
     fn collect_stats(
         &self,
         archive: &Archive,
-    ) -> Result<(NamedStats, NamedStats), state::ArchiveError> {
+    ) -> Result<(NamedStats, NamedStats, Option<String>), state::ArchiveError> {
         let mut kinds = BTreeMap::new();
         let mut keys = BTreeMap::new();
+        let mut search = DatacenterSearch::default();
+        let mut datacenter: Option<String> = None;
         archive.each_record(|record| {
+            if datacenter.is_none() {
+                datacenter = search.visit(&record).filter(|name| !name.is_empty());
+            }
             add_record(&mut kinds, record.kind, record.size);
             if let Some(prefix) = self.kv_prefix(&record) {
                 add_record(&mut keys, &prefix, record.size);
             }
         })?;
-        Ok((sorted_by_size(kinds), sorted_by_size(keys)))
+        Ok((sorted_by_size(kinds), sorted_by_size(keys), datacenter))
     }
 
     /// Returns the key prefix under which a KV record is counted. Returns `None` for other records,
@@ -126,7 +165,12 @@ fn total_size(stats_by_name: &NamedStats) -> u64 {
     stats_by_name.iter().map(|(_, stats)| stats.size).sum()
 }
 
-fn format_text(meta: &ArchiveMeta, kinds: &NamedStats, keys: &NamedStats) -> String {
+fn format_text(
+    meta: &ArchiveMeta,
+    datacenter: Option<&str>,
+    kinds: &NamedStats,
+    keys: &NamedStats,
+) -> String {
     let header = [
         (" ID", meta.id.clone()),
         (" Size", meta.size.to_string()),
@@ -135,6 +179,11 @@ fn format_text(meta: &ArchiveMeta, kinds: &NamedStats, keys: &NamedStats) -> Str
         (" Version", meta.version.to_string()),
     ];
     let mut text = wide_table(header.map(|(name, value)| vec![name.to_owned(), value]));
+    // These rows are outside the table, because a longer label would move Consul's column.
+    let saved_at = meta.saved_at().map(|at| at.to_string());
+    for (name, value) in [("Datacenter", datacenter), ("Saved", saved_at.as_deref())] {
+        text.push_str(&format!("\n {name:<13}{}", sanitize_name(value.unwrap_or("unknown"))));
+    }
     for (title, stats_by_name) in [(" Type", kinds), (" Key Name", keys)] {
         if title == " Key Name" && stats_by_name.is_empty() {
             continue;
@@ -154,7 +203,12 @@ fn format_text(meta: &ArchiveMeta, kinds: &NamedStats, keys: &NamedStats) -> Str
     text
 }
 
-fn to_json(meta: &ArchiveMeta, kinds: &NamedStats, keys: &NamedStats) -> Value {
+fn to_json(
+    meta: &ArchiveMeta,
+    datacenter: Option<&str>,
+    kinds: &NamedStats,
+    keys: &NamedStats,
+) -> Value {
     let list = |stats_by_name: &NamedStats| -> Vec<Value> {
         let row = |(name, stats): &(String, RecordStats)| json!({"Name": name, "Sum": stats.size, "Count": stats.count});
         stats_by_name.iter().map(row).collect()
@@ -162,7 +216,8 @@ fn to_json(meta: &ArchiveMeta, kinds: &NamedStats, keys: &NamedStats) -> Value {
     json!({
         "Meta": {
             "ID": meta.id, "Size": meta.size, "Index": meta.index, "Term": meta.term,
-            "Version": meta.version,
+            "Version": meta.version, "Datacenter": datacenter,
+            "SavedAt": meta.saved_at().map(|at| at.to_string()),
         },
         "Stats": list(kinds),
         "StatsKV": if keys.is_empty() { Value::Null } else { list(keys).into() },

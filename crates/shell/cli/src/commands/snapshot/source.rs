@@ -1,4 +1,5 @@
-//! Reads snapshot archives from files.
+//! Reads snapshot archives from files. A Raft snapshot file is converted to an archive first, so
+//! servers of any release can restore it.
 
 use std::{
     cell::Cell,
@@ -17,17 +18,38 @@ use crate::system::private_file;
 
 /// Maximum size of `meta.json`, in bytes.
 const MAX_META_BYTES: u64 = 1 << 20;
+const TEMP_FILE_ERROR: &str = "Error copying snapshot to a temporary file in $TMPDIR";
 
-/// Opens a file and returns it with its size, which is `None` for a pipe or device.
+/// Opens a file and returns it with its size, which is `None` for a pipe or device. A Raft
+/// snapshot in a regular file is returned as an archive.
 pub(crate) fn open(environment: &Environment, path: &str) -> Result<(File, Option<u64>), Failure> {
     let opened =
         File::open(environment.resolve_path(path)).and_then(|file| match file.metadata()? {
             metadata if metadata.is_dir() => Err(io::ErrorKind::IsADirectory.into()),
             metadata => Ok((file, metadata.is_file().then_some(metadata.len()))),
         });
-    opened
+    let (file, size) = opened
         .map_err(|error| format!("open {path}: {}", describe_io_error(&error)))
-        .context("Error opening snapshot file")
+        .context("Error opening snapshot file")?;
+    let Some(size) = size else { return Ok((file, None)) };
+    convert_raft_snapshot(file, size).map(|(file, size)| (file, Some(size)))
+}
+
+/// Verifies a Raft snapshot file and returns a temporary archive of its state, dated by its last
+/// command. Returns any other file unchanged.
+fn convert_raft_snapshot(mut file: File, size: u64) -> Result<(File, u64), Failure> {
+    let decoded = raft::read_snapshot_file(&file).context("Error reading Raft snapshot file")?;
+    let Some((store, term)) = decoded else {
+        file.rewind().context("Error reading snapshot")?;
+        return Ok((file, size));
+    };
+    let written = private_file::create_unlinked().and_then(|mut archive| {
+        store.write_archive(term, store.now(), &archive)?;
+        let size = archive.stream_position()?;
+        archive.rewind()?;
+        Ok((archive, size))
+    });
+    written.context(TEMP_FILE_ERROR)
 }
 
 /// Opens and verifies a snapshot. A raw `state.bin` from a server's data directory is read together
@@ -63,8 +85,8 @@ impl SnapshotFile {
             (file, Some(size)) => (file, size),
             (pipe, None) => {
                 let mut pipe = terminal.start("Receiving snapshot", None).wrap_reader(pipe);
-                spool_to_temp_file(&mut pipe)
-                    .context("Error copying snapshot to a temporary file in $TMPDIR")?
+                let (file, size) = spool_to_temp_file(&mut pipe).context(TEMP_FILE_ERROR)?;
+                convert_raft_snapshot(file, size)?
             }
         };
         Ok(Self { file, size, terminal, label: Cell::new("Verifying snapshot") })
