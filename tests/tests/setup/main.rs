@@ -12,6 +12,7 @@ mod host_tokens;
 mod init_and_join;
 mod install;
 mod join_tokens;
+mod old_files;
 mod operation;
 mod outbound;
 mod own_host;

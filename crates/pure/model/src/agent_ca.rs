@@ -27,6 +27,12 @@ pub const BOOTSTRAP_TOKEN_FILE: &str = "bootstrap.token";
 /// The file in `data_dir` that an agent writes when it learns that its host was removed.
 pub const REMOVED_FILE: &str = "removed";
 
+/// The steps that readmit a server whose files are older than a rotation. They need an operator,
+/// because such files prove no more than a stolen copy does.
+pub const READMISSION_STEPS: &str = "stop it, copy agent-tls/ca.pem, agent-tls/server.pem, \
+    serf/local.keyring and serf/remote.keyring from the data_dir of a working server over its \
+    own, and start it; never do so for a host that was removed";
+
 /// The default of `agent_ca.cert_ttl`, and the lifetime of each server's first certificate.
 pub const DEFAULT_CERT_TTL: Duration = Duration::from_secs(30 * 86_400);
 /// The default of `agent_ca.ca_ttl`, and the lifetime of the first CA.

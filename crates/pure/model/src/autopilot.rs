@@ -5,6 +5,12 @@ use syntax::duration::GoDuration;
 
 use crate::{Str, stored_times::duration_text};
 
+/// The steps that make a running server join a cluster as a new one. They keep its data, which may
+/// be the last copy of some writes.
+pub const RESET_STEPS: &str = "run `consul snapshot save -stale` there, stop it, move the raft \
+    directory out of its data_dir, and start it with retry_join and without bootstrap; the \
+    cluster will lack the writes that only those files hold";
+
 /// Server health thresholds and automatic cleanup settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

@@ -36,7 +36,7 @@ use std::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 
 use self::agents::Probe;
-pub use self::quorum::is_electing;
+pub use self::quorum::{is_electing, possibly_empty_servers};
 use crate::{
     clock::{format_span, seconds_between},
     report::{Finding, Status},
@@ -57,6 +57,10 @@ pub struct ClusterFacts {
     pub pool: pool::PoolFacts,
     /// Names of the servers that respond on their gossip port.
     pub running: Vec<String>,
+    /// Node IDs of the [`possibly_empty_servers`] whose handshake states no Raft configuration.
+    pub empty_servers: Vec<String>,
+    /// `true` if the cluster manages the servers' certificates.
+    pub has_agent_ca: bool,
     pub clients: clients::ClientSurvey,
 }
 
@@ -180,7 +184,9 @@ pub fn unverified(agent: &str, outage: Outage) -> ClusterReport {
         Outage::NoServers => quorum::no_servers(agent)
             .detail("If servers are running, they may lack a leader: run consul doctor on one.")
             .detail(unchecked),
-        Outage::NeverFormed => quorum::never_formed().detail(unchecked),
+        Outage::NeverFormed => quorum::never_formed()
+            .detail("If this server has lost its data, run consul doctor on one that has not.")
+            .detail(unchecked),
         Outage::Quarantined => comparison::quarantined(agent)
             .detail("It verifies no ACL token meanwhile, so run consul doctor on another agent."),
     };

@@ -4,6 +4,7 @@
 
 mod file;
 mod former;
+mod restored;
 
 use std::{
     collections::BTreeMap,
@@ -126,6 +127,10 @@ impl AgentTokens {
             former.save(&file.with_file_name(former::FILE))?;
             self.shared.tokens.write().former = former;
             self.shared.changed.notify_one();
+        }
+        // An image of this server may return without a readable log, which would name its tokens.
+        if self.shared.is_server {
+            self.record(current);
         }
         let kinds: Vec<AgentTokenKind> = {
             let tokens = self.tokens();

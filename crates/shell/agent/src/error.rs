@@ -77,14 +77,14 @@ pub enum StartError {
     NodeId { path: PathBuf },
     /// The server's data may be too old for its cluster.
     #[error(
-        "refusing to rejoin cluster because server has been offline for more than the configured server_rejoin_age_max ({max_age}) - consider wiping your data dir, or raise the setting if all servers were offline"
+        "refusing to rejoin cluster because server has been offline for more than the configured server_rejoin_age_max ({max_age}) - raise the setting, which loses nothing; or, only if the other servers have a leader, move the raft directory out of data_dir"
     )]
     OfflineTooLong { max_age: syntax::duration::GoDuration },
     /// The file that records when the server last ran is corrupt.
     #[error("{path:?} is corrupt: {cause}; remove it if this server was running recently")]
     ServerMetadata { path: PathBuf, cause: String },
     /// A gossip keyring file is invalid.
-    #[error("keyring {}: {cause}; restore the file, or remove it to start over from the encrypt setting", path.display())]
+    #[error("keyring {}: {cause}; copy the file from another agent; or set encrypt to the current key from `consul keyring -list`, and move the file elsewhere", path.display())]
     Keyring {
         path: PathBuf,
         /// Description of the problem. Never contains a key.

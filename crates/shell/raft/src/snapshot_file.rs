@@ -157,6 +157,13 @@ pub(crate) fn parse(from: &mut (impl Read + Seek)) -> Result<StoreVersion, ReadE
     }
     let format = take_u32(&mut numbers);
     if format > FORMAT_VERSION {
+        // The number itself is damaged if the checksum is that of this release's format.
+        let mut body = ChecksumWriter::new(io::sink());
+        io::copy(from, &mut body)?;
+        let own = [magic, &FORMAT_VERSION.to_be_bytes()[..], numbers].concat();
+        if checksum(&own, &body.hasher).to_be_bytes() == stored_checksum {
+            return Err(ReadError::ChecksumMismatch);
+        }
         return Err(ReadError::UnsupportedFormat(format));
     }
     let expected = u64::from(take_u32(&mut numbers)) << 32 | u64::from(take_u32(&mut numbers));

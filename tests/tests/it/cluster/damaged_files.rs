@@ -293,11 +293,14 @@ fn cluster_of_two_and_a_newer_format_are_not_recovered() {
     let log = raft_dir(&dc, node).join("raft.db");
     dc.kill(node);
     edit(&log, |bytes| bytes[8] += 1);
+    edit(&log, |bytes| bytes[12] ^= 1);
     let message = failed_start(&mut dc, node);
     assert!(message.contains("run the newer release"), "{message}");
 
-    edit(&log, |bytes| bytes[8] -= 1);
+    // With the checksum of this format, the number is merely damaged.
+    edit(&log, |bytes| bytes[12] ^= 1);
     dc.launch(node);
+    dc.wait_for_log(node, "damaged format number", 1);
     wait_until_whole(&dc, &["key"]);
     let mut leaver = dc.take(SERVERS[2]);
     let left = leaver.cli(&["leave"]).unwrap();

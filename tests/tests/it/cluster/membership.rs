@@ -152,7 +152,7 @@ fn foreign_log_is_refused_and_wiped_servers_join_as_new_ones() {
     datacenter.launch("foreign");
     for node in [&*leader, "foreign"] {
         datacenter.wait_for_log(node, "has the Raft log of another cluster", 1);
-        datacenter.wait_for_log(node, "delete the raft directory", 1);
+        datacenter.wait_for_log(node, "move the raft directory out", 1);
     }
     let peers = |node| datacenter.agent(node).request_json("GET", "/v1/status/peers", "").unwrap();
     assert_eq!([&*leader, "foreign"].map(|node| peers(node).as_array().unwrap().len()), [3, 1]);

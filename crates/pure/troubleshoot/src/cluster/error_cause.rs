@@ -133,6 +133,11 @@ pub(super) fn write_remedy(error: &str) -> &'static str {
     classify(error, &remedies).unwrap_or("Repair the disk, and restart the agent.")
 }
 
+/// Returns `true` if a server completed the handshake, but is not known to be of this cluster.
+pub(super) fn is_untrusted(error: &str) -> bool {
+    [phrase::NO_CLUSTER, phrase::NOT_ADMITTED].iter().any(|phrase| error.contains(phrase))
+}
+
 /// Returns `true` if a host responded that nothing listens on the port.
 pub(super) fn is_refused(error: &str) -> bool {
     error.contains("refused")

@@ -1,13 +1,16 @@
 //! Evaluates leadership, each server's part in Raft, and the failure tolerance.
 
-use model::autopilot::failure_tolerance;
+use model::{
+    agent_ca::READMISSION_STEPS,
+    autopilot::{RESET_STEPS, failure_tolerance},
+};
 
 use super::{
     ClusterFacts, ClusterReport, ServerSummary,
     admission::connection_remedy,
     agents::{Outcome, Probe, RaftProblem, RaftServer, RaftView},
     comparison,
-    error_cause::{RejectedCertificate, is_refused, known_remedy},
+    error_cause::{RejectedCertificate, is_refused, is_untrusted, known_remedy},
     format_span, list_names, network,
 };
 use crate::clock::DateError;
@@ -38,7 +41,7 @@ impl Reference<'_> {
 /// Returns `true` if no server leads, but enough voters respond to elect one.
 pub fn is_electing(probes: &[Probe]) -> bool {
     let may_lead = |probe: &Probe| match &probe.outcome {
-        Outcome::Responded { .. } => probe.raft().is_some_and(|view| view.is_leader),
+        Outcome::Responded { .. } => leads(probe),
         Outcome::Unreachable(_) => false,
         Outcome::Unsupported | Outcome::Rejected(_) => true,
     };
@@ -53,8 +56,32 @@ pub fn is_electing(probes: &[Probe]) -> bool {
     !probes.iter().any(may_lead) && probes.iter().filter_map(Probe::raft).any(has_quorum)
 }
 
+/// Returns the servers that may have made no report because they have lost their data, and with it
+/// the ACL tokens and the cluster secret. Returns none if there is a leader, which replaces them.
+pub fn possibly_empty_servers(probes: &[Probe]) -> Vec<&Probe> {
+    let may_be_empty = |probe: &&Probe| match &probe.outcome {
+        Outcome::Rejected(_) => true,
+        Outcome::Unreachable(cause) => is_untrusted(cause),
+        Outcome::Responded { .. } | Outcome::Unsupported => false,
+    };
+    if probes.iter().any(leads) { Vec::new() } else { probes.iter().filter(may_be_empty).collect() }
+}
+
+fn leads(probe: &Probe) -> bool {
+    probe.raft().is_some_and(|view| view.is_leader)
+}
+
+/// Returns `true` if the node of a voter runs with a new log, whose Raft ID has no vote.
+fn has_lost_log(facts: &ClusterFacts, view: &RaftView, server: &RaftServer) -> bool {
+    let probe = facts.probes.iter().find(|probe| probe.node_id == server.node_id);
+    let is_empty = facts.empty_servers.contains(&server.node_id)
+        || probe.and_then(Probe::raft).is_some_and(|own| own.servers.is_empty());
+    let has_successor = view.servers.iter().any(|it| it.node_id == server.node_id && !it.is_voter);
+    server.is_voter && (is_empty || has_successor)
+}
+
 pub(super) fn assess(facts: &ClusterFacts) -> ClusterReport {
-    let ClusterFacts { agent, probes, .. } = facts;
+    let probes = &facts.probes;
     let views = probes.iter().filter_map(|source| Some(Reference { source, view: source.raft()? }));
     // Of two clusters in one gossip pool, the larger one is taken for the intended one.
     let rank = |it: &Reference<'_>| {
@@ -66,7 +93,7 @@ pub(super) fn assess(facts: &ClusterFacts) -> ClusterReport {
         Some(reference) if !reference.view.servers.is_empty() => {
             assess_configuration(facts, reference)
         }
-        reference => assess_without_configuration(agent, probes, reference.is_some()),
+        reference => assess_without_configuration(facts, reference.is_some()),
     };
     quorum.servers.sort_by(|a, b| a.name.cmp(&b.name));
     quorum
@@ -85,11 +112,8 @@ pub(super) fn no_servers(agent: &str) -> Finding {
         .detail("Its retry_join must name a server, and its encrypt and tls settings must match.")
 }
 
-fn assess_without_configuration(
-    agent: &str,
-    probes: &[Probe],
-    has_response: bool,
-) -> ClusterReport {
+fn assess_without_configuration(facts: &ClusterFacts, has_response: bool) -> ClusterReport {
+    let ClusterFacts { agent, probes, .. } = facts;
     let servers: Vec<&Probe> = probes.iter().filter(|probe| probe.address.is_some()).collect();
     let finding = if servers.iter().all(|probe| probe.is_unreachable()) {
         no_servers(agent)
@@ -101,16 +125,19 @@ fn assess_without_configuration(
     };
     let mut quorum = ClusterReport { findings: vec![finding], ..ClusterReport::default() };
     for probe in servers {
-        quorum.add(summarize(probe, "unknown"), response_finding(agent, probe, false));
+        quorum.add(summarize(probe, "unknown"), response_finding(facts, probe, false));
     }
     quorum
 }
 
 fn assess_configuration(facts: &ClusterFacts, reference: Reference<'_>) -> ClusterReport {
     let ClusterFacts { agent, probes, running, pool, .. } = facts;
-    // Followers still name a leader that has lost its lease.
+    // Followers still name a leader that has lost its lease or its data.
     let is_deposed = |name: &&str| {
-        probes.iter().any(|it| it.name == *name && it.raft().is_some_and(|view| !view.is_leader))
+        probes.iter().filter(|probe| probe.name == *name).any(|probe| {
+            probe.raft().is_some_and(|view| !view.is_leader)
+                || facts.empty_servers.contains(&probe.node_id)
+        })
     };
     let leader = reference.leader().filter(|name| !is_deposed(name));
     let mut quorum =
@@ -119,6 +146,7 @@ fn assess_configuration(facts: &ClusterFacts, reference: Reference<'_>) -> Clust
     let mut failing = Vec::new();
     let mut working = Vec::new();
     let mut blocked = Vec::new();
+    let mut emptied = Vec::new();
     for server in &reference.view.servers {
         let absent = Probe {
             node_id: server.node_id.clone(),
@@ -129,8 +157,13 @@ fn assess_configuration(facts: &ClusterFacts, reference: Reference<'_>) -> Clust
         let probe = probes.iter().find(|it| it.node_id == server.node_id).unwrap_or(&absent);
         let is_leader = leader == Some(server.name.as_str());
         let is_heard = is_leader || reference.view.is_leader && server.problem.is_none();
-        let mut findings = server_findings(agent, server, probe, is_heard);
-        if let Outcome::Unreachable(cause) = &probe.outcome
+        let mut findings = server_findings(facts, server, probe, is_heard);
+        if leader.is_none() && has_lost_log(facts, reference.view, server) {
+            findings = vec![lost_log(&server.name)];
+            emptied.push(server.name.as_str());
+        } else if let Some(split) = split_finding(probe, reference) {
+            findings = vec![split];
+        } else if let Outcome::Unreachable(cause) = &probe.outcome
             && !is_heard
             && !fails_handshake(probe)
             && running.contains(&server.name)
@@ -174,9 +207,12 @@ fn assess_configuration(facts: &ClusterFacts, reference: Reference<'_>) -> Clust
     // A failed server that Raft has already removed is only a failed member.
     let is_listed = |id: &str| reference.view.servers.iter().any(|server| server.node_id == id);
     let outsiders = probes.iter().filter(|it| it.address.is_some() && !is_listed(&it.node_id));
-    for probe in outsiders.filter(|probe| !probe.is_unreachable()) {
-        let finding = leader.map(|leader| outsider_finding(probe, leader));
-        let findings = finding.into_iter().chain(response_finding(agent, probe, false));
+    let is_locked_out =
+        |it: &Probe| facts.has_agent_ca && fails_handshake(it) && running.contains(&it.name);
+    for probe in outsiders.filter(|probe| !probe.is_unreachable() || is_locked_out(probe)) {
+        let finding = split_finding(probe, reference)
+            .or_else(|| leader.map(|leader| outsider_finding(probe, leader)));
+        let findings = finding.into_iter().chain(response_finding(facts, probe, false));
         quorum.add(summarize(probe, "unknown"), findings);
     }
     let tolerance = network::tolerance(probes, &working, voters);
@@ -187,7 +223,7 @@ fn assess_configuration(facts: &ClusterFacts, reference: Reference<'_>) -> Clust
     } else if leader.is_none() && !blocked.is_empty() {
         quorum.findings.insert(0, partitioned(agent, &blocked));
     } else if leader.is_none() {
-        quorum.findings.insert(0, no_leader(voters, &failing));
+        quorum.findings.insert(0, no_leader(voters, &failing, &emptied));
     } else if tolerance == 0 && voters > 1 {
         quorum.findings.push(no_tolerance(voters, &failing, &blocked));
     }
@@ -220,12 +256,12 @@ fn summarize(probe: &Probe, role: &str) -> ServerSummary {
 /// Evaluates one server of the Raft configuration. `is_heard` is set if Raft shows that the server
 /// runs: it is the leader, or the leader reports no problem with it.
 fn server_findings(
-    agent: &str,
+    facts: &ClusterFacts,
     server: &RaftServer,
     probe: &Probe,
     is_heard: bool,
 ) -> Vec<Finding> {
-    let mut findings = Vec::from_iter(response_finding(agent, probe, is_heard));
+    let mut findings = Vec::from_iter(response_finding(facts, probe, is_heard));
     let Some(problem) = &server.problem else { return findings };
     if !probe.is_unreachable() {
         findings.extend((problem.seconds >= MIN_LAG_SECONDS).then(|| lagging(server, problem)));
@@ -238,7 +274,7 @@ fn server_findings(
 }
 
 /// Explains why a server made no report.
-fn response_finding(agent: &str, probe: &Probe, is_heard: bool) -> Option<Finding> {
+fn response_finding(facts: &ClusterFacts, probe: &Probe, is_heard: bool) -> Option<Finding> {
     let name = &probe.name;
     let unchecked = |cause: &str| {
         Finding::new(Code::ServerNotChecked, format!("server {name} was not checked: {cause}"))
@@ -246,7 +282,7 @@ fn response_finding(agent: &str, probe: &Probe, is_heard: bool) -> Option<Findin
     Some(match &probe.outcome {
         Outcome::Responded { .. } => return None,
         Outcome::Unreachable(cause) => {
-            let (summary, remedy) = describe_unreachable(agent, probe, cause, is_heard);
+            let (summary, remedy) = describe_unreachable(facts, probe, cause, is_heard);
             let status = if is_heard { Status::Unknown } else { Status::Broken };
             let finding = Finding::new(Code::ServerUnreachable, summary).with_status(status);
             finding.detail(format!("Cause: {cause}")).detail(remedy)
@@ -259,11 +295,12 @@ fn response_finding(agent: &str, probe: &Probe, is_heard: bool) -> Option<Findin
 
 /// Returns the summary and the remedy. A server whose error shows that it runs is not restarted.
 fn describe_unreachable(
-    agent: &str,
+    facts: &ClusterFacts,
     probe: &Probe,
     cause: &str,
     is_heard: bool,
 ) -> (String, String) {
+    let agent = facts.agent.as_str();
     let name = probe.name.as_str();
     let address = probe.address.as_deref().unwrap_or_default();
     let rejected = RejectedCertificate::of(cause);
@@ -277,10 +314,18 @@ fn describe_unreachable(
         (Some(side), _) => {
             let (owner, verifier) =
                 if side == RejectedCertificate::Own { (agent, name) } else { (name, agent) };
-            format!(
-                "Check that the certificate of {owner} is valid, and is signed by a CA in the \
-                 ca_file of {verifier}."
-            )
+            let is_server = facts.probes.iter().any(|it| it.name == owner && it.address.is_some());
+            if facts.has_agent_ca && is_server {
+                format!(
+                    "If the files of {owner} are from before a rotation of the agent CA, \
+                     {READMISSION_STEPS}."
+                )
+            } else {
+                format!(
+                    "Check that the certificate of {owner} is valid, and is signed by a CA in the \
+                     ca_file of {verifier}."
+                )
+            }
         }
         (None, Some(remedy)) => remedy.to_owned(),
         _ if is_heard => format!("Allow connections from {agent} to {address}."),
@@ -319,21 +364,47 @@ fn lagging(server: &RaftServer, problem: &RaftProblem) -> Finding {
         .with_remedy()
 }
 
+fn lost_log(name: &str) -> Finding {
+    Finding::new(Code::ServerNotInRaft, format!("server {name} has lost its Raft log and its vote"))
+        .detail("Only a leader can add it again.")
+}
+
+/// Reports a second leader. Two leaders that list each other were merely asked during an election.
+fn split_finding(probe: &Probe, reference: Reference<'_>) -> Option<Finding> {
+    let view = probe.raft().filter(|view| view.is_leader)?;
+    let lists = |view: &RaftView, id: &str| view.servers.iter().any(|it| it.node_id == id);
+    if probe.node_id == reference.source.node_id
+        || lists(view, &reference.source.node_id) && lists(reference.view, &probe.node_id)
+    {
+        return None;
+    }
+    let name = &probe.name;
+    let leader = reference.leader()?;
+    let members =
+        |view: &RaftView| list_names(&Vec::from_iter(view.servers.iter().map(|it| &it.name)));
+    let summary = format!("{name} and {leader} lead separate clusters in one gossip pool");
+    let finding = Finding::new(Code::QuorumSplit, summary)
+        .detail(format!(
+            "{leader} leads {}; {name} leads {}.",
+            members(reference.view),
+            members(view)
+        ))
+        .detail("Client agents use either of them, and their data cannot be merged.");
+    // A sole voter that the other cluster still lists was restored from before that one grew.
+    Some(finding.detail(if view.servers.len() == 1 && lists(reference.view, &probe.node_id) {
+        format!("{name} has an old copy of the data. Unless it rejoins by itself, {RESET_STEPS}.")
+    } else {
+        format!("Choose the cluster that you keep. For each server of the other, {RESET_STEPS}.")
+    }))
+}
+
+/// Never suggests a reset, because `leader` may be the server with the wrong data.
 fn outsider_finding(probe: &Probe, leader: &str) -> Finding {
     let name = &probe.name;
-    let reset = "delete the raft directory in its data_dir, and start it with retry_join and \
-                 without bootstrap.";
-    if probe.raft().is_some_and(|raft| raft.is_leader) {
-        let summary = format!("{name} and {leader} lead separate clusters in one gossip pool");
-        return Finding::new(Code::QuorumSplit, summary)
-            .detail("Client agents use either of them, and their data cannot be merged.")
-            .detail("Save a snapshot of each, and choose the cluster whose data you keep.")
-            .detail(format!("Stop each server of the other one, {reset}"));
-    }
     let summary = format!("server {name} is not in the Raft configuration of {leader}");
     Finding::new(Code::ServerNotInRaft, summary)
         .detail(format!("A new server is added within seconds. If not, {leader} logs the reason."))
-        .detail(format!("If it has the data of another cluster, stop it, {reset}"))
+        .detail(format!("It may hold writes that {leader} lacks, so run consul doctor there too."))
 }
 
 /// Returns `true` for a server that runs, but disagrees with the asking agent about TLS.
@@ -349,7 +420,8 @@ fn no_visible_leader(agent: &str) -> Finding {
         .detail("Correct the certificates as described below.")
 }
 
-fn no_leader(voters: usize, failing: &[&str]) -> Finding {
+/// `emptied` are those of the `failing` voters that have lost their logs.
+fn no_leader(voters: usize, failing: &[&str], emptied: &[&str]) -> Finding {
     let working = voters.saturating_sub(failing.len());
     let needed = voters / 2 + 1;
     let summary = format!("no leader: {working} of {voters} voters work, and {needed} are needed");
@@ -361,7 +433,20 @@ fn no_leader(voters: usize, failing: &[&str]) -> Finding {
              and that their tls.internal_rpc settings match.",
         );
     }
-    finding.detail(format!("Restore the quorum by bringing back {}.", list_names(failing))).detail(
+    if voters.saturating_sub(emptied.len()) < needed {
+        return finding
+            .detail(format!(
+                "The quorum is lost with the Raft logs of {}. If their latest raft directories \
+                 still exist, put them back, which loses nothing.",
+                list_names(emptied)
+            ))
+            .detail(
+                "Otherwise recover from the other servers, which hold the last copy: see consul \
+                 operator raft recover -help. Writes that had not reached them are lost.",
+            );
+    }
+    let down: Vec<&str> = failing.iter().copied().filter(|name| !emptied.contains(name)).collect();
+    finding.detail(format!("Restore the quorum by bringing back {}.", list_names(&down))).detail(
         "If those servers are gone for good, see consul operator raft recover -help; recovery \
          can lose writes.",
     )

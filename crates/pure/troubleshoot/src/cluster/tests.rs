@@ -1,5 +1,7 @@
 //! Tests of the checks that compare several agents.
 
+mod old_files;
+
 use model::{
     Secret, Tenancy, Timestamp,
     acl::Token,

@@ -58,6 +58,12 @@ impl ClusterNode {
         let ClusterSockets { rpc: rpc_socket, gossip_udp, gossip_tcp, wan, is_isolated } = sockets;
         let followed = followed_cluster::load(config)?;
         let agent_ca = agent_ca::link(config)?;
+        // Without its secret a server accepts any other, unless TLS verifies them.
+        let verifies_servers =
+            config.tls.internal_rpc.verify_incoming && config.tls.verify_server_hostname;
+        if let Some(data_dir) = config.state_dir().filter(|_| config.server && verifies_servers) {
+            SecretFile::new(data_dir).set_aside_if_damaged()?;
+        }
         let pool = LanPool::start(config, node_id, gossip_udp, gossip_tcp, is_isolated, metrics)?;
         let wan_pool = WanPool::start(config, node_id, wan, pool.serf());
         let gossip = Arc::new(pool.clone());
@@ -111,6 +117,7 @@ impl ClusterNode {
         // off.
         if let Some(files) = managed {
             Box::pin(files.refresh(&server, tokens)).await;
+            tokens.record_stored(&server);
         }
         // Trust the stored roots before the listener starts. Client agents reconnect at once, and
         // would conclude from a rejection that their certificate is invalid.

@@ -246,15 +246,18 @@ async fn attempt(
         // These name intentions, and the agents that would not enforce them.
         pool.dependent_rules = cluster::pool::DependentRules::default();
     }
+    probes.push(own);
+    let empty_servers = remote::empty_servers(agent, &probes).await;
     if !agent.dials_for(caller) {
         for probe in &mut probes {
             viewer.hide_error(&mut probe.outcome);
         }
     }
-    probes.push(own);
     probes.sort_by(|a, b| a.name.cmp(&b.name));
     let is_electing = cluster::is_electing(&probes);
-    let facts = ClusterFacts { agent: name, probes, pool, running, clients };
+    let has_agent_ca = agent.startup_config().agent_ca.is_some();
+    let facts =
+        ClusterFacts { agent: name, probes, pool, running, empty_servers, has_agent_ca, clients };
     let members = agent.pool().members();
     let members: Vec<_> = members.values().map(|member| &**member).collect();
     let report = cluster::removed::diagnose(facts, &removals, &members);

@@ -10,6 +10,7 @@ use failures::Failure;
 use futures_util::future::BoxFuture;
 use model::{
     Caller, Str,
+    agent_ca::READMISSION_STEPS,
     keyring::list_members,
     member::{Member, MemberStatus},
 };
@@ -85,11 +86,17 @@ pub(super) async fn follow(agent: &Agent) {
                 // Other components report that no server responds. A single denial is normal when
                 // the agent token is replaced during the wait.
                 if let Some(error) = denial.filter(|_| delay == BACKOFF.max) {
+                    // A server that has missed both a token and a key can fetch neither.
+                    let remedy = if agent.server().is_some() {
+                        format!("; if this server runs from old files, {READMISSION_STEPS}")
+                    } else {
+                        String::new()
+                    };
                     failures::raise!(
                         warn,
                         Failure::Gossip,
                         "keyring",
-                        "keyring: this agent will lose gossip with the next key: {error}"
+                        "keyring: this agent will lose gossip with the next key: {error}{remedy}"
                     );
                 }
                 delay = BACKOFF.after(delay);

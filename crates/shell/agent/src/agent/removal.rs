@@ -3,8 +3,9 @@
 use std::{future::pending, net::SocketAddr, path::Path, time::Duration};
 
 use futures_util::future::BoxFuture;
-use model::agent_ca::{CA_FILE, REMOVED_FILE, TrustedCas};
-use tokio::time::sleep;
+use model::agent_ca::{CA_FILE, READMISSION_STEPS, REMOVED_FILE, TrustedCas};
+use throttle::KeyedLogThrottle;
+use tokio::time::{Instant, sleep};
 
 use super::Agent;
 use crate::storage::small_file;
@@ -53,14 +54,24 @@ async fn verified_notice(agent: &Agent, directory: &Path) -> SocketAddr {
 
 /// Greets each server that rejects this agent's certificate without one, so that the server can
 /// state the removal. After the rotation of the CA, a removed server gets no further than TLS.
+/// Neither does one from an old disk image, which logs how to readmit it.
 async fn inquire_after_rejections(agent: &Agent) -> SocketAddr {
     let node = &agent.shared.node;
     let mut rejections = node.rpc_tls.handle().rejections();
+    let log = KeyedLogThrottle::default();
     // A client agent greets the servers in that way when it requests another certificate.
     while node.server.is_some() && rejections.changed().await.is_ok() {
         let server = *rejections.borrow_and_update();
         if let Some((server, tls)) = server.zip(node.rpc_tls.without_identity().ok()) {
             drop(node.links.rpc.with_tls(tls).inspect(server).await);
+            let is_removed = node.links.rpc.trust().removal_notices().borrow().is_some();
+            if !is_removed && log.is_due("rejected", Instant::now()) {
+                failures::notice!(
+                    warn,
+                    by = %server,
+                    "this server's certificate is rejected; if its files are from before a rotation of the agent CA, {READMISSION_STEPS}"
+                );
+            }
         }
         sleep(INQUIRY_INTERVAL).await;
     }

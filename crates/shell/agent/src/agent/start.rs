@@ -122,7 +122,7 @@ fn start_once(
         );
         let node = Box::pin(node).await?;
         if let Some(server) = node.server.as_ref().filter(|it| it.standby().is_serving()) {
-            resolved_id.warn_of_missing_files(server.has_new_log(), data_dir.as_deref());
+            resolved_id.warn_of_missing_files(server, data_dir.as_deref());
         }
         let agent = match assemble(
             &node,

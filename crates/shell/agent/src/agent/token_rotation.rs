@@ -74,7 +74,7 @@ pub(super) async fn run(agent: &Agent) {
 /// unreachable servers.
 async fn read(agent: &Agent, min_index: u64) -> Option<(CurrentTokens, u64)> {
     let cluster = agent.cluster();
-    let caller = agent.agent_tokens().agent_caller();
+    let caller = agent.agent_tokens().host_caller(agent.server());
     cluster.prepare(&caller).await;
     // A token has a host only once every server knows the query.
     cluster.identify(&caller).ok()?.host()?;
@@ -202,6 +202,20 @@ mod tests {
             secret_id: secret(&format!("{age}-{name}")),
         };
         CurrentToken { token: token("new"), created: Timestamp(0), predecessor: Some(token("old")) }
+    }
+
+    #[test]
+    fn server_follows_missed_rotations_without_its_old_store() {
+        let directory = tempfile::tempdir().unwrap();
+        let data_dir = directory.path();
+        let secrets = [(AgentTokenKind::Agent, secret("new-first"))].into();
+        let config = AgentTokenConfig { secrets, persist: true };
+        let open = || AgentTokens::open(&config, Some(data_dir), true).unwrap();
+        for name in ["first", "later"] {
+            let token = CurrentToken { predecessor: None, ..rotating(TokenPurpose::Agent, name) };
+            save(&open(), data_dir, &CurrentTokens(vec![token])).unwrap();
+        }
+        assert_eq!(open().agent_caller().token(), Some(&secret("new-later")));
     }
 
     #[test]

@@ -74,6 +74,32 @@ impl FormerTokens {
         self.0.iter().find(|it| it.former.contains(&hash)).map(|it| &it.current)
     }
 
+    /// Returns `true` if `secret` is or was the host's token for `purpose`.
+    pub(super) fn knows(&self, purpose: &TokenPurpose, secret: &Secret<String>) -> bool {
+        let hash = fingerprint(secret.expose());
+        let lineage = self.0.iter().find(|it| it.purpose == *purpose);
+        lineage.is_some_and(|it| it.current == *secret || it.former.contains(&hash))
+    }
+
+    /// Adds those of `tokens` whose purpose has no record. Changes no other, because `tokens` may
+    /// be older than the record.
+    pub(super) fn including(&self, tokens: &CurrentTokens) -> Self {
+        let mut lineages = self.0.clone();
+        for entry in &tokens.0 {
+            if lineages.iter().all(|it| it.purpose != entry.token.purpose) {
+                // Leave a begun rotation to `updated`, whose result must be saved before the
+                // predecessor is deleted.
+                let held = entry.predecessor.as_ref().unwrap_or(&entry.token);
+                lineages.push(Lineage {
+                    purpose: entry.token.purpose.clone(),
+                    current: held.secret_id.clone(),
+                    former: Vec::new(),
+                });
+            }
+        }
+        Self(lineages)
+    }
+
     /// Returns the record for the host's present tokens. A token that the host has lost drops out.
     pub(super) fn updated(&self, tokens: &CurrentTokens) -> Self {
         let mut lineages = Vec::new();
@@ -92,7 +118,7 @@ impl FormerTokens {
             while former.len() > MAX_FORMER {
                 former.remove(1);
             }
-            if !former.is_empty() {
+            if known.is_some() || !former.is_empty() {
                 let purpose = entry.token.purpose.clone();
                 lineages.push(Lineage { purpose, current: current.clone(), former });
             }
@@ -126,6 +152,23 @@ mod tests {
             created: Timestamp(0),
             predecessor,
         }])
+    }
+
+    #[test]
+    fn token_of_an_old_store_leads_past_missed_rotations() {
+        let mut old = rotating(1);
+        old.0[0].predecessor = None;
+        let record = FormerTokens::default().including(&old).updated(&old);
+        assert!(record.knows(&TokenPurpose::Gateway, &secret(1)));
+        assert!(!record.knows(&TokenPurpose::Gateway, &secret(2)));
+        assert!(!record.knows(&TokenPurpose::Agent, &secret(1)));
+        let record = record.updated(&rotating(9));
+        assert_eq!(record.successor(&secret(1)), Some(&secret(9)));
+        assert_eq!(record.including(&old), record);
+
+        let begun = FormerTokens::default().including(&rotating(1));
+        assert_ne!(begun.updated(&rotating(1)), begun, "only a change is saved");
+        assert_eq!(begun.updated(&rotating(9)).successor(&secret(0)), Some(&secret(9)));
     }
 
     #[test]

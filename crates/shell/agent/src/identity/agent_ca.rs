@@ -105,7 +105,11 @@ impl ManagedFiles {
         let stored = state::query::agent_ca(&server.store()).cloned();
         let caller = tokens.agent_caller();
         let token = caller.token().and_then(|it| server.store().acl_token(it.expose(), now()));
-        let result = self.renew(stored, token.and_then(|token| token.host), link).await;
+        let options = server.options();
+        let recorded = state::join::host(&server.store(), &options.partition, &options.node_name)
+            .and_then(|host| host.id);
+        let host = token.and_then(|token| token.host).filter(|id| Some(*id) == recorded);
+        let result = self.renew(stored, host, link).await;
         self.report(result);
     }
 
@@ -139,7 +143,8 @@ impl ManagedFiles {
         }
     }
 
-    /// `host` is the ID in the agent token, which a certificate without an ID takes over.
+    /// `host` is this host's ID, if its agent token proves it. It replaces the ID of a certificate
+    /// that was copied from another server, whose removal would otherwise lock out both.
     async fn renew(
         &mut self,
         stored: Option<AgentCa>,
@@ -166,7 +171,7 @@ impl ManagedFiles {
             return Ok(());
         };
         let certified = pki::pem_host(pem);
-        let host = certified.or(host);
+        let host = host.or(certified);
         let is_outdated = is_due || host != certified || !agent_ca::has_issued(&ca, pem);
         // Also reissue a certificate that outlives `cert_ttl`, which happens to a server's first
         // certificate and after `cert_ttl` was lowered.

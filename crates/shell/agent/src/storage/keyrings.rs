@@ -14,7 +14,7 @@ use serf::KeyringStore;
 use crate::{StartError, storage::small_file};
 
 const LAN_FILE: &str = "local.keyring";
-/// A copy that is never read, as both pools use the same keys. Consul's tools expect the file.
+/// A copy, as both pools use the same keys. It is read only if the original is damaged.
 const WAN_FILE: &str = "remote.keyring";
 
 #[derive(Debug)]
@@ -35,7 +35,17 @@ impl KeyringFiles {
         };
         let files = Self { directory: data_dir.join("serf") };
         let path = files.directory.join(LAN_FILE);
-        let text = small_file::read(&path)?;
+        let mut text = read_text(&path)?;
+        // A missing file is no damage: operators delete it to return to `encrypt`.
+        if path.exists()
+            && let Err(cause) = parse_keyring(&text)
+            && let Ok(copy) = read_text(&files.directory.join(WAN_FILE))
+            && parse_keyring(&copy).is_ok()
+        {
+            small_file::replace_secret(&path, &copy)?;
+            failures::notice!(warn, file = %path.display(), cause, "restored the damaged keyring from {WAN_FILE}; check the disk");
+            text = copy;
+        }
         if text.is_empty() {
             if path.exists() {
                 tracing::warn!(file = %path.display(), "the keyring file is empty; using only the key from the encrypt setting");
@@ -69,6 +79,15 @@ impl KeyringStore for KeyringFiles {
     }
 }
 
+/// Reads a file that may be missing, or too damaged to be UTF-8.
+fn read_text(path: &Path) -> Result<String, StartError> {
+    match std::fs::read(path) {
+        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+        Err(cause) => Err(StartError::Data { path: path.to_owned(), cause }),
+    }
+}
+
 /// Parses a keyring file: a JSON array of strings, primary key first.
 fn parse_keyring(text: &str) -> Result<Keyring, String> {
     // Discard the serde error, because its message could contain a key.
@@ -88,6 +107,24 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn damaged_file_is_restored_from_its_copy_but_a_deleted_one_is_not() {
+        let folder = tempfile::tempdir().unwrap();
+        let configured = GossipKeys { initial_key: None, in_memory: false };
+        let open = || KeyringFiles::open(&configured, Some(folder.path())).unwrap();
+        let keyring = Keyring::new([GossipKey::parse("qxycTi/SsePj/TZzCBmNXw==").unwrap()]);
+        open().1.unwrap().save(&keyring).unwrap();
+        let path = folder.path().join("serf").join(LAN_FILE);
+        let intact = std::fs::read(&path).unwrap();
+        for damaged in [&b""[..], b"[\"qxy", b"\xff\xfe"] {
+            std::fs::write(&path, damaged).unwrap();
+            assert_eq!(open().0, keyring);
+            assert_eq!(std::fs::read(&path).unwrap(), intact);
+        }
+        std::fs::remove_file(&path).unwrap();
+        assert!(open().0.keys().is_empty());
+    }
 
     #[test]
     fn persists_keys_in_owner_only_files() {

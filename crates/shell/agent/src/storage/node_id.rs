@@ -3,6 +3,7 @@
 use std::{fs, io::ErrorKind, path::Path};
 
 use config::NodeId;
+use server::{Bootstrap, Server};
 
 use crate::{StartError, storage::small_file};
 
@@ -56,12 +57,19 @@ impl ResolvedNodeId {
     /// Warns if only one of `node-id` and the Raft log existed at startup. This is not an error:
     /// operators may remove either on purpose, and a crash during the first start leaves only
     /// `node-id`.
-    pub(crate) fn warn_of_missing_files(&self, has_new_log: bool, data_dir: Option<&Path>) {
+    pub(crate) fn warn_of_missing_files(&self, server: &Server, data_dir: Option<&Path>) {
         let Some(directory) = data_dir else { return };
-        match (self.origin, has_new_log) {
+        let next_step = match server.options().bootstrap {
+            Bootstrap::Alone => "starting a new, empty cluster",
+            Bootstrap::Expect(_) => {
+                "this server copies the data from its cluster's leader, and bootstraps only if it finds no server with data"
+            }
+            Bootstrap::Join => "this server waits for its cluster's leader, and copies the data",
+        };
+        match (self.origin, server.has_new_log()) {
             (Origin::Stored, true) => tracing::warn!(
                 file = %directory.join("raft/raft.db").display(),
-                "the data directory has a node-id but no Raft log: starting a new, empty cluster; if that is not intended, stop the agent and restore the directory or a snapshot"
+                "the data directory has a node-id but no Raft log: {next_step}; if no other server has the data, put the raft directory back or restore a snapshot"
             ),
             (Origin::Generated, false) => tracing::warn!(
                 file = %directory.join("node-id").display(),

@@ -156,7 +156,12 @@ impl RpcTls {
     /// Returns a configuration that presents no certificate, so that a request for a new one also
     /// succeeds after the old one has expired.
     pub(crate) fn without_identity(&self) -> Result<rpc::Tls, RpcTlsError> {
-        let settings = RpcSettings { identity: None, ..self.inputs.lock().settings.clone() };
+        // The result only dials, and verifying callers would need a certificate.
+        let settings = RpcSettings {
+            identity: None,
+            verify_incoming: false,
+            ..self.inputs.lock().settings.clone()
+        };
         RpcTlsConfig::new(&settings).map(rpc::Tls::new)
     }
 

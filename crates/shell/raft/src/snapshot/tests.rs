@@ -140,6 +140,8 @@ fn corrupt_snapshot_is_named_and_previous_is_usable() {
     assert!(open_error(&[&intact[..], b"more"].concat()).contains("bytes long but is"));
     let mut newer = intact.clone();
     newer[11] += 1;
+    assert!(open_error(&newer).contains("checksum mismatch"), "only the number is damaged");
+    newer[24] ^= 1;
     let error = open_error(&newer);
     assert!(
         error.contains("it uses snapshot format 2, but this release supports up to 1"),

@@ -220,7 +220,7 @@ impl Autopilot {
             let admission = if is_removed {
                 Admission::Reject(format!(
                     "server {name:?} was removed from the cluster; stop it, or let it join anew \
-                     with an empty data_dir"
+                     after you have moved its data_dir aside"
                 ))
             } else {
                 admit(candidate, cluster)

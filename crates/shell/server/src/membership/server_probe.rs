@@ -16,6 +16,7 @@ use std::{
 use futures_util::{StreamExt, stream};
 use model::{
     Str,
+    autopilot::RESET_STEPS,
     catalog::Registration,
     member::{Member, MemberStatus, Members},
 };
@@ -95,9 +96,8 @@ impl Description {
                 |id: Option<ClusterId>| id.map_or_else(|| "unknown".into(), |id| id.to_string());
             return Some(format!(
                 "server {name:?} has the Raft log of another cluster ({}, not {}), and logs cannot \
-                 be merged; choose the cluster whose data you keep, then stop each server of the \
-                 other, delete the raft directory in its data_dir, and start it with retry_join \
-                 and without bootstrap",
+                 be merged; choose the cluster whose data you keep, and for each server of the \
+                 other, {RESET_STEPS}",
                 text(self.cluster_id),
                 text(cluster_id)
             ));

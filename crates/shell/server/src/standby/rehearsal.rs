@@ -94,7 +94,7 @@ impl Shared {
             if is_server && rollback.servers.iter().all(|server| server.name != *name) {
                 return Err(format!(
                     "server {name:?} is not in the Raft configuration and may have outdated data; \
-                     let it join as Proconsul, or stop it, delete its raft/ and use force-leave"
+                     let it join as Proconsul, or stop it, move its raft/ away and use force-leave"
                 ));
             }
             if !is_server && member.is_proconsul() && member.status == MemberStatus::Alive {
@@ -159,7 +159,7 @@ fn absent_servers_warning(former: &[Str], servers: &[RollbackServer]) -> Option<
     let absent: Vec<&str> = absent.map(|id| &**id).collect();
     (!absent.is_empty()).then(|| {
         format!(
-            "delete raft/ on the former servers with these node IDs before they start again, or \
+            "move raft/ away on the former servers with these node IDs before they start again, or \
              their data from before the migration can replace the cluster's: {}",
             absent.join(", ")
         )

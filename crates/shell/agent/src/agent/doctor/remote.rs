@@ -231,6 +231,23 @@ pub(super) fn running_servers(agent: &Agent) -> BoxFuture<'_, Vec<String>> {
     Box::pin(async move { join_all(pings).await.into_iter().flatten().collect() })
 }
 
+/// Returns the node IDs of the servers without a report whose handshake, which needs no token,
+/// states no voters.
+pub(super) fn empty_servers<'a>(agent: &'a Agent, probes: &[Probe]) -> BoxFuture<'a, Vec<String>> {
+    let candidates = troubleshoot::cluster::possibly_empty_servers(probes);
+    let mut inquiries = Vec::new();
+    for probe in candidates.into_iter().take(MAX_CONCURRENT_PROBES) {
+        let node_id = probe.node_id.clone();
+        let address = probe.address.as_deref().and_then(|it| it.parse::<SocketAddr>().ok());
+        inquiries.push(async move {
+            let inquiry = agent.shared.node.links.rpc.inspect(address?);
+            let stated = tokio::time::timeout(CONNECT_TIMEOUT, inquiry).await.ok()?.ok()??;
+            stated.voters.is_empty().then_some(node_id)
+        });
+    }
+    Box::pin(async move { join_all(inquiries).await.into_iter().flatten().collect() })
+}
+
 /// Asks all servers except this agent.
 pub(super) async fn ask_servers(agent: &Agent, caller: &Caller) -> Vec<Probe> {
     let probe = |(node_id, (name, address)): (Str, (Str, SocketAddr))| async move {

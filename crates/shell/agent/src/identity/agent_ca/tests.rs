@@ -69,6 +69,18 @@ async fn unsaved_certificate_is_used_but_holds_the_rotation() {
 }
 
 #[tokio::test]
+async fn copied_certificate_is_reissued_with_the_own_host_id() {
+    let ca = agent_ca::create(NAME, seconds()).unwrap();
+    let data_dir = tempfile::tempdir().unwrap();
+    let (mut files, link) = open(data_dir.path(), &ca, 0);
+    for host in [Some(HostId(7)), Some(HostId(8))] {
+        files.renew(Some(ca.clone()), host, &link).await.unwrap();
+        let saved = fs::read_to_string(files.directory.join(SERVER_FILE)).unwrap();
+        assert_eq!(pki::pem_host(&saved), host);
+    }
+}
+
+#[tokio::test]
 async fn certificate_takes_the_host_id_and_keeps_it() {
     let old = agent_ca::create(NAME, seconds()).unwrap();
     let new = agent_ca::rotate(&old, HOUR, seconds()).unwrap();

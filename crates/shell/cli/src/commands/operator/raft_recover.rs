@@ -35,7 +35,8 @@ impl Subcommand for RaftRecover {
              configuration:",
             "$ consul operator raft recover -data-dir /opt/consul",
             "Run the command with the same `-keep` flags on every server that you keep, then \
-             start these servers. Any other server must return with an empty `raft` directory.",
+             start these servers. Before any other server returns, move its `raft` directory \
+             elsewhere, and keep it: it may hold writes that these servers lack.",
             "$ consul operator raft recover -data-dir /opt/consul -keep server-1",
         ],
     };

@@ -153,9 +153,9 @@ fn segment_open_error(path: &Path, error: SegmentError) -> OpenError {
         SegmentError::Io(source) => io_error("read", path, source),
         SegmentError::UnsupportedFormat(format) => {
             let cause = format!(
-                "it uses Raft log format {format}, which this release does not support; run the newer release"
+                "it uses Raft log format {format}, which this release does not support; run the newer release, or if none has run here, see docs/operations/recovery.md"
             );
-            format_error(path, &cause)
+            OpenError::Corrupt { path: path.into(), reason: cause }
         }
         SegmentError::BadMagic | SegmentError::Corrupt => {
             corruption_error(path, "it is corrupt or not a Raft log".into())

@@ -60,6 +60,14 @@ pub(super) enum SegmentError {
     Io(io::Error),
 }
 
+/// Computes a checksum that differs in each format, so that it tells a damaged format number from
+/// that of another release.
+fn header_checksum(fields: &[u8]) -> u32 {
+    let mut hasher = crc32fast::Hasher::new_with_initial(FORMAT_VERSION - 1);
+    hasher.update(fields);
+    hasher.finalize()
+}
+
 impl From<io::Error> for SegmentError {
     fn from(error: io::Error) -> Self {
         Self::Io(error)
@@ -81,7 +89,7 @@ impl Segment {
         for value in [number, salt, first, first_frame] {
             bytes.extend_from_slice(&value.to_le_bytes());
         }
-        let checksum = crc32fast::hash(&bytes[16..]);
+        let checksum = header_checksum(&bytes[16..]);
         bytes[12..16].copy_from_slice(&checksum.to_le_bytes());
         frame::write(
             &mut bytes,
@@ -117,15 +125,19 @@ impl Segment {
         if header[..8] != MAGIC {
             return Err(SegmentError::BadMagic);
         }
-        match u32_at(&header, 8) {
-            Some(FORMAT_VERSION) => {}
-            Some(newer) if newer > FORMAT_VERSION => {
-                return Err(SegmentError::UnsupportedFormat(newer));
-            }
-            _ => return Err(SegmentError::Corrupt),
+        let format = u32_at(&header, 8).unwrap_or_default();
+        if available < HEADER_LEN || u32_at(&header, 12) != Some(header_checksum(&header[16..])) {
+            return Err(if format > FORMAT_VERSION {
+                SegmentError::UnsupportedFormat(format)
+            } else {
+                SegmentError::Corrupt
+            });
         }
-        if available < HEADER_LEN || u32_at(&header, 12) != Some(crc32fast::hash(&header[16..])) {
-            return Err(SegmentError::Corrupt);
+        if format != FORMAT_VERSION {
+            tracing::warn!(
+                format,
+                "ignoring a damaged format number in the Raft log; check the disk"
+            );
         }
         let [number, salt, first, first_frame] =
             [16, 24, 32, 40].map(|offset| u64_at(&header, offset).unwrap_or_default());

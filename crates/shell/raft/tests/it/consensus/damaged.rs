@@ -50,8 +50,8 @@ async fn corrupt_incomplete_and_missing_files_are_damage() {
 #[tokio::test]
 async fn newer_formats_foreign_data_and_io_errors_are_not_damage() {
     let changes: [Change; 4] = [
-        |raft| edit(raft, "raft.db", |bytes| bytes[8] += 1),
-        |raft| edit(raft, "snapshot-", |bytes| bytes[11] += 1),
+        |raft| edit(raft, "raft.db", |bytes| bytes[8..16].fill(2)),
+        |raft| edit(raft, "snapshot-", |bytes| bytes[8..28].fill(2)),
         |raft| fs::write(raft.join("peers.info"), "").unwrap(),
         |raft| {
             fs::remove_file(raft.join("raft.db")).unwrap();

@@ -156,8 +156,8 @@ impl ServerAdmission {
         let response = self.challenge(address).await.map_err(|it| invalid(&it.to_string()))?;
         if self.is_foreign(response.status.identity.cluster_id) {
             return Err(invalid(
-                "it has the Raft log of another cluster; stop it, delete the raft directory in \
-                 its data_dir, and start it without bootstrap",
+                "it has the Raft log of another cluster, and may hold the only copy of that data; \
+                 `consul doctor` shows how to keep one of the two clusters",
             ));
         }
         if self.needs_approval(&response) {

@@ -141,8 +141,9 @@ impl Holder {
         if !self.holds(&secret.value) {
             if self.is_enforced() {
                 return Err(RpcError::InvalidRequest(
-                    "the server holds the secret of another cluster; stop it, delete \
-                     raft/cluster-secret in its data_dir, and start it again"
+                    "the server holds the secret of another cluster, or a damaged one; if it \
+                     belongs to this cluster, stop it, copy raft/cluster-secret to its data_dir \
+                     from a working server, and start it"
                         .into(),
                 ));
             }

@@ -1,5 +1,6 @@
 //! Decides if a server that responded to the leader may enter the Raft configuration.
 
+use model::autopilot::RESET_STEPS;
 use raft::{ClusterId, ServerInfo};
 use state::{Store, removals};
 
@@ -56,8 +57,8 @@ pub(super) fn admit(candidate: &Description, cluster: Cluster<'_>) -> Admission 
     let mut others = cluster.responses.iter().map(|response| &response.server);
     if let Some(twin) = others.find(|other| other.raft_id == server.raft_id && *other != server) {
         return Admission::Reject(format!(
-            "server {:?} has the same Raft ID as {:?}, so its data directory is a copy; stop it, \
-             delete the raft directory in its data_dir, and start it again",
+            "server {:?} has the same Raft ID as {:?}, so its data directory is a copy; \
+             {RESET_STEPS}",
             server.name, twin.name
         ));
     }
@@ -67,23 +68,40 @@ pub(super) fn admit(candidate: &Description, cluster: Cluster<'_>) -> Admission 
         if is_elsewhere && cluster.alive.contains(&known.raft_id) {
             return Admission::Reject(format!(
                 "server {:?} has the same Raft ID as {:?}, which is still alive in gossip; if its \
-                 data directory is a copy, stop it, delete the raft directory in its data_dir, \
-                 and start it again",
+                 data directory is a copy, {RESET_STEPS}",
                 server.name, known.name
             ));
         }
         return Admission::Update;
     }
+    let voters = cluster.servers.iter().filter(|(_, is_voter)| *is_voter).count();
+    // If a larger cluster with this ID has its own leader, this leader is the one with old data.
+    let leads_candidate = |other: &&Description| {
+        other.is_leader
+            && other.cluster_id == cluster.id
+            && other.voters.len() > voters
+            && other.configuration.contains(&server.raft_id)
+            && cluster.servers.iter().all(|(own, _)| own.raft_id != other.server.raft_id)
+    };
+    if let Some(leader) = cluster.responses.iter().find(leads_candidate) {
+        return Admission::Reject(format!(
+            "server {:?} belongs to the {} voters that {:?} leads, whose data you must keep; this \
+             server runs from an old copy of that data, so unless it rejoins by itself, \
+             {RESET_STEPS}",
+            server.name,
+            leader.voters.len(),
+            leader.server.name
+        ));
+    }
     // A backup from the time when the cluster had one server has the right ID, but has diverged.
     if matches!(&candidate.voters[..], [only] if only.raft_id == server.raft_id) {
         return Admission::Reject(format!(
             "server {:?} runs as a cluster of its own from an old copy of this cluster's data; \
-             stop it, delete the raft directory in its data_dir, and start it with retry_join",
+             unless it rejoins by itself, {RESET_STEPS}",
             server.name
         ));
     }
     // A server that elected itself by accident must not capture the servers meant for the cluster.
-    let voters = cluster.servers.iter().filter(|(_, is_voter)| *is_voter).count();
     // A server that missed a `peers.json` recovery has another cluster ID, but is no rival. It is
     // recognized by listing some of this cluster's servers as its own.
     let is_remnant = |it: &Description| {
@@ -146,6 +164,31 @@ mod tests {
                 alive: &[],
             };
             assert_eq!(admit(&empty_server(4), cluster) == Admission::AddLearner, !is_leader);
+        }
+    }
+
+    #[test]
+    fn sole_voter_leaves_the_servers_of_a_larger_working_cluster_alone() {
+        let servers = [(member(1).server, true)];
+        // Without a leader they are former members, which may return.
+        for (has_leader, expected) in [(true, "whose data you must keep"), (false, "AddLearner")] {
+            let responses = [2, 3].map(|number| Description {
+                voters: (1..=3).map(|voter| member(voter).server).collect(),
+                configuration: vec![1, 2, 3],
+                is_leader: has_leader && number == 2,
+                ..member(number)
+            });
+            let cluster = Cluster {
+                id: Some(cluster_id(1)),
+                apply_version: 6,
+                servers: &servers,
+                responses: &responses,
+                alive: &[],
+            };
+            for candidate in &responses {
+                let admission = format!("{:?}", admit(candidate, cluster));
+                assert!(admission.contains(expected), "{admission}");
+            }
         }
     }
 

@@ -1,0 +1,112 @@
+//! Servers from `cluster init` that return with old credentials, or without some of their files.
+
+use std::{fs, thread};
+
+use model::agent_ca::READMISSION_STEPS;
+use product_tests::{
+    hosts::{self, Host, Job, TIMEOUT},
+    poll,
+};
+
+const HCL: &str = r#"performance { raft_multiplier = 2 }
+    autopilot { server_stabilization_time = "200ms" }"#;
+
+/// Sets up three voters, and returns the management token.
+fn set_up([first, second, third]: [&Host; 3]) -> String {
+    [first, second, third].iter().for_each(|host| host.extra_hcl(HCL));
+    let tokens = first.init("-servers 3").join_tokens();
+    thread::scope(|scope| {
+        for host in [second, third] {
+            scope.spawn(|| host.join(&tokens[0]));
+        }
+    });
+    first.eventually("consul operator raft list-peers | grep -c true", "3");
+    first.ok("cat .config/consul/tokens/management.token").trim().to_owned()
+}
+
+fn start_agent(host: &Host) -> Job {
+    host.start(&format!("consul agent -config-dir {}", host.config_dir().display()))
+}
+
+fn start_from_image(host: &Host) -> Job {
+    host.kill();
+    host.ok(&format!("rm -r {0} && cp -a image {0}", host.data_dir().display()));
+    start_agent(host)
+}
+
+fn read(host: &Host, file: &str) -> String {
+    fs::read_to_string(host.data_dir().join(file)).unwrap_or_default()
+}
+
+#[track_caller]
+fn wait(what: &str, is_met: impl Fn() -> bool) {
+    poll::until(TIMEOUT, || is_met().then_some(()).ok_or(what)).unwrap();
+}
+
+#[test]
+fn old_image_regains_its_tokens_and_needs_the_printed_steps_after_a_new_ca() {
+    hosts::test(|network| {
+        let [s1, s2, s3] = network.hosts(["s1", "s2", "s3"]);
+        let token = set_up([&s1, &s2, &s3]);
+        let host_id = || pki::pem_host(&read(&s3, "agent-tls/server.pem"));
+        let own_id = host_id().unwrap();
+        s3.kill();
+        s3.ok(&format!("cp -a {} image", s3.data_dir().display()));
+        start_agent(&s3);
+        s1.ok("consul cluster rotate-tokens s3");
+        let rotated = read(&s3, "acl-tokens.json");
+        assert!(rotated.contains("dns"));
+        let has_tokens = || read(&s3, "acl-tokens.json") == rotated;
+        start_from_image(&s3);
+        wait("the current tokens", has_tokens);
+
+        s1.ok("consul cluster rotate-ca");
+        for host in [&s1, &s2] {
+            wait("the end of the old CA", || read(host, "agent-tls/ca.pem").contains("Revision 4"));
+        }
+        start_from_image(&s3).wait_for(READMISSION_STEPS);
+        for host in [&s1, &s3] {
+            host.eventually(
+                &format!("consul doctor -format=json -token {token} || true"),
+                READMISSION_STEPS,
+            );
+        }
+        assert!(!has_tokens(), "old credentials must not yield new ones");
+
+        s3.kill();
+        for file in READMISSION_STEPS.split([' ', ',']).filter(|word| word.contains('/')) {
+            fs::copy(s1.data_dir().join(file), s3.data_dir().join(file)).unwrap();
+        }
+        start_agent(&s3);
+        wait("the current tokens", has_tokens);
+        wait("a certificate of its own", || host_id() == Some(own_id));
+    });
+}
+
+#[test]
+fn small_files_are_replaced_and_two_lost_logs_are_a_lost_quorum() {
+    hosts::test(|network| {
+        let [s1, s2, s3] = network.hosts(["s1", "s2", "s3"]);
+        set_up([&s1, &s2, &s3]);
+        let files = ["raft/cluster-secret", "serf/local.keyring"];
+        s3.kill();
+        for file in files {
+            fs::write(s3.data_dir().join(file), "damaged").unwrap();
+        }
+        start_agent(&s3);
+        for file in files {
+            wait(file, || read(&s3, file) == read(&s1, file));
+        }
+
+        s2.kill();
+        s3.kill();
+        s1.eventually("consul kv put key value 2>&1 || true", "No cluster leader");
+        for host in [&s2, &s3] {
+            fs::remove_dir_all(host.data_dir().join("raft")).unwrap();
+            let log = start_agent(host).wait_for("copies the data").text();
+            assert!(!log.contains("empty cluster"), "{log}");
+        }
+        let report = s1.eventually("consul doctor -format=json || true", "The quorum is lost");
+        assert!(report.contains("1 of 3 voters work"), "{report}");
+    });
+}
