@@ -30,6 +30,8 @@ impl StateDigest {
 pub struct ServerDigest {
     pub name: Str,
     pub is_voter: bool,
+    /// `true` if the state is a leader's snapshot that no comparison has confirmed.
+    pub is_copy: bool,
     /// The digest, or the reason why there is none.
     pub digest: Result<StateDigest, String>,
 }
@@ -115,10 +117,17 @@ impl Comparison {
 }
 
 /// Returns the digest that more than half of the voters have, counting those without a response.
+///
+/// A copy only repeats the state of its source. The majority must therefore also outnumber every
+/// other state without its copies.
 pub fn majority_digest(responses: &[ServerDigest]) -> Option<&StateDigest> {
     let voters = || responses.iter().filter(|server| server.is_voter);
     let digests = || voters().filter_map(|server| server.digest.as_ref().ok());
-    digests().find(|digest| digests().filter(|it| it == digest).count() > voters().count() / 2)
+    let holders = |digest| voters().filter(move |it| it.digest.as_ref() == Ok(digest));
+    let originals = |digest| holders(digest).filter(|it| !it.is_copy).count();
+    let majority = digests().find(|digest| holders(*digest).count() > voters().count() / 2)?;
+    let mut rivals = digests().filter(|it| *it != majority && it.release == majority.release);
+    rivals.all(|rival| originals(rival) < originals(majority)).then_some(majority)
 }
 
 /// Returns the differing tables, or the reason why they are unknown.
@@ -164,7 +173,15 @@ pub struct Divergence {
     pub copy: Option<String>,
 }
 
-/// One server's knowledge of comparisons.
+/// A leader that a server does not follow, because the two have committed different entries.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryFork {
+    pub leader: Str,
+    /// Raft index of the first entry that is known to differ.
+    pub index: u64,
+}
+
+/// One server's knowledge of comparisons, and of the repairs of its data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ComparisonState {
@@ -172,21 +189,35 @@ pub struct ComparisonState {
     /// differed has been removed since.
     pub last: Option<Comparison>,
     pub divergence: Option<Divergence>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fork: Option<HistoryFork>,
+    /// Paths of earlier states, which may hold writes that the cluster lacks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub saved_states: Vec<String>,
+    /// Paths of damaged files that the server has replaced, or of its record of them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub damaged_files: Vec<String>,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Each word is a server: its release, its state (`-` for no response), and `L` for a learner.
-    /// Returns the status, whether there is a majority, and a character for each server.
+    /// Each word is a server: its release, its state (`-` for no response), and `L` for a learner
+    /// or `C` for a copy. Returns the status, whether there is a majority, and a character for each
+    /// server.
     fn compare(servers: &str) -> (ComparisonStatus, bool, String) {
         let response = |word: &str| {
             let state = word.as_bytes()[1];
             let tables = BTreeMap::from([("kv".into(), [state; 16]), ("nodes".into(), [0; 16])]);
             let digest = StateDigest { release: word[..1].into(), tables };
             let digest = if state == b'-' { Err("down".into()) } else { Ok(digest) };
-            ServerDigest { name: word.into(), is_voter: !word.ends_with('L'), digest }
+            ServerDigest {
+                name: word.into(),
+                is_voter: !word.ends_with('L'),
+                is_copy: word.ends_with('C'),
+                digest,
+            }
         };
         let responses: Vec<_> = servers.split(' ').map(response).collect();
         let result = Comparison::of(7, Timestamp(0), &responses);
@@ -214,6 +245,11 @@ mod tests {
             ("5a 5a 6b", Incomplete, true, "==?"),
             ("5a 5a 6b 6b", Incomplete, false, "===="),
             ("5a 5bL 5bL", Different, true, "=!!"),
+            ("5a 5b 5bC", Different, false, "!!!"),
+            ("5a 5aC 5bC", Different, true, "==!"),
+            ("5a 5aC 5aC", Equal, true, "==="),
+            ("5a 5a 5b 5bC 5bC", Different, false, "!!!!!"),
+            ("5a 5a 5aC 5b 5bC", Different, true, "===!!"),
             ("5a", Incomplete, true, "?"),
         ] {
             assert_eq!(compare(servers), (status, has_majority, symbols.into()), "{servers}");

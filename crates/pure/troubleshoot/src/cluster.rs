@@ -117,6 +117,7 @@ pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
     let quorum = quorum::assess(facts);
     let ClusterReport { leader, servers, mut findings, .. } = quorum.clone();
     findings.extend(comparison::undecided_finding(&facts.probes));
+    findings.extend(facts.probes.iter().flat_map(comparison::file_findings));
     findings.extend(facts.probes.iter().flat_map(|probe| own_findings(probe, &facts.agent)));
     findings.extend(clients::findings(&facts.clients, &facts.agent));
     findings.extend(network::link_finding(&facts.probes));

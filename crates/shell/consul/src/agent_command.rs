@@ -1,6 +1,6 @@
 //! `consul agent`: starts the agent, handles signals, and shuts it down.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, os::unix::process::CommandExt, sync::Arc, time::Duration};
 
 use agent::Agent;
 use config::{AgentArgs, AgentConfig};
@@ -21,6 +21,10 @@ const QUORUM_WAIT: Duration = Duration::from_secs(10);
 /// the agent after it.
 const EXIT_REMOVED: i32 = 78;
 
+/// The result of [`serve`] that stands for a restart: `EX_TEMPFAIL`. The agent exits with it only
+/// if it cannot restart itself.
+const RESTART: i32 = 75;
+
 /// The way in which the agent shuts down.
 enum ShutdownMode {
     /// Leave the cluster gracefully, then exit with code 0.
@@ -32,6 +36,8 @@ enum ShutdownMode {
     Failed(agent::PoolFailure),
     /// Exit with [`EXIT_REMOVED`], and log this message.
     Removed(String),
+    /// Start again in this process, because the start repairs the Raft files.
+    Restart,
 }
 
 /// Runs the agent and returns the exit code.
@@ -63,7 +69,22 @@ pub(crate) fn run(argv: &[String]) -> i32 {
     let code = runtime.block_on(serve(args, config, &warnings, log));
     // Abandon tasks that are still blocking, such as DNS lookups.
     runtime.shutdown_timeout(Duration::from_secs(1));
+    if code == RESTART {
+        let error = restart();
+        banner::print_failure(&format!("failed to restart the agent: {error}; start it again"));
+    }
     code
+}
+
+/// Runs the same command again with the same process ID, so that no supervisor is needed. Returns
+/// only on failure.
+fn restart() -> io::Error {
+    let mut arguments = std::env::args_os();
+    let name = arguments.next().unwrap_or_default();
+    // After an upgrade of the package, only the kernel's link still leads to this binary.
+    let binary = std::env::current_exe().ok().filter(|path| path.exists());
+    let binary = binary.unwrap_or_else(|| "/proc/self/exe".into());
+    std::process::Command::new(binary).arg0(name).args(arguments).exec()
 }
 
 async fn serve(
@@ -116,8 +137,11 @@ async fn serve(
         ShutdownMode::Immediate => tracing::info!("Graceful shutdown disabled. Exiting"),
         ShutdownMode::Failed(failure) => tracing::error!("{failure}"),
         ShutdownMode::Removed(message) => tracing::error!("{message}"),
+        ShutdownMode::Restart => tracing::warn!("restarting to replace the Raft files"),
     }
-    manager.notify_stopping();
+    if !matches!(mode, ShutdownMode::Restart) {
+        manager.notify_stopping();
+    }
     let stop = async {
         // Also leave the gossip pool if the agent stops because it found only Consul's servers.
         // Otherwise a client agent that is restarted in a loop would keep appearing alive.
@@ -137,6 +161,7 @@ async fn serve(
         ShutdownMode::Leave => 0,
         ShutdownMode::Failed(_) => 1,
         ShutdownMode::Removed(_) => EXIT_REMOVED,
+        ShutdownMode::Restart => RESTART,
         // Exit with 0 under a service manager, which would otherwise record a requested stop as a
         // failure.
         ShutdownMode::Immediate => i32::from(!manager.is_present()),
@@ -227,9 +252,17 @@ async fn wait_for_shutdown(
                 return if leave_config.on_terminate { leave_if_safe(agent).await } else { ShutdownMode::Immediate };
             }
             () = agent.leave_requested() => return ShutdownMode::Leave,
+            () = restart_needed(agent) => return ShutdownMode::Restart,
             message = &mut removed => return ShutdownMode::Removed(message),
             failure = agent.pool().failure() => return ShutdownMode::Failed(failure),
         }
+    }
+}
+
+async fn restart_needed(agent: &Agent) {
+    match agent.server() {
+        Some(server) => server.restart_needed().await,
+        None => std::future::pending().await,
     }
 }
 

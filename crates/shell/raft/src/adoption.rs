@@ -47,7 +47,7 @@ impl Adoption {
         let local = &self.view.local;
         if self.view.leader.borrow().is_some() {
             return Err(format!(
-                "{local} follows a leader of the cluster from before the recovery with peers.json; choose the cluster whose data you keep, then stop each server of the other, remove the raft subdirectory of its data_dir and start it again"
+                "{local} follows a leader of the cluster from before the recovery with peers.json; choose the cluster whose data you keep, then stop each server of the other, move the raft subdirectory of its data_dir elsewhere and start it again"
             ));
         }
         let position = self.raft.with_raft_state(|state| {
@@ -128,7 +128,7 @@ pub(crate) fn check_history(
 
 fn ahead_error(server: &ServerInfo) -> String {
     format!(
-        "{server} has committed entries that the cluster lacks; save them there with `consul snapshot save -stale` if you need them, then stop it, remove the raft subdirectory of its data_dir and start it again"
+        "{server} has committed entries that the cluster lacks; save them there with `consul snapshot save -stale`, and see docs/operations/recovery.md"
     )
 }
 

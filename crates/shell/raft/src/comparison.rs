@@ -8,6 +8,7 @@
 //! 4. The next comparison raises the index of every query, so that blocking queries and caches drop
 //!    what they had read from that server.
 
+mod provenance;
 mod quarantine;
 mod repair;
 
@@ -25,10 +26,12 @@ use openraft::{Raft, async_runtime::watch::WatchReceiver};
 use parking_lot::Mutex;
 use state::Command;
 
-use self::{quarantine::Quarantine, repair::Repairer};
+use self::{provenance::Provenance, quarantine::Quarantine, repair::Repairer};
 use crate::{
     error::ProposeError,
+    fork::ForkGuard,
     identity::ServerInfo,
+    kept,
     leadership::ClusterView,
     log::LogStore,
     machine::StateMachine,
@@ -45,6 +48,8 @@ const INTERVAL: Duration = Duration::from_secs(3_600);
 const FIRST_DELAY: Duration = Duration::from_secs(60);
 /// Delay after a result other than equal. It doubles while such results repeat.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// Interval at which the leader looks for servers that have asked for a comparison.
+const REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 /// Time in which a server must apply and hash the compared version.
 const DIGEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for which a request waits for a digest before the response says that it is pending.
@@ -101,6 +106,8 @@ pub(crate) struct Comparator {
     proposer: Proposer,
     configurator: Arc<Configurator>,
     repairer: Repairer,
+    forks: Arc<ForkGuard>,
+    pub(crate) provenance: Provenance,
     digest: channel::watch::Sender<LocalDigest>,
     schedule: Mutex<Schedule>,
     /// Wakes the leader when a result has moved the next comparison.
@@ -117,7 +124,9 @@ impl Comparator {
         machine: StateMachine,
         proposer: Proposer,
         configurator: Arc<Configurator>,
+        forks: Arc<ForkGuard>,
     ) -> Self {
+        let provenance = Provenance::new(machine.snapshots().clone());
         let view = configurator.network.view.clone();
         let quarantine = Quarantine::load(view.clone(), machine.snapshots().clone());
         let repairer = Repairer {
@@ -126,6 +135,7 @@ impl Comparator {
             machine,
             configurator: configurator.clone(),
             quarantine,
+            saving: Arc::default(),
         };
         let schedule = Schedule {
             last: None,
@@ -140,6 +150,8 @@ impl Comparator {
             proposer,
             configurator,
             repairer,
+            forks,
+            provenance,
             digest: channel::watch::Sender::new((0, Err(String::new()))),
             schedule: Mutex::new(schedule),
             rescheduled: channel::Notify::new(),
@@ -158,7 +170,36 @@ impl Comparator {
         // No later result may ever replace this one, because a single server makes no comparisons.
         let last = self.schedule.lock().last.clone();
         let last = last.filter(|last| last.differing().all(|server| is_member(&server.name)));
-        ComparisonState { last, divergence: self.repairer.quarantine.divergence() }
+        let directory = self.repairer.machine.snapshots().directory();
+        ComparisonState {
+            last,
+            divergence: self.repairer.quarantine.divergence(),
+            fork: self.forks.current(),
+            saved_states: directory.map(|it| kept::saved_states(it)).unwrap_or_default(),
+            damaged_files: directory.map(|it| kept::damaged_files(it)).unwrap_or_default(),
+        }
+    }
+
+    /// Returns `true` if this server's state differs, but may be the right one.
+    fn is_disputed(&self, comparison: &Comparison) -> bool {
+        !comparison.has_majority
+            && !self.provenance.is_copy()
+            && comparison.differing().any(|server| server.name == self.view.local.name)
+    }
+
+    /// Prepares for a leader's snapshot to replace the store.
+    pub(crate) async fn prepare_install(&self, index: u64) -> Result<(), String> {
+        if self.repairer.lacks_copy() {
+            return Err("its state differs, and it has yet to save a copy".into());
+        }
+        // The file of the dispute may be missing, or from an earlier one.
+        let is_disputed = self.schedule.lock().last.as_ref().is_some_and(|it| self.is_disputed(it));
+        if is_disputed {
+            let saved = self.repairer.save_state().await;
+            saved.map_err(|error| format!("its state differs, and it cannot save it: {error}"))?;
+        }
+        let recorded = self.provenance.record_copy(index).await;
+        recorded.map_err(|error| format!("cannot receive a snapshot: {error}"))
     }
 
     pub(crate) fn complete_age(&self) -> Option<Duration> {
@@ -178,7 +219,7 @@ impl Comparator {
         let responses = join_all(calls).await;
         let mut records = BTreeMap::new();
         for (status, response) in statuses.iter().zip(responses) {
-            if let Ok(Ok(CompareResponse::Divergence(Some(divergence)))) = response {
+            if let Ok(Ok((CompareResponse::Divergence(Some(divergence)), _))) = response {
                 records.insert(status.server.name.to_string(), divergence);
             }
         }
@@ -205,6 +246,7 @@ impl Comparator {
     async fn follow_schedule(&self) {
         let mut leadership = self.view.leadership.clone();
         let mut metrics = self.raft.server_metrics();
+        let mut served = BTreeMap::new();
         while leadership.wait_for(|now| now.is_leader).await.is_ok() {
             if metrics.borrow_and_update().membership_config.membership().nodes().count() <= 1 {
                 if metrics.changed().await.is_err() {
@@ -213,8 +255,9 @@ impl Comparator {
                 continue;
             }
             let due_at = self.schedule.lock().due_at;
-            if rt::now() < due_at {
-                drop(rt::timeout_at(due_at, self.rescheduled.notified()).await);
+            if !self.take_requests(&mut served) && rt::now() < due_at {
+                let wake_at = due_at.min(rt::now() + REQUEST_INTERVAL);
+                drop(rt::timeout_at(wake_at, self.rescheduled.notified()).await);
                 continue;
             }
             self.schedule.lock().due_at = rt::now() + FIRST_DELAY;
@@ -222,6 +265,23 @@ impl Comparator {
                 tracing::debug!(%error, "failed to compare the servers' state; retrying");
             }
         }
+    }
+
+    /// Returns `true` if a server that is current has a request that is not in `served` yet.
+    fn take_requests(&self, served: &mut BTreeMap<u64, u64>) -> bool {
+        let local = self.view.local.raft_id;
+        let followers = self.view.followers();
+        served.retain(|raft_id, _| *raft_id == local || followers.contains_key(raft_id));
+        let remote = followers.iter().filter_map(|(raft_id, follower)| {
+            let (_, report) = follower.last_report.filter(|_| follower.matched.is_some())?;
+            Some((*raft_id, report.comparison_request.filter(|_| report.age < REQUEST_INTERVAL)?))
+        });
+        let own = self.provenance.comparison_request().map(|request| (local, request));
+        let mut has_new = false;
+        for (raft_id, request) in remote.chain(own) {
+            has_new |= served.insert(raft_id, request) != Some(request);
+        }
+        has_new
     }
 
     /// Compares all servers now. Only the leader can.
@@ -271,27 +331,30 @@ impl Comparator {
         }
     }
 
-    async fn ask(&self, server: &ServerInfo, index: u64) -> Result<StateDigest, String> {
+    /// Returns the digest, and `true` if the state is an unconfirmed copy.
+    async fn ask(&self, server: &ServerInfo, index: u64) -> Result<(StateDigest, bool), String> {
         let deadline = rt::now() + DIGEST_TIMEOUT;
         while rt::now() < deadline {
             match self.call(server, CompareRequest::Digest { index }).await? {
-                CompareResponse::Digest(digest) => return Ok(digest),
-                CompareResponse::Pending => {}
+                (CompareResponse::Digest(digest), is_copy) => return Ok((digest, is_copy)),
+                (CompareResponse::Pending, _) => {}
                 _ => return Err("its response does not match the request".into()),
             }
         }
         Err(format!("it did not apply and hash index {index} within {DIGEST_TIMEOUT:?}"))
     }
 
+    /// Returns the response, and `true` if the server's state is an unconfirmed copy.
     async fn call(
         &self,
         server: &ServerInfo,
         request: CompareRequest,
-    ) -> Result<CompareResponse, String> {
+    ) -> Result<(CompareResponse, bool), String> {
         if server.raft_id == self.view.local.raft_id {
-            return self.serve(request).await;
+            return Ok((self.serve(request).await?, self.provenance.is_copy()));
         }
-        self.configurator.network.compare(server, request, CALL_TIMEOUT).await
+        let called = self.configurator.network.compare(server, request, CALL_TIMEOUT).await;
+        called.map(|(report, response)| (response, report.is_copy))
     }
 
     pub(crate) async fn serve(&self, request: CompareRequest) -> Result<CompareResponse, String> {
@@ -339,6 +402,11 @@ impl Comparator {
     async fn accept(&self, comparison: Comparison, majority: Option<Majority>) {
         let index = comparison.index;
         let found_at = comparison.compared_at;
+        let mut voters = self.configurator.servers().into_iter().filter(|(_, is_voter)| *is_voter);
+        let are_all_equal = majority.as_ref().is_some_and(|majority| {
+            voters.all(|(voter, _)| majority.servers.contains(&voter.raft_id))
+        });
+        let is_disputed = self.is_disputed(&comparison);
         {
             let mut schedule = self.schedule.lock();
             if schedule.last.as_ref().is_none_or(|last| last.index < index) {
@@ -353,14 +421,22 @@ impl Comparator {
         {
             self.repairer.quarantine.begin(index, found_at, tables, servers).await;
         }
+        if self.digest_at(index).is_ok() {
+            self.provenance.record_comparison(index, are_all_equal).await;
+        }
+        if is_disputed {
+            self.repairer.save_disputed().await;
+        }
     }
 }
 
 fn response(
     (server, is_voter): &(ServerInfo, bool),
-    digest: Result<StateDigest, String>,
+    digest: Result<(StateDigest, bool), String>,
 ) -> ServerDigest {
-    ServerDigest { name: server.name.clone(), is_voter: *is_voter, digest }
+    let is_copy = matches!(digest, Ok((_, true)));
+    let digest = digest.map(|(digest, _)| digest);
+    ServerDigest { name: server.name.clone(), is_voter: *is_voter, is_copy, digest }
 }
 
 fn log_differences(comparison: &Comparison) {

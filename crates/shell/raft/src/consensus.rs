@@ -199,6 +199,12 @@ impl Consensus {
                 || matches!(view.not_ready(), NotReady::NotLeader { .. }))
     }
 
+    /// Waits until Raft has stopped for a cause that the next start repairs.
+    pub async fn restart_needed(&self) {
+        // This cannot fail, because `self` holds the sender.
+        drop(self.inner.view.restart.subscribe().wait_for(|is_needed| *is_needed).await);
+    }
+
     pub fn counters(&self) -> Counters {
         use std::sync::atomic::Ordering::Relaxed;
         let log = self.inner.log.counters();

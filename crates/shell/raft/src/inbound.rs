@@ -3,6 +3,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
+use model::autopilot::RESET_STEPS;
 use openraft::{
     Raft,
     alias::SnapshotOf,
@@ -14,6 +15,7 @@ use crate::{
     adoption::{Adoption, check_history},
     comparison::Comparator,
     failure::HealthTracker,
+    fork::{Checked, ForkGuard},
     identity::ClusterId,
     leadership::ClusterView,
     lineage::lacks_recovery,
@@ -39,6 +41,7 @@ pub(crate) struct Inbound {
     health: HealthTracker,
     snapshots: SnapshotReceiver,
     comparator: Arc<Comparator>,
+    forks: Arc<ForkGuard>,
     /// Held while the cluster ID is being persisted.
     joining: Mutex<()>,
     /// Cluster whose message was last rejected, so that each is logged once.
@@ -54,6 +57,7 @@ impl Inbound {
         view: Arc<ClusterView>,
         health: HealthTracker,
         comparator: Arc<Comparator>,
+        forks: Arc<ForkGuard>,
     ) -> Self {
         Self {
             raft,
@@ -62,6 +66,7 @@ impl Inbound {
             health,
             snapshots: SnapshotReceiver::new(machine.snapshots().clone()),
             comparator,
+            forks,
             joining: Mutex::default(),
             foreign_cluster: parking_lot::Mutex::default(),
             skew: parking_lot::Mutex::default(),
@@ -76,6 +81,8 @@ impl Inbound {
             age: self.view.applied_age(),
             is_stalled: self.log.stall().is_some(),
             is_quarantined: self.view.is_quarantined(),
+            is_copy: self.comparator.provenance.is_copy(),
+            comparison_request: self.comparator.provenance.comparison_request(),
             time: Some(rt::unix_millis()),
         };
         stored::encode(&Response { report, body })
@@ -102,6 +109,12 @@ impl Inbound {
         let request: Request<'_> = stored::decode(request)
             .map_err(|error| format!("the Raft message cannot be read: {error}"))?;
         self.admit(&request).await?;
+        if let Some((vote, session)) = request.body.vote().zip(request.session)
+            && vote.committed
+            && self.forks.check(vote, session, request.history.as_deref())? == Checked::NeedsHistory
+        {
+            return Ok(ResponseBody::NeedsHistory);
+        }
         if let Some(reason) = self.disk_problem(&request.body) {
             // Raft would queue messages without limit behind the failing write. The leader is still
             // recorded, so that this server can forward requests to it.
@@ -114,6 +127,13 @@ impl Inbound {
         }
         match request.body {
             RequestBody::Probe => Ok(ResponseBody::Accepted),
+            RequestBody::ConfirmLeader(vote) => {
+                let has_leader = self.view.leader.borrow().is_some();
+                let follows = has_leader && self.durable_vote() == Vote::from(vote);
+                follows
+                    .then_some(ResponseBody::Accepted)
+                    .ok_or_else(|| "it has another leader".into())
+            }
             RequestBody::Heartbeat(append) => {
                 let append = append.into_request().ok_or(MALFORMED)?;
                 self.report_skew(append.vote.leader_id.term, request.time);
@@ -200,7 +220,7 @@ impl Inbound {
             return Ok(());
         }
         let reason = format!(
-            "{local} has the Raft log of cluster {ours}, not of cluster {theirs}; to move a server to the other cluster, stop it, remove the raft subdirectory of its data_dir, which discards its data, and start it with retry_join"
+            "{local} has the Raft log of cluster {ours}, not of cluster {theirs}; to move a server to the other cluster, {RESET_STEPS}"
         );
         if self.foreign_cluster.lock().replace(theirs) != Some(theirs) {
             tracing::error!(reason, "rejected a Raft message from another cluster");
@@ -273,6 +293,9 @@ impl Inbound {
                 "it has just started and does not vote until the last lease has expired".into()
             );
         }
+        if self.view.is_sole_voter() && self.view.has_lease() {
+            return Err("it leads as the only voter of its configuration".into());
+        }
         let request = VoteRequest {
             vote: candidacy.vote.into(),
             last_log_id: candidacy.last.map(Into::into),
@@ -309,6 +332,7 @@ impl Inbound {
         let last = meta.last_log_id.filter(|last| last.leader_id.term <= vote.leader_id.term);
         let index = last.ok_or(MALFORMED)?.index;
         check_history(&self.view, last.into_iter())?;
+        self.comparator.prepare_install(index).await?;
         let snapshot = SnapshotData::Received(Arc::new(received));
         let snapshot = SnapshotOf::<TypeConfig, _> { meta, snapshot };
         let ours = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?.vote;

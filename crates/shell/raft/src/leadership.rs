@@ -76,6 +76,10 @@ pub(crate) struct ClusterView {
     pub(crate) publisher: Arc<Publisher>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) leader: watch::Receiver<Option<ServerInfo>>,
+    /// Random ID of this run. A server that returns with an old image can repeat its vote.
+    pub(crate) session: u64,
+    /// Set once Raft has stopped for a cause that the next start repairs.
+    pub(crate) restart: watch::Sender<bool>,
     /// End of the period after a restart in which this server honors the lease that it may have
     /// granted before.
     may_vote_at: Duration,
@@ -85,6 +89,7 @@ pub(crate) struct ClusterView {
     lease_until: AtomicU64,
     is_caught_up: AtomicBool,
     is_sole_voter: AtomicBool,
+    is_listening: AtomicBool,
     is_quarantined: AtomicBool,
     state: Mutex<State>,
 }
@@ -151,11 +156,14 @@ impl ClusterView {
             publisher,
             leadership,
             leader,
+            session: rt::random(),
+            restart: watch::Sender::new(false),
             may_vote_at: cluster_id.map_or(Duration::ZERO, |_| timers.lease()),
             origin: (rt::now(), rt::suspended_time()),
             lease_until: AtomicU64::new(0),
             is_caught_up: AtomicBool::new(false),
             is_sole_voter: AtomicBool::new(false),
+            is_listening: AtomicBool::new(false),
             is_quarantined: AtomicBool::new(false),
             state: Mutex::new(State { senders, ..State::default() }),
         }
@@ -198,6 +206,19 @@ impl ClusterView {
 
     pub(crate) fn is_sole_voter(&self) -> bool {
         self.is_sole_voter.load(Ordering::SeqCst)
+    }
+
+    /// Returns `true` while the only voter listens for other servers, and so counts as one of many.
+    pub(crate) fn is_listening(&self) -> bool {
+        self.is_listening.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn set_listening(&self, is_listening: bool) {
+        self.is_listening.store(is_listening, Ordering::SeqCst);
+    }
+
+    pub(crate) fn leader_heard_at(&self) -> Option<Duration> {
+        self.state.lock().last_heard.map(|(_, at)| at)
     }
 
     /// Returns `true` while this server's state is known to differ from the majority's.
@@ -284,7 +305,7 @@ impl ClusterView {
             let membership = metrics.membership_config;
             state.followers.retain(|id, _| membership.membership().get_node(id).is_some());
             let is_sole_voter = membership.membership().voter_ids().eq([self.local.raft_id]);
-            self.is_sole_voter.store(is_sole_voter, Ordering::SeqCst);
+            self.is_sole_voter.store(is_sole_voter && !self.is_listening(), Ordering::SeqCst);
             if is_sole_voter {
                 self.time.clock.set_majority(None);
             }

@@ -22,10 +22,12 @@
 //! | `transport`, `message`, `network`, `inbound` | messages between servers |
 //! | `identity`, `membership`, [`recovery`] | server and cluster IDs, the configuration |
 //! | `lineage`, `adoption` | following a recovery that other servers have made |
+//! | `history`, `fork`, `sole_voter` | one history, also after a server returns with old files |
 //! | `log`, `stored` | segment files with group commit, and their record format |
 //! | `machine`, `published`, [`watch`] | the state machine and change notification |
 //! | `snapshot`, `compaction`, `reclaim` | snapshots, log truncation, freeing disk space |
 //! | `comparison` | comparing the servers' state, and repairing one that differs |
+//! | `scrub`, `kept` | finding and rewriting damaged files; the files that repairs leave |
 //! | `failure` | read-only mode while the disk is full or failing |
 //! | [`rt`], [`clock`] | tasks, timers, clocks and randomness, replaceable by a simulator |
 //!
@@ -45,6 +47,8 @@ pub mod records;
 pub mod recovery;
 
 mod fsm_metrics;
+mod history;
+mod kept;
 mod lineage;
 mod log;
 mod machine;
@@ -60,6 +64,7 @@ mod adoption;
 mod agreement;
 mod compaction;
 mod comparison;
+mod fork;
 mod freshness;
 mod inbound;
 mod leader_time;
@@ -67,6 +72,8 @@ mod leadership;
 mod membership;
 mod options;
 mod propose;
+mod scrub;
+mod sole_voter;
 mod start;
 mod supervisor;
 

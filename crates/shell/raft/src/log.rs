@@ -2,6 +2,7 @@
 //! ([`disk`]), are written by one thread ([`writer`]), and are read from memory where possible
 //! ([`tail`]).
 
+mod damage;
 mod disk;
 #[cfg(any(test, feature = "test-util"))]
 pub(crate) mod simulated_disk;
@@ -15,7 +16,7 @@ use std::{
     ops::{Bound, RangeBounds},
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -38,6 +39,7 @@ use crate::{
     stored::{StoredLogId, StoredVote},
     types::{Entry, LogId, TypeConfig, Vote},
 };
+use damage::ReadFailures;
 use disk::Change;
 use stall::StallDetector;
 use tail::Tail;
@@ -77,6 +79,10 @@ struct Shared {
     /// Delay between write retries, interrupted by shutdown.
     retry_delay: CancellableSleep,
     metrics: OnceLock<Arc<Metrics>>,
+    read_failures: ReadFailures,
+    commit_index: AtomicU64,
+    /// Set if `commit_index` has changed since [`LogStore::flush_commit_index`].
+    has_new_commit_index: AtomicBool,
 }
 
 /// Activity counters since the log was opened.
@@ -123,8 +129,19 @@ impl LogStore {
         let retry_delay = CancellableSleep::default();
         let metrics = OnceLock::new();
         let stall = StallDetector::default();
-        let shared =
-            Arc::new(Shared { disk, tail, counters, growth, health, stall, retry_delay, metrics });
+        let shared = Arc::new(Shared {
+            disk,
+            tail,
+            counters,
+            growth,
+            health,
+            stall,
+            retry_delay,
+            metrics,
+            read_failures: ReadFailures::default(),
+            commit_index: 0.into(),
+            has_new_commit_index: false.into(),
+        });
         let mut writer = Writer::new(shared.clone());
         let writer = Arc::new(Worker::start_resumable("raft-log", move |jobs| writer.write(jobs))?);
         Ok(Self { shared, writer })
@@ -173,6 +190,14 @@ impl LogStore {
         self.send_and_wait(|done| Job::SaveClusterId { id, vote, done }).await
     }
 
+    /// Stores the commit index without waiting for the next entry.
+    pub(crate) fn flush_commit_index(&self) {
+        if self.shared.has_new_commit_index.swap(false, Ordering::SeqCst) {
+            // This fails only after the log was closed, which has stored the index.
+            drop(self.send(Job::FlushCommitted));
+        }
+    }
+
     pub(crate) fn moved_to(&self, path: &std::path::Path) {
         self.shared.disk.moved_to(path);
     }
@@ -213,7 +238,11 @@ impl Shared {
         let appended = || {
             changes.iter().filter_map(|change| match change {
                 Change::Append(_, bytes) => Some(bytes.len() as u64),
-                Change::Set(..) | Change::RemoveFrom(_) | Change::RemoveThrough(_) => None,
+                Change::Set(..)
+                | Change::RemoveFrom(_)
+                | Change::RemoveThrough(_)
+                | Change::StartSegment
+                | Change::Nothing => None,
             })
         };
         self.counters.commits.fetch_add(1, Ordering::Relaxed);
@@ -285,11 +314,17 @@ impl RaftLogReader<TypeConfig> for LogReader {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (start, end) = half_open_bounds(&range);
-        self.shared.read_with_retry(start, end, usize::MAX).await
+        let read = self.shared.read_with_retry(start, end, usize::MAX).await;
+        read.inspect_err(|error| self.shared.record_fatal_read(error))
     }
 
+    /// Returns no entries in place of damaged ones that are committed. openraft then sends an empty
+    /// append, which the `network` module fails.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.shared.read_with_retry(start, end, MAX_READ_BYTES).await
+        match self.shared.read_with_retry(start, end, MAX_READ_BYTES).await {
+            Err(_) if self.shared.tolerates_failed_read(start) => Ok(Vec::new()),
+            read => read.inspect_err(|error| self.shared.record_fatal_read(error)),
+        }
     }
 
     /// Reads entries in chunks, and stops at the end of the log. openraft collects the whole stream
@@ -307,7 +342,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
             if start >= end {
                 return Ok(None);
             }
-            let entries = shared.read_with_retry(start, end, MAX_READ_BYTES).await?;
+            let read = shared.read_with_retry(start, end, MAX_READ_BYTES).await;
+            let entries = read.inspect_err(|error| shared.record_fatal_read(error))?;
             let next = entries.last().map(|last| last.log_id.index + 1);
             Ok::<_, io::Error>(
                 next.map(|next| (stream::iter(entries.into_iter().map(Ok)), (shared, next))),
@@ -351,15 +387,18 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        self.writer
-            .send_deferred(Job::SaveCommitted(committed))
-            .map_err(|Closed| self.closed_error())
+        let sent = self.writer.send_deferred(Job::SaveCommitted(committed));
+        self.shared.commit_index.store(committed.map_or(0, |id| id.index), Ordering::SeqCst);
+        self.shared.has_new_commit_index.store(true, Ordering::SeqCst);
+        sent.map_err(|Closed| self.closed_error())
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         let stored: Option<Option<StoredLogId>> =
             self.shared.disk.view()?.metadata(MetadataKey::Committed)?;
-        Ok(stored.flatten().map(Into::into))
+        let committed = stored.flatten().map(LogId::from);
+        self.shared.commit_index.fetch_max(committed.map_or(0, |id| id.index), Ordering::SeqCst);
+        Ok(committed)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use model::autopilot::RESET_STEPS;
 use openraft::{
     ChangeMembers, Raft,
     async_runtime::watch::WatchReceiver,
@@ -120,7 +121,7 @@ impl Configurator {
                 return self.update_server(server).await;
             }
             return Err(MembershipError::Rejected(format!(
-                "{server} has the same Raft ID as {existing}, so its data directory is a copy; stop it, remove the raft subdirectory of its data_dir and start it again"
+                "{server} has the same Raft ID as {existing}, so its data directory is a copy; {RESET_STEPS}"
             )));
         }
         let probed = self.network.probe(&server, Vec::new()).await;

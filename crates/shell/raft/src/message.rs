@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::{ByteBuf, Bytes};
 
 use crate::{
+    history::History,
     identity::ClusterId,
     stored::{StoredLogId, StoredServers, StoredVote},
     types::{EncodedCommand, Entry, LogId, TypeConfig, Vote, log_id},
@@ -29,8 +30,21 @@ pub(crate) struct Request<'a> {
     /// The recoveries that led to `cluster`, in a probe to a server that may have missed them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) recoveries: Vec<Recovery>,
+    /// ID of the sender's run. Release 0.5 sends none, and cannot be asked for its history.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) session: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) history: Option<Box<LeaderHistory>>,
     #[serde(borrow)]
     pub(crate) body: RequestBody<'a>,
+}
+
+/// The entries that a leader has applied, and its configuration.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct LeaderHistory {
+    pub(crate) history: History,
+    pub(crate) applied: Option<StoredLogId>,
+    pub(crate) servers: StoredServers,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -50,13 +64,15 @@ pub(crate) enum RequestBody<'a> {
     Snapshot(#[serde(borrow)] SnapshotChunk<'a>),
     /// Sent only from apply version 9 on.
     Compare(Box<CompareRequest>),
+    /// Asks if the receiver is, or follows, the leader with this vote.
+    ConfirmLeader(StoredVote),
 }
 
 impl RequestBody<'_> {
     /// Returns the sender's vote.
     pub(crate) fn vote(&self) -> Option<Vote> {
         match self {
-            Self::Probe | Self::Compare(_) => None,
+            Self::Probe | Self::Compare(_) | Self::ConfirmLeader(_) => None,
             Self::Heartbeat(Append { vote, .. })
             | Self::Append(Append { vote, .. })
             | Self::PreVote(Candidacy { vote, .. })
@@ -233,7 +249,14 @@ pub(crate) struct Report {
     /// Set while the responder's state differs from the majority's.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_quarantined: bool,
-    /// The responder's own wall clock, in milliseconds since the Unix epoch. Release 0.5.0 omits it.
+    /// Set while the responder's state is a leader's snapshot that no comparison has confirmed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_copy: bool,
+    /// ID of the responder's request for a comparison, after it has loaded a snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) comparison_request: Option<u64>,
+    /// The responder's own wall clock, in milliseconds since the Unix epoch. Release 0.5.0 omits
+    /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) time: Option<u64>,
 }
@@ -252,6 +275,8 @@ pub(crate) enum ResponseBody {
     Compare(CompareResponse),
     /// The message did not reach Raft. Holds the cause and the fix.
     Rejected(String),
+    /// The message must be repeated with the leader's history.
+    NeedsHistory,
 }
 
 #[cfg(test)]
@@ -301,6 +326,8 @@ mod tests {
             version: 6,
             time: 0,
             recoveries: Vec::new(),
+            session: None,
+            history: None,
             body,
         })
     }

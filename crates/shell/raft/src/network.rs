@@ -1,10 +1,10 @@
 //! Outgoing Raft messages. Adapts a [`Transport`] to openraft, and reports every acknowledgement to
 //! the [`ClusterView`], which derives the lease from them.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io::Write, sync::Arc, time::Duration};
 
 use openraft::{
-    OptionalSend, RaftNetworkFactory, RaftNetworkV2,
+    LogIdOptionExt, OptionalSend, RaftNetworkFactory, RaftNetworkV2,
     alias::SnapshotOf,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
@@ -16,14 +16,17 @@ use openraft::{
 use parking_lot::Mutex;
 
 use crate::{
+    history::History,
     identity::ServerInfo,
     leadership::ClusterView,
+    log::LogStore,
     message::{
-        Append, Candidacy, CompareRequest, CompareResponse, Recovery, Report, Request, RequestBody,
-        Response, ResponseBody, SnapshotChunk,
+        Append, Candidacy, CompareRequest, CompareResponse, LeaderHistory, Recovery, Report,
+        Request, RequestBody, Response, ResponseBody, SnapshotChunk,
     },
     rt,
-    snapshot::{SnapshotData, transfer::SnapshotSource},
+    snapshot::{SnapshotData, Snapshots, transfer::SnapshotSource},
+    snapshot_file::Verifier,
     stored,
     transport::{Channel, Transport},
     types::{SnapshotMeta, TypeConfig, Vote},
@@ -41,13 +44,20 @@ const UNEXPECTED_RESPONSE: &str = "its response does not match the request";
 pub(crate) struct Network {
     transport: Arc<dyn Transport>,
     pub(crate) view: Arc<ClusterView>,
+    log: LogStore,
+    snapshots: Snapshots,
     /// Cause of the last failed vote request to each voter, until one succeeds.
     vote_errors: Arc<Mutex<BTreeMap<u64, String>>>,
 }
 
 impl Network {
-    pub(crate) fn new(transport: Arc<dyn Transport>, view: Arc<ClusterView>) -> Self {
-        Self { transport, view, vote_errors: Arc::default() }
+    pub(crate) fn new(
+        transport: Arc<dyn Transport>,
+        view: Arc<ClusterView>,
+        log: LogStore,
+        snapshots: Snapshots,
+    ) -> Self {
+        Self { transport, view, log, snapshots, vote_errors: Arc::default() }
     }
 
     /// Checks that `target` is reachable and able to join this cluster. The probe carries
@@ -61,17 +71,40 @@ impl Network {
         connection.call(RequestBody::Probe, self.view.timers.append_timeout()).await.map(drop)
     }
 
+    /// Succeeds if `target` is, or follows, the leader that holds `vote`.
+    pub(crate) async fn confirm_leader(
+        &self,
+        target: &ServerInfo,
+        vote: Vote,
+    ) -> Result<(), String> {
+        let body = RequestBody::ConfirmLeader((&vote).into());
+        let timeout = self.view.timers.leader_timeout();
+        match self.connect(target, Channel::Heartbeat).call(body, timeout).await?.1 {
+            ResponseBody::Accepted => Ok(()),
+            _ => Err(UNEXPECTED_RESPONSE.into()),
+        }
+    }
+
     pub(crate) async fn compare(
         &self,
         target: &ServerInfo,
         request: CompareRequest,
         timeout: Duration,
-    ) -> Result<CompareResponse, String> {
+    ) -> Result<(Report, CompareResponse), String> {
         let body = RequestBody::Compare(Box::new(request));
-        match self.connect(target, Channel::Heartbeat).call(body, timeout).await?.1 {
-            ResponseBody::Compare(response) => Ok(response),
+        match self.connect(target, Channel::Heartbeat).call(body, timeout).await? {
+            (report, ResponseBody::Compare(response)) => Ok((report, response)),
             _ => Err(UNEXPECTED_RESPONSE.into()),
         }
+    }
+
+    fn history(&self) -> Box<LeaderHistory> {
+        let version = self.view.publisher.version();
+        Box::new(LeaderHistory {
+            history: History::clone(&version.history),
+            applied: version.applied.as_ref().map(Into::into),
+            servers: self.view.membership().membership().into(),
+        })
     }
 
     fn connect(&self, target: &ServerInfo, channel: Channel) -> Connection {
@@ -125,26 +158,38 @@ impl Connection {
             RequestBody::Snapshot(_) => Channel::Snapshot,
             _ => Channel::Heartbeat,
         };
-        let request = Request {
+        // Every follower would ask a new leader for its history, which would delay the failover.
+        let applied_term = view.publisher.version().applied.map(|id| id.leader_id.term);
+        let is_new_leader =
+            body.vote().is_some_and(|it| it.committed && Some(it.leader_id.term) > applied_term);
+        let mut request = Request {
             cluster: view.cluster_id.for_message()?.ok_or("this server belongs to no cluster")?,
             to: self.target.raft_id,
             version: view.publisher.version().store.apply_version(),
             time: view.time.clock.corrected_millis(),
             recoveries: self.recoveries.clone(),
+            session: Some(view.session),
+            history: is_new_leader.then(|| self.network.history()),
             body,
         };
         // The address in the configuration may have changed since this connection was created.
         let membership = view.membership();
         let target = match request.body {
-            RequestBody::Probe => &self.target,
+            RequestBody::Probe | RequestBody::ConfirmLeader(_) => &self.target,
             _ => membership.membership().get_node(&request.to).unwrap_or(&self.target),
         };
-        let call = transport.call(target, channel, stored::encode(&request).into());
-        let response = rt::timeout_at(rt::now() + timeout, call).await;
-        let bytes = response.map_err(|_| NO_RESPONSE)?.map_err(|error| error.0)?;
-        match stored::decode(&bytes).map_err(|error| format!("invalid response: {error}"))? {
-            Response { body: ResponseBody::Rejected(reason), .. } => Err(reason),
-            Response { report, body } => Ok((report, body)),
+        let deadline = rt::now() + timeout;
+        loop {
+            let call = transport.call(target, channel, stored::encode(&request).into());
+            let response = rt::timeout_at(deadline, call).await;
+            let bytes = response.map_err(|_| NO_RESPONSE)?.map_err(|error| error.0)?;
+            match stored::decode(&bytes).map_err(|error| format!("invalid response: {error}"))? {
+                Response { body: ResponseBody::Rejected(reason), .. } => return Err(reason),
+                Response { body: ResponseBody::NeedsHistory, .. } if request.history.is_none() => {
+                    request.history = Some(self.network.history());
+                }
+                Response { report, body } => return Ok((report, body)),
+            }
         }
     }
 
@@ -205,15 +250,23 @@ impl Connection {
         meta: SnapshotMeta,
         data: SnapshotData,
     ) -> Result<Vote, String> {
-        let unreadable = |error| format!("cannot read the snapshot to send: {error}");
+        let unreadable = |error| {
+            self.network.snapshots.report_read_failure();
+            format!("cannot read the snapshot to send: {error}")
+        };
         let source = SnapshotSource::open(meta, data).await.map_err(unreadable)?;
         let transfer = rt::random();
         let mut offset = 0;
+        let mut verifier = Verifier::default();
         loop {
             if self.network.view.is_quarantined() {
                 return Err("this server's state differs, so it sends no snapshot".into());
             }
             let (data, is_last) = source.read_chunk(offset).await.map_err(unreadable)?;
+            verifier.write_all(&data).map_err(unreadable)?;
+            if is_last {
+                verifier.finish().map_err(unreadable)?;
+            }
             let mebibytes =
                 if is_last { u32::try_from(offset >> 20).unwrap_or(u32::MAX) } else { 0 };
             let chunk = SnapshotChunk {
@@ -254,6 +307,14 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         let target = self.target.raft_id;
         let term = request.vote.leader_id.term;
         let is_heartbeat = self.channel == Channel::Heartbeat;
+        // The failure makes Raft release the entries, so that a snapshot can replace them.
+        if !is_heartbeat
+            && request.entries.is_empty()
+            && self.network.log.is_unreadable_from(request.prev_log_id.next_index())
+        {
+            let reason = "the leader's log is damaged, so it will send a snapshot";
+            return Err(self.failed(term, reason).into());
+        }
         let append = Append::new(&request);
         let body =
             if is_heartbeat { RequestBody::Heartbeat(append) } else { RequestBody::Append(append) };

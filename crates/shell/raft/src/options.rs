@@ -53,6 +53,8 @@ pub struct Options {
     /// If `true` and the log is empty, bootstraps a single-server cluster. If `false`, a server
     /// with an empty log waits to be added to a cluster.
     pub bootstrap: bool,
+    /// `true` if the configuration calls for more servers than this one.
+    pub expects_other_servers: bool,
     /// Total size of new log entries that triggers a snapshot, in bytes.
     pub snapshot_after_bytes: u64,
     pub snapshot_schedule: watch::Sender<SnapshotSchedule>,
@@ -83,6 +85,7 @@ impl Options {
             transport: Arc::new(Disconnected),
             raft_multiplier: 1,
             bootstrap: true,
+            expects_other_servers: false,
             snapshot_after_bytes: 16 << 20,
             snapshot_schedule: watch::Sender::default(),
             snapshot_retry_after: Duration::from_secs(30),

@@ -57,7 +57,8 @@ pub fn stored_configuration(
         return Err(no_log_error(&directory));
     }
     let disk = DiskLog::open(&directory.join("raft.db"))?;
-    let (_, snapshot) = Snapshots::open(&directory)?;
+    let (_, snapshot) =
+        Snapshots::open_or_fall_back(&directory, |previous, newest| disk.covers(previous, newest))?;
     let raft_id = disk.recover(snapshot.applied.map(|id| id.index))?.server_id;
     let (_, membership) = disk.latest_membership(&snapshot)?;
     let servers = current_servers(&membership, raft_id, node_id);
@@ -260,7 +261,7 @@ fn resolve(
     }
     if !peers.iter().any(|peer| peer.id.eq_ignore_ascii_case(local)) {
         return Err(format!(
-            "this server ({local}) is not listed; list it, or remove the raft subdirectory of its data_dir so that it joins as a new server"
+            "this server ({local}) is not listed; list it, or move the raft directory out of its data_dir, so that it joins as a new server"
         ));
     }
     Membership::new(vec![voters], servers).map_err(|error| error.to_string())

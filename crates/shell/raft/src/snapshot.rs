@@ -6,23 +6,24 @@
 //! snapshot.
 
 mod diverged;
+mod integrity;
 pub(crate) mod transfer;
 
 use std::{
     fs::{self, File},
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::AtomicBool},
 };
 
 use parking_lot::{Mutex, MutexGuard};
-use state::Store;
 
 #[cfg(any(test, feature = "test-util"))]
 use crate::log::simulated_disk::SimulatedDisk;
 use crate::{
     error::OpenError,
     reclaim::{Reclaimer, UnlinkedFile},
+    rt::channel::Notify,
     snapshot_file::{self, TMP_SUFFIX},
     types::{LogId, SnapshotMeta},
     version::StoreVersion,
@@ -56,7 +57,7 @@ pub(crate) enum SnapshotData {
     /// A complete file. It is open, so that it stays readable after it has been replaced.
     File(Arc<File>),
     /// The store itself, for an in-memory server.
-    Memory(Arc<Store>),
+    Memory(Box<StoreVersion>),
     Received(Arc<ReceivedSnapshot>),
 }
 
@@ -67,6 +68,8 @@ pub(crate) struct Snapshots {
     directory: Option<Arc<Path>>,
     retained: Arc<Mutex<RetainedSnapshots>>,
     reclaimer: Arc<Reclaimer<UnlinkedFile>>,
+    is_unconfirmed_copy: Arc<AtomicBool>,
+    read_failure: Arc<Notify>,
     #[cfg(any(test, feature = "test-util"))]
     simulated_disk: Option<SimulatedDisk>,
 }
@@ -115,7 +118,7 @@ impl Snapshots {
         let snapshots = Self { simulated_disk: Some(disk), ..Self::default() };
         let version = version.unwrap_or_default();
         if let Some(LogId { index, .. }) = version.applied {
-            snapshots.retain(index, version.meta(), SnapshotData::Memory(version.store.clone()));
+            snapshots.retain(index, version.meta(), SnapshotData::Memory(version.clone().into()));
         }
         Ok((snapshots, version))
     }
@@ -145,7 +148,12 @@ impl Snapshots {
             retained.older = indexes.next();
         }
         let retained = Arc::new(Mutex::new(retained));
-        Ok((Self { directory: Some(directory.into()), retained, ..Self::default() }, version))
+        let is_unconfirmed_copy = Arc::new(directory.join(UNCONFIRMED_MARKER).exists().into());
+        Ok((Self { retained, is_unconfirmed_copy, ..Self::empty_in(directory) }, version))
+    }
+
+    pub(crate) const fn directory(&self) -> Option<&Arc<Path>> {
+        self.directory.as_ref()
     }
 
     /// Saves `version` as the latest snapshot and removes all but the latest two snapshots. Blocks
@@ -159,7 +167,7 @@ impl Snapshots {
             disk.write_snapshot(snapshot_file::to_bytes(version)?)?;
         }
         let data = match &self.directory {
-            None => SnapshotData::Memory(version.store.clone()),
+            None => SnapshotData::Memory(version.clone().into()),
             Some(directory) => {
                 let path = snapshot_path(directory, index);
                 snapshot_file::write(&path, version)?;
@@ -254,14 +262,13 @@ impl Snapshots {
 
 /// Loads the store version from a local or received snapshot. Blocks on file I/O.
 pub(crate) fn load(meta: &SnapshotMeta, data: SnapshotData) -> io::Result<StoreVersion> {
-    let store = match data {
-        SnapshotData::Memory(store) => store,
-        SnapshotData::File(file) => {
-            snapshot_file::parse(&mut &*file).map_err(io::Error::other)?.store
-        }
-        SnapshotData::Received(received) => received.version.store.clone(),
+    let version = match data {
+        SnapshotData::Memory(version) => *version,
+        SnapshotData::File(file) => snapshot_file::parse(&mut &*file).map_err(io::Error::other)?,
+        SnapshotData::Received(received) => received.version.clone(),
     };
-    Ok(StoreVersion { store, applied: meta.last_log_id, membership: meta.last_membership.clone() })
+    let membership = meta.last_membership.clone();
+    Ok(StoreVersion { applied: meta.last_log_id, membership, ..version })
 }
 
 /// Removes the snapshots before `newest`, except `older`. Failures only waste disk space and do not
@@ -288,6 +295,8 @@ fn remove_obsolete_snapshots(
 }
 
 const FILE_PREFIX: &str = "snapshot-";
+/// An empty file that exists while [`Snapshots::is_unconfirmed_copy`] holds.
+const UNCONFIRMED_MARKER: &str = "snapshot-unconfirmed";
 
 fn snapshot_path(directory: &Path, index: u64) -> PathBuf {
     directory.join(format!("{FILE_PREFIX}{index}"))

@@ -16,6 +16,7 @@ use state::{SnapshotError, Store};
 
 use crate::{
     error::OpenError,
+    history::History,
     stored::{self, RecordDecodeError, StoredMeta},
     types::SnapshotMeta,
     version::StoreVersion,
@@ -32,6 +33,10 @@ const CHECKSUM_LEN: usize = 4;
 const SYNC_INTERVAL_BYTES: usize = 1 << 20;
 /// Suffix of a file that is still being written.
 pub(crate) const TMP_SUFFIX: &str = ".tmp";
+
+/// A start fails on a damaged snapshot only if it cannot fall back on the previous one.
+const DAMAGE_REMEDY: &str =
+    "the previous snapshot and the log cannot replace it; see docs/operations/recovery.md";
 
 /// Failure to read a snapshot file.
 #[derive(Debug, thiserror::Error)]
@@ -66,7 +71,9 @@ impl ReadError {
             Self::NotASnapshot
             | Self::LengthMismatch { .. }
             | Self::ChecksumMismatch
-            | Self::IndexMismatch => OpenError::Damaged { path, cause: self.to_string(), remedy },
+            | Self::IndexMismatch => {
+                OpenError::Damaged { path, cause: self.to_string(), remedy: DAMAGE_REMEDY }
+            }
             // The metadata and the store are decoded only after their checksum has matched.
             Self::UnsupportedFormat(_) | Self::Meta(_) | Self::Store(_) => {
                 OpenError::Corrupt { path, reason: format!("{self}; {remedy}") }
@@ -112,7 +119,9 @@ pub(crate) fn to_bytes(version: &StoreVersion) -> io::Result<Vec<u8>> {
 /// checksum.
 fn write_to(to: &mut (impl Write + Seek), version: &StoreVersion) -> io::Result<()> {
     to.seek(SeekFrom::Start(HEADER_LEN as u64))?;
-    let meta = stored::encode(&StoredMeta::from(&version.meta()));
+    let mut meta = StoredMeta::from(&version.meta());
+    meta.history = Some(History::clone(&version.history));
+    let meta = stored::encode(&meta);
     let mut body = ChecksumWriter::new(&mut *to);
     body.write_all(&meta)?;
     version.store.write_snapshot_to(&mut body)?;
@@ -181,9 +190,13 @@ pub(crate) fn parse(from: &mut (impl Read + Seek)) -> Result<StoreVersion, ReadE
     if from.by_ref().take(meta_length.into()).read_to_end(&mut meta)? != meta_length as usize {
         return Err(ReadError::NotASnapshot);
     }
-    let meta = SnapshotMeta::try_from(stored::decode::<StoredMeta>(&meta)?)?;
+    let mut meta = stored::decode::<StoredMeta>(&meta)?;
+    let history = meta.history.take();
+    let meta = SnapshotMeta::try_from(meta)?;
+    let configured_at = *meta.last_membership.log_id();
+    let history = Arc::new(history.unwrap_or_else(|| History::unknown(configured_at)));
     let store = Arc::new(Store::read_snapshot_from(from)?);
-    Ok(StoreVersion { store, applied: meta.last_log_id, membership: meta.last_membership })
+    Ok(StoreVersion { store, applied: meta.last_log_id, membership: meta.last_membership, history })
 }
 
 /// Verifies and decodes a snapshot file, and returns its store and Raft term. Returns `None` for a
@@ -229,6 +242,37 @@ impl<W: Write> Write for ChecksumWriter<W> {
 
     fn flush(&mut self) -> io::Result<()> {
         self.inner.flush()
+    }
+}
+
+/// Checks the checksum of the file that is written to it, without decoding the file.
+#[derive(Default)]
+pub(crate) struct Verifier {
+    header: Vec<u8>,
+    body: Hasher,
+}
+
+impl Verifier {
+    pub(crate) fn finish(&self) -> io::Result<()> {
+        match self.header.split_at_checked(HEADER_LEN - CHECKSUM_LEN) {
+            Some((fields, stored)) if checksum(fields, &self.body).to_be_bytes() == stored => {
+                Ok(())
+            }
+            _ => Err(io::Error::other("it is corrupt (checksum mismatch)")),
+        }
+    }
+}
+
+impl Write for Verifier {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let (header, body) = bytes.split_at(bytes.len().min(HEADER_LEN - self.header.len()));
+        self.header.extend_from_slice(header);
+        self.body.update(body);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -16,8 +16,10 @@ use crate::{
     comparison::Comparator,
     error::OpenError,
     failure::HealthTracker,
+    fork::ForkGuard,
     identity::ServerInfo,
     inbound::Inbound,
+    kept,
     leadership::ClusterView,
     log::{DiskLog, LogStore, RecoveredState},
     machine::{StateMachine, check_apply_version},
@@ -26,8 +28,10 @@ use crate::{
     options::{Options, Storage},
     propose::Proposer,
     recovery::{self, damaged},
-    rt::{self, AbortHandle},
+    rt::{self, AbortHandle, PlantedBug},
+    scrub::Scrubber,
     snapshot::Snapshots,
+    sole_voter,
     supervisor::Supervisor,
     timers::Timers,
     types::{Runtime, TypeConfig},
@@ -97,7 +101,12 @@ pub(crate) async fn start_with_storage(
         options.apply_version,
         machine.publisher().clone(),
     ));
-    let network = Network::new(options.transport.clone(), view.clone());
+    let network = Network::new(
+        options.transport.clone(),
+        view.clone(),
+        log.clone(),
+        machine.snapshots().clone(),
+    );
     let config =
         timers.to_config().validate().map_err(|error| OpenError::Start(error.to_string()))?;
     let raft =
@@ -108,7 +117,20 @@ pub(crate) async fn start_with_storage(
         OpenError::Start(reason.map_or_else(|| fatal.to_string(), |reason| reason.to_string()))
     })?;
 
+    let voters = raft.with_raft_state(|state| {
+        state.membership_state.effective().voter_ids().collect::<Vec<u64>>()
+    });
+    let voters = voters.await.map_err(|fatal| OpenError::Start(fatal.to_string()))?;
+    let is_sole_voter = voters == [server_id];
+    let listens = is_sole_voter
+        && !PlantedBug::SecondHistory.is_planted()
+        && (options.expects_other_servers
+            || sole_voter::may_have_been_joined(&machine, &log).await);
+    view.set_listening(listens);
+
     let proposer = Proposer::new(raft.clone(), view.clone(), health.clone(), &options);
+    let forks =
+        Arc::new(ForkGuard::new(raft.clone(), log.clone(), machine.clone(), network.clone()));
     let configurator = Arc::new(Configurator::new(raft.clone(), network));
     let comparator = Arc::new(Comparator::new(
         raft.clone(),
@@ -116,7 +138,54 @@ pub(crate) async fn start_with_storage(
         machine.clone(),
         proposer.clone(),
         configurator.clone(),
+        forks.clone(),
     ));
+    let inbound = Inbound::new(
+        raft.clone(),
+        log.clone(),
+        &machine,
+        view.clone(),
+        health.clone(),
+        comparator.clone(),
+        forks.clone(),
+    );
+    let mut running = RaftNode {
+        raft,
+        log,
+        machine,
+        proposer,
+        view,
+        inbound,
+        comparator,
+        configurator,
+        health,
+        tasks: Vec::new(),
+        has_new_log,
+    };
+    running.tasks = spawn_tasks(&running, forks.clone(), &options);
+    let is_new = cluster_id.is_none() && options.bootstrap;
+    if is_new || (is_sole_voter && !listens) {
+        elect(&running, is_new).await?;
+    }
+    let has_servers = is_new || !voters.is_empty();
+    // Wait for Raft's first metrics, so that the caller sees the stored configuration.
+    let mut metrics = running.raft.server_metrics();
+    while has_servers
+        && metrics.borrow_watched().membership_config.log_id().is_none()
+        && metrics.changed().await.is_ok()
+    {}
+    running.configurator.observe_raft();
+    if listens {
+        let listening =
+            sole_voter::listen(running.raft.clone(), running.configurator.clone(), forks);
+        running.tasks.push(rt::spawn(listening).abort_handle());
+    }
+    Ok(running)
+}
+
+fn spawn_tasks(node: &RaftNode, forks: Arc<ForkGuard>, options: &Options) -> Vec<AbortHandle> {
+    let RaftNode { raft, log, machine, proposer, view, comparator, configurator, health, .. } =
+        node;
     let supervisor = Supervisor {
         raft: raft.clone(),
         view: view.clone(),
@@ -136,44 +205,21 @@ pub(crate) async fn start_with_storage(
     );
     let version_task =
         agreement::raise_apply_version(proposer.clone(), view.clone(), health.clone());
-    let tasks = vec![
+    let scrubber = Scrubber {
+        raft: raft.clone(),
+        log: log.clone(),
+        machine: machine.clone(),
+        health: health.clone(),
+    };
+    vec![
         rt::spawn(supervisor.clone().track()).abort_handle(),
         rt::spawn(supervisor.maintain()).abort_handle(),
         rt::spawn(compaction_task).abort_handle(),
         rt::spawn(version_task).abort_handle(),
         rt::spawn(comparator.clone().run()).abort_handle(),
-    ];
-    let inbound = Inbound::new(
-        raft.clone(),
-        log.clone(),
-        &machine,
-        view.clone(),
-        health.clone(),
-        comparator.clone(),
-    );
-    let running = RaftNode {
-        raft,
-        log,
-        machine,
-        proposer,
-        view,
-        inbound,
-        comparator,
-        configurator,
-        health,
-        tasks,
-        has_new_log,
-    };
-    let has_servers =
-        elect_if_sole_voter(&running, cluster_id.is_none() && options.bootstrap).await?;
-    // Wait for Raft's first metrics, so that the caller sees the stored configuration.
-    let mut metrics = running.raft.server_metrics();
-    while has_servers
-        && metrics.borrow_watched().membership_config.log_id().is_none()
-        && metrics.changed().await.is_ok()
-    {}
-    running.configurator.observe_raft();
-    Ok(running)
+        rt::spawn(forks.run()).abort_handle(),
+        rt::spawn(scrubber.run()).abort_handle(),
+    ]
 }
 
 fn local_server(raft_id: u64, options: &Options) -> ServerInfo {
@@ -238,7 +284,10 @@ fn open(storage: &Storage, node_id: &str) -> Result<OpenedStorage, OpenError> {
             ensure_no_foreign_files(&directory)?;
             // Open the log before the snapshots, because opening the log locks the directory.
             let disk = DiskLog::open(&directory.join("raft.db"))?;
-            let (snapshots, version) = Snapshots::open(&directory)?;
+            let (snapshots, version) =
+                Snapshots::open_or_fall_back(&directory, |previous, newest| {
+                    disk.covers(previous, newest)
+                })?;
             recovery::apply_peers_file(&directory, &disk, &version, node_id)?;
             for changed in [&directory, data] {
                 let synced = File::open(changed).and_then(|directory| directory.sync_all());
@@ -281,7 +330,8 @@ fn ensure_no_foreign_files(directory: &Path) -> Result<(), OpenError> {
         }
         // Allow `lost+found`, because the directory may be the mount point of an ext4 file system.
         let is_expected = damaged::is_raft_file(&name)
-            || name.starts_with(damaged::DIRECTORY)
+            || name.starts_with(kept::DAMAGED_DIRECTORY)
+            || name == kept::SUPERSEDED_DIRECTORY
             || name == "lost+found"
             || (had_log && name.starts_with("cluster-secret"));
         if !is_expected {
@@ -294,19 +344,13 @@ fn ensure_no_foreign_files(directory: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Bootstraps a cluster if `is_new`. If this server is the only voter, triggers its election.
-/// Returns `true` if there is a configuration.
-async fn elect_if_sole_voter(
+/// Triggers the election of the only voter, after bootstrapping a cluster if `is_new`.
+async fn elect(
     RaftNode { raft, health, view, .. }: &RaftNode,
     is_new: bool,
-) -> Result<bool, OpenError> {
+) -> Result<(), OpenError> {
     let start_error = |error: &dyn std::fmt::Display| OpenError::Start(error.to_string());
     let server = *raft.node_id();
-    let voters = raft.with_raft_state(|state| {
-        let membership = &state.membership_state;
-        membership.effective().voter_ids().collect::<Vec<u64>>()
-    });
-    let voters = voters.await.map_err(|fatal| start_error(&fatal))?;
     if is_new {
         let node = view.local.clone();
         tokio::select! {
@@ -314,8 +358,5 @@ async fn elect_if_sole_voter(
             reason = health.wait_for_rejection() => return Err(OpenError::Start(reason.to_string())),
         }
     }
-    if is_new || voters == [server] {
-        raft.trigger().elect(false).await.map_err(|fatal| start_error(&fatal))?;
-    }
-    Ok(is_new || !voters.is_empty())
+    raft.trigger().elect(false).await.map_err(|fatal| start_error(&fatal))
 }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
 
 use crate::{
+    history::History,
     identity::ServerInfo,
     types::{EncodedCommand, Entry, LogId, SnapshotMeta, StoredMembership, Vote, log_id},
 };
@@ -192,6 +193,9 @@ pub(crate) struct StoredMeta {
     last: Option<StoredLogId>,
     servers_since: Option<StoredLogId>,
     servers: StoredServers,
+    /// Absent up to release 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) history: Option<History>,
 }
 
 impl From<&SnapshotMeta> for StoredMeta {
@@ -201,6 +205,7 @@ impl From<&SnapshotMeta> for StoredMeta {
             last: meta.last_log_id.as_ref().map(Into::into),
             servers_since: servers.log_id().as_ref().map(Into::into),
             servers: servers.membership().into(),
+            history: None,
         }
     }
 }

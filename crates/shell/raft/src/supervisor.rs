@@ -16,6 +16,9 @@ use crate::{
 };
 
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(250);
+/// Time after which a server with peers stores its commit index without a new entry. A leader that
+/// an old disk image has helped to elect can overwrite the entries beyond that index.
+const COMMIT_SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(crate) struct Supervisor {
@@ -36,6 +39,7 @@ impl Supervisor {
         let mut next_heartbeat = rt::now();
         let mut leader_seen_at = rt::now();
         let mut handed_over_term = 0;
+        let mut next_commit_save = rt::now();
         loop {
             applied_term.mark_unchanged();
             let seen = metrics.borrow_and_update().clone();
@@ -51,7 +55,8 @@ impl Supervisor {
                 // leader. It may have the longest log, which it must then pass on.
                 let may_stand = !view.is_quarantined()
                     || rt::now() >= leader_seen_at + view.timers.leader_timeout() * 2;
-                let may_campaign = view.may_vote() && can_write && may_stand;
+                let may_campaign =
+                    view.may_vote() && can_write && may_stand && !view.is_listening();
                 // Setting the switch wakes Raft even if its value stays the same.
                 if raft.runtime_config().is_elect_enabled() != may_campaign {
                     raft.runtime_config().elect(may_campaign);
@@ -61,6 +66,10 @@ impl Supervisor {
                     if term > handed_over_term && self.configurator.hand_over(term).await {
                         handed_over_term = term;
                     }
+                }
+                if can_write && rt::now() >= next_commit_save {
+                    next_commit_save = rt::now() + COMMIT_SAVE_INTERVAL;
+                    self.log.flush_commit_index();
                 }
                 if !is_raft_leader && !view.is_sole_voter() {
                     self.time.follow(view.publisher.version().store.now());
@@ -86,7 +95,15 @@ impl Supervisor {
             Ok(()) | Err(Fatal::Stopped) => {}
             // `set_failed` keeps the earlier reason if the log or the state machine has already
             // recorded a failure.
-            Err(fatal) => health.set_failed(&format!("Raft failed: {fatal}; restart the agent")),
+            Err(fatal) => {
+                health.set_failed(&format!("Raft failed: {fatal}; restart the agent"));
+                // With two other voters, the next start has them replace the damaged log.
+                if self.log.has_lost_entry()
+                    && view.membership().membership().voter_ids().count() > 2
+                {
+                    view.restart.send_replace(true);
+                }
+            }
         }
         view.stop();
     }

@@ -36,6 +36,11 @@ impl Timers {
         self.lease() * 2
     }
 
+    /// Returns the time in which other servers elect a leader and reach one that has just started.
+    pub(crate) fn listening_period(self) -> Duration {
+        Duration::from_secs(2) + self.leader_timeout()
+    }
+
     /// Returns the length of the alternating periods in which a leader without a quorum sends
     /// heartbeats and stays silent. The silence lets the followers that it still reaches vote.
     pub(crate) fn quorum_loss_probe_interval(self) -> Duration {

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use state::Store;
 
-use crate::types::{LogId, SnapshotMeta, StoredMembership};
+use crate::{
+    history::History,
+    types::{LogId, SnapshotMeta, StoredMembership},
+};
 
 /// An immutable store with its log position and membership.
 #[derive(Clone, Debug, Default)]
@@ -14,6 +17,7 @@ pub(crate) struct StoreVersion {
     pub(crate) applied: Option<LogId>,
     /// Cluster membership as of the `applied` entry.
     pub(crate) membership: StoredMembership,
+    pub(crate) history: Arc<History>,
 }
 
 impl StoreVersion {

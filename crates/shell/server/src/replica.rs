@@ -87,6 +87,7 @@ impl Replica {
         consensus.node_id = options.node_id.clone();
         consensus.node_name = options.node_name.clone();
         consensus.bootstrap = options.bootstrap == Bootstrap::Alone && origin == Origin::Own;
+        consensus.expects_other_servers = matches!(options.bootstrap, Bootstrap::Expect(2..));
         consensus.raft_multiplier = options.raft_multiplier;
         consensus.snapshot_schedule = options.snapshot_schedule.clone();
         let consensus = Consensus::open(consensus).await?;

@@ -338,6 +338,11 @@ impl Server {
         self.replica.write_failure()
     }
 
+    /// Waits until Raft has stopped for a cause that the next start repairs.
+    pub fn restart_needed(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.replica.consensus().restart_needed())
+    }
+
     /// Prepares a planned stop: a leader hands its role to another voter, and keeps its vote. Logs
     /// a failure, and returns within seconds.
     pub fn step_down(&self) -> BoxFuture<'_, ()> {

@@ -6,15 +6,18 @@
 
 use model::{
     Str,
-    comparison::{Comparison, Divergence, StateStatus},
+    comparison::{Comparison, Divergence, HistoryFork, StateStatus},
 };
 
 use super::{agents::Probe, list_names, one_line};
 use crate::report::{Code, Finding};
 
-/// Reports the quarantine of one server, or its repair.
+/// Reports a fork of one server's history, its quarantine, or its repair.
 pub(super) fn server_finding(probes: &[Probe], probe: &Probe) -> Option<Finding> {
     let name = probe.name.as_str();
+    if let Some(fork) = probe.report().and_then(|it| it.comparison.as_ref()?.fork.as_ref()) {
+        return Some(forked(name, fork));
+    }
     let Divergence { found_at, tables, is_repaired, error, copy, .. } = match probe.report() {
         Some(report) => report.comparison.as_ref()?.divergence.clone()?,
         None => seen_by_others(probes, name)?,
@@ -32,6 +35,40 @@ pub(super) fn server_finding(probes: &[Probe], probe: &Probe) -> Option<Finding>
         quarantined(name).details(found).details(failure)
     };
     Some(finding.with_remedy())
+}
+
+fn forked(name: &str, HistoryFork { leader, index }: &HistoryFork) -> Finding {
+    let leader = one_line(leader);
+    let summary = format!("server {name} has committed writes that the leader {leader} lacks");
+    Finding::new(Code::ServerHistoryDiffers, summary)
+        .detail(format!("Their logs differ from index {index} on, so it does not follow {leader}."))
+        .detail(format!("{name} may have the last copy of those writes."))
+        .with_remedy()
+}
+
+/// Reports the files that a server's repairs have left.
+pub(super) fn file_findings(probe: &Probe) -> Vec<Finding> {
+    let Some(state) = probe.report().and_then(|it| it.comparison.as_ref()) else {
+        return Vec::new();
+    };
+    let name = &probe.name;
+    // The finding about the last repair names its copy.
+    let named = state.divergence.as_ref().and_then(|it| it.copy.as_ref());
+    let kinds = [
+        (
+            Code::ServerStateSaved,
+            "keeps an earlier state, which may have writes that the cluster lacks",
+            &state.saved_states,
+        ),
+        (Code::ServerFilesDamaged, "had damaged Raft files", &state.damaged_files),
+    ];
+    let findings = kinds.into_iter().filter_map(|(code, summary, paths)| {
+        let paths = paths.iter().filter(|path| Some(*path) != named);
+        let lines: Vec<_> = paths.map(|it| format!("See {} on {name}.", one_line(it))).collect();
+        let finding = Finding::new(code, format!("server {name} {summary}"));
+        (!lines.is_empty()).then(|| finding.details(lines).with_remedy())
+    });
+    findings.collect()
 }
 
 pub(super) fn quarantined(name: &str) -> Finding {

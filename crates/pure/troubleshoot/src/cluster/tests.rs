@@ -471,11 +471,11 @@ fn set_comparison(facts: &mut ClusterFacts, position: usize, index: u64, states:
         let digest =
             StateDigest { release: "1".into(), tables: [("kv".into(), [*state; 16])].into() };
         let digest = if *state == b'-' { Err("it is down".to_owned()) } else { Ok(digest) };
-        ServerDigest { name: format!("s{number}").into(), is_voter: true, digest }
+        ServerDigest { name: format!("s{number}").into(), is_voter: true, is_copy: false, digest }
     };
     let responses: Vec<_> = states.iter().zip(1..).map(response).collect();
     let last = Some(Comparison::of(index, Timestamp(0), &responses));
-    report(facts, position).comparison = Some(ComparisonState { last, divergence: None });
+    report(facts, position).comparison = Some(ComparisonState { last, ..Default::default() });
 }
 
 fn first_finding(facts: &ClusterFacts) -> String {

@@ -123,7 +123,17 @@ impl Quarantine {
             serde_json::to_vec_pretty(record).unwrap_or_default()
         };
         let snapshots = self.snapshots.clone();
-        if let Ok(Err(error)) = rt::run_blocking(move || snapshots.write_divergence(&bytes)).await {
+        let is_quarantined = self.view.is_quarantined();
+        let written = rt::run_blocking(move || {
+            snapshots.write_divergence(&bytes).inspect_err(|_| {
+                let stored = snapshots.read_divergence().ok().flatten();
+                let stored = stored.and_then(|it| serde_json::from_slice::<Record>(&it).ok());
+                if is_quarantined && stored.is_none_or(|it| it.divergence.is_repaired) {
+                    drop(snapshots.write_empty_divergence());
+                }
+            })
+        });
+        if let Ok(Err(error)) = written.await {
             tracing::warn!(%error, "failed to store the record of a differing state; check the disk");
         }
     }

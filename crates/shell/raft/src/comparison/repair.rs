@@ -38,6 +38,8 @@ pub(super) struct Repairer {
     pub(super) machine: StateMachine,
     pub(super) configurator: Arc<Configurator>,
     pub(super) quarantine: Quarantine,
+    /// Held while a disputed state is written, which can outlast the request that began it.
+    pub(super) saving: Arc<rt::channel::Mutex<()>>,
 }
 
 impl Repairer {
@@ -45,9 +47,6 @@ impl Repairer {
         let mut delay = RETRY_DELAY;
         loop {
             let record = self.quarantine.wait().await;
-            if record.divergence.copy.is_none() && record.divergence.error.is_none() {
-                self.keep_copy().await;
-            }
             match Box::pin(self.repair(&record)).await {
                 Ok(index) => {
                     self.quarantine.end(index).await;
@@ -65,24 +64,41 @@ impl Repairer {
         }
     }
 
-    /// Saves the differing state for analysis. The repair does not depend on it.
-    async fn keep_copy(&self) {
+    /// Returns `true` while the state differs and is not saved, so that nothing may replace it.
+    pub(super) fn lacks_copy(&self) -> bool {
+        self.machine.snapshots().directory().is_some()
+            && self.quarantine.divergence().is_some_and(|it| !it.is_repaired && it.copy.is_none())
+    }
+
+    /// Saves the differing state, because the others can be wrong. Returns its path.
+    pub(super) async fn save_state(&self) -> std::io::Result<Option<String>> {
         let snapshots = self.machine.snapshots().clone();
         let version = self.machine.publisher().version();
-        match rt::run_blocking(move || snapshots.save_diverged(&version)).await {
-            Ok(Ok(path)) => {
-                let copy = path.map(|path| path.display().to_string());
-                self.quarantine.change(|record| record.divergence.copy = copy).await;
+        let saved = rt::run_blocking(move || snapshots.save_diverged(&version)).await;
+        Ok(saved.map_err(std::io::Error::other)??.map(|path| path.display().to_string()))
+    }
+
+    /// Saves a state that differs without a majority, before a leader's snapshot can replace it.
+    pub(super) async fn save_disputed(&self) {
+        let Ok(saving) = self.saving.clone().try_lock_owned() else { return };
+        let snapshots = self.machine.snapshots().clone();
+        let version = self.machine.publisher().version();
+        let saved = rt::run_blocking(move || {
+            if let Err(error) = snapshots.save_disputed(&version) {
+                tracing::warn!(%error, "failed to keep a copy of the differing state");
             }
-            Ok(Err(error)) => {
-                tracing::warn!(%error, "failed to keep a copy of the differing state")
-            }
-            Err(_) => {}
-        }
+            drop(saving);
+        });
+        let _ = saved.await;
     }
 
     /// Tries each source. Returns the Raft index at which the store was replaced.
     async fn repair(&self, record: &Record) -> Result<u64, String> {
+        if self.lacks_copy() {
+            let copy =
+                self.save_state().await.map_err(|it| format!("cannot save its state: {it}"))?;
+            self.quarantine.change(|record| record.divergence.copy = copy).await;
+        }
         let mut error = "no other server is in the Raft configuration; to use this server's state, stop it and delete raft/snapshot-diverged.json".to_owned();
         for source in self.sources(record) {
             match self.repair_from(&source, record.divergence.index).await {
@@ -135,7 +151,7 @@ impl Repairer {
         loop {
             let request = CompareRequest::Snapshot { min_index, position };
             let response = self.configurator.network.compare(source, request, CHUNK_TIMEOUT);
-            let (index, is_last, data) = match response.await? {
+            let (index, is_last, data) = match response.await?.1 {
                 CompareResponse::Chunk { index, is_last, data } => (index, is_last, data),
                 CompareResponse::Pending if rt::now() < deadline => {
                     rt::sleep(POLL_INTERVAL).await;

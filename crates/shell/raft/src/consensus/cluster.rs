@@ -196,7 +196,8 @@ impl Consensus {
         self.inner.view.has_lease()
     }
 
-    /// Returns `true` if this server is the only voter in the latest configuration.
+    /// Returns `true` if this server is the only voter in the latest configuration, and does not
+    /// listen for others after its start.
     pub fn is_sole_voter(&self) -> bool {
         self.inner.view.is_sole_voter()
     }

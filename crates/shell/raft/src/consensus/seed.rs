@@ -50,7 +50,8 @@ impl Consensus {
             let membership = membership.map_err(|it| unchanged(&it))?;
             let applied = Some(log_id(1, 1));
             let membership = StoredMembership::new(applied, membership);
-            let version = StoreVersion { store: Arc::new(store), applied, membership };
+            let history = Arc::default();
+            let version = StoreVersion { store: Arc::new(store), applied, membership, history };
             let (meta, snapshots) = (version.meta(), node.machine.snapshots().clone());
             let staged = rt::run_blocking(move || snapshots.stage(version)).await;
             let snapshot = staged.map_err(|it| unchanged(&it))?.map_err(|it| unchanged(&it))?;

@@ -70,6 +70,10 @@ pub(super) enum Change {
     RemoveFrom(u64),
     /// Removes the entry with this index and all before it.
     RemoveThrough(u64),
+    /// Closes the active segment, whatever its size.
+    StartSegment,
+    /// Only causes a commit.
+    Nothing,
 }
 
 /// The open log. It is locked against other processes until [`Self::close`].
@@ -196,6 +200,23 @@ impl DiskLog {
         let cluster_id = (vote.is_some() || view.0.next_index() > 0).then_some(bootstrap_id);
         let unsnapshotted_bytes = view.bytes_after(snapshot)?;
         Ok(Ok(RecoveredState { server_id, cluster_id, bootstrap_id, unsnapshotted_bytes }))
+    }
+
+    /// Returns `true` if the log has every entry after the snapshot `previous`, up to `last`.
+    pub(crate) fn covers(&self, previous: Option<u64>, last: u64) -> bool {
+        self.recover(previous).is_ok() && self.check_covers_snapshot(Some(last)).is_ok()
+    }
+
+    /// Reads all segments from the disk, and returns their size.
+    pub(super) fn verify(&self) -> io::Result<u64> {
+        let view = self.view()?;
+        let verify = |segment: &Segment| {
+            segment.verify().map(|()| segment.end).map_err(|error| {
+                let name = self.name.display();
+                io::Error::other(format!("segment {} of {name}: {error}", segment.number))
+            })
+        };
+        view.segments().map(verify).sum()
     }
 
     /// Checks that the log extends to `snapshot`, the index of a snapshot taken locally. A shorter
@@ -434,6 +455,10 @@ impl View {
                 format!("invalid metadata record {key:?}: {error}"),
             )
         })
+    }
+
+    pub(super) fn segment_count(&self) -> usize {
+        self.segments().count()
     }
 
     fn segments(&self) -> impl DoubleEndedIterator<Item = &Segment> {

@@ -45,6 +45,12 @@ pub(super) enum Job {
     /// Saves the committed log ID. The ID is only a hint, so this job does not wake the writer; the
     /// ID is written with the next commit.
     SaveCommitted(Option<LogId>),
+    /// Writes the ID of [`Self::SaveCommitted`], unless a commit has done so.
+    FlushCommitted,
+    Commit {
+        change: Change,
+        done: CompletionSender,
+    },
     Truncate {
         from: u64,
         done: CompletionSender,
@@ -105,6 +111,7 @@ impl Writer {
         for job in jobs {
             match job {
                 Job::SaveCommitted(id) => self.committed = Some(id),
+                Job::FlushCommitted if self.committed.is_none() => {}
                 job => batch.add(job),
             }
             if batch.bytes >= MAX_BATCH_BYTES {
@@ -258,6 +265,11 @@ impl Batch {
                     (Some(appended), Some(last)) => Some(appended.min(last)),
                     _ => None,
                 };
+                self.waiters.push(Waiter::Caller(done));
+            }
+            Job::FlushCommitted => self.changes.push(Change::Nothing),
+            Job::Commit { change, done } => {
+                self.changes.push(change);
                 self.waiters.push(Waiter::Caller(done));
             }
             Job::Purge(id) => {

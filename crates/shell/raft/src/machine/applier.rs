@@ -9,6 +9,7 @@ use state::{Command, Envelope, EnvelopeError, Store, Touched};
 use crate::{
     failure::HealthTracker,
     fsm_metrics::fsm_series,
+    history::History,
     published::Publisher,
     rt::{self, channel::oneshot},
     types::{EncodedCommand, Entry, LogId, Outcome, StoredMembership, TypeConfig},
@@ -101,9 +102,18 @@ impl Applier {
                 result = Err(error);
                 break;
             }
+            let command = match &payload {
+                EntryPayload::Normal(write) => Some(&*write.0),
+                EntryPayload::Blank | EntryPayload::Membership(_) => None,
+            };
+            History::record(&mut self.latest.history, self.latest.applied, log_id, command);
             let outcome = match payload {
                 EntryPayload::Blank => Outcome::NoReply,
                 EntryPayload::Membership(servers) => {
+                    let before = self.latest.membership.membership();
+                    if before.get_joint_config() != servers.get_joint_config() {
+                        Arc::make_mut(&mut self.latest.history).record_voters(log_id);
+                    }
                     self.latest.membership = StoredMembership::new(Some(log_id), servers);
                     Outcome::NoReply
                 }

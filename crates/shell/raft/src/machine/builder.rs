@@ -116,7 +116,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
         }
         let (meta, snapshot) = self.snapshots.newest().unwrap_or_else(|| {
             let empty = StoreVersion::default();
-            (empty.meta(), SnapshotData::Memory(empty.store))
+            (empty.meta(), SnapshotData::Memory(empty.into()))
         });
         self.attempts.send_modify(|count| *count += 1);
         Ok(SnapshotOf::<TypeConfig, _> { meta, snapshot })

@@ -21,22 +21,37 @@ impl StateMachine {
         mut log: LogStore,
     ) -> io::Result<u64> {
         // Replay most entries without pausing the state machine, and only the rest under its lock.
-        let version = self.replay(version, &mut log).await?;
+        let version = Self::replay(version, &mut log, self.publisher.applied_index()).await?;
         let gate = self.gate.lock().await;
-        let version = self.replay(version, &mut log).await?;
+        let version = Self::replay(version, &mut log, self.publisher.applied_index()).await?;
         if version.applied != self.publisher.version().applied {
             return Err(io::Error::other("the snapshot does not belong to this server's log"));
         }
         self.submit(|done| Job::Install { version, done }).await?;
         let index = self.publisher.applied_index();
         drop(gate);
-        self.builder.replace_snapshots(&self.publisher).await?;
+        self.replace_snapshots().await?;
         Ok(index)
     }
 
-    /// Brings `version` up to the applied index, without publishing anything.
-    async fn replay(&self, version: StoreVersion, log: &mut LogStore) -> io::Result<StoreVersion> {
-        let end = self.publisher.applied_index() + 1;
+    /// Makes the published version the only snapshot.
+    pub(crate) async fn replace_snapshots(&self) -> io::Result<()> {
+        self.builder.replace_snapshots(&self.publisher).await
+    }
+
+    /// Returns the state after all durable entries, which on a sole voter are all committed.
+    pub(crate) async fn with_whole_log(&self, mut log: LogStore) -> io::Result<StoreVersion> {
+        let last = log.synced_index();
+        Self::replay(StoreVersion::clone(&self.publisher.version()), &mut log, last).await
+    }
+
+    /// Brings `version` up to the index `last`, without publishing anything.
+    async fn replay(
+        version: StoreVersion,
+        log: &mut LogStore,
+        last: u64,
+    ) -> io::Result<StoreVersion> {
+        let end = last + 1;
         let mut reader = log.get_log_reader().await;
         let scratch = Arc::new(Publisher::new(version.clone()));
         let mut applier =
@@ -45,7 +60,9 @@ impl StateMachine {
             let next = scratch.applied_index() + 1;
             let entries = reader.limited_get_log_entries(next, end).await?;
             if entries.first().is_none_or(|first| first.log_id.index != next) {
-                return Err(io::Error::other("the entries after the snapshot have been purged"));
+                return Err(io::Error::other(
+                    "the entries after the snapshot are purged or damaged",
+                ));
             }
             let applied = rt::run_blocking(move || {
                 let entries = entries.into_iter().map(|entry| (entry, None)).collect();

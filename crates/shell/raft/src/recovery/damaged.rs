@@ -11,6 +11,8 @@
 //! 2. It is renamed to `damaged.new/`, which commits the move.
 //! 3. The old files move into it, and then the new log moves out.
 //! 4. It replaces `damaged/`, so that only the latest set of files takes disk space.
+//!
+//! The files of a sole voter that rejoins its cluster move in the same way, to `superseded/`.
 
 use std::{
     fs::{self, DirBuilder, File},
@@ -19,13 +21,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{adoption::OPERATOR, error::OpenError, identity::ClusterId, log::DiskLog, types::Vote};
+use crate::{
+    adoption::OPERATOR, error::OpenError, identity::ClusterId, kept, log::DiskLog, types::Vote,
+};
 
-/// The subdirectory of `raft/` that holds the files that were set aside.
-pub(crate) const DIRECTORY: &str = "damaged";
 const PREPARED: &str = "damaged.tmp";
 const COMMITTED: &str = "damaged.new";
 const NEW_LOG: &str = "replacement.db";
+/// An empty file beside the new log, if the old files are not damaged but superseded.
+const SUPERSEDED_MARKER: &str = "superseded";
 
 /// Files in `raft/` which show that a manual recovery or a migration relies on the log.
 const BLOCKING_FILES: [&str; 3] = [super::FILE_NAME, "peers.info", "pledge.json"];
@@ -51,20 +55,30 @@ pub fn set_aside(data_dir: &Path, cluster_id: ClusterId) -> Result<PathBuf, Open
         )));
     }
     let directory = data_dir.join("raft");
-    commit(&directory, cluster_id)?;
-    finish(&directory)?;
-    Ok(directory.join(DIRECTORY))
+    commit(&directory, cluster_id, None)?;
+    finish(&directory)
+}
+
+/// Makes the next start replace the files in the Raft `directory` with an empty log of
+/// `cluster_id`. The server must acknowledge no more writes. Blocks on file I/O.
+pub(crate) fn supersede(directory: &Path, cluster_id: ClusterId) -> Result<(), OpenError> {
+    if let Some(name) = directory.parent().and_then(blocking_file) {
+        return Err(OpenError::Recovery(format!(
+            "raft/{name} prevents it; move that file elsewhere"
+        )));
+    }
+    commit(directory, cluster_id, Some(SUPERSEDED_MARKER))
 }
 
 /// Finishes a [`set_aside`] that a crash or an error has interrupted in the Raft `directory`.
 pub(crate) fn finish_interrupted(directory: &Path) -> Result<(), OpenError> {
     let failed = |source| OpenError::Io { action: "list", path: directory.into(), source };
     if directory.join(COMMITTED).try_exists().map_err(failed)? {
-        finish(directory)?;
+        let moved_to = finish(directory)?;
         failures::notice!(
             warn,
-            moved_to = %directory.join(DIRECTORY).display(),
-            "finished moving damaged Raft files aside; this server copies the data from the leader"
+            moved_to = %moved_to.display(),
+            "finished moving Raft files aside; this server copies the data from the leader"
         );
     }
     Ok(())
@@ -81,25 +95,30 @@ pub(crate) fn list_raft_files(directory: &Path) -> io::Result<Vec<String>> {
     for entry in fs::read_dir(directory)? {
         names.extend(entry?.file_name().into_string().ok().filter(|name| is_raft_file(name)));
     }
+    names.retain(|name| !kept::is_saved_state(name));
     names.sort_unstable();
     Ok(names)
 }
 
 /// Carries out steps 1 and 2.
-fn commit(directory: &Path, cluster_id: ClusterId) -> Result<(), OpenError> {
+fn commit(directory: &Path, cluster_id: ClusterId, marker: Option<&str>) -> Result<(), OpenError> {
     let failed = |error| io_error(directory, error);
     let prepared = directory.join(PREPARED);
     if prepared.exists() {
         fs::remove_dir_all(&prepared).map_err(failed)?;
     }
     DirBuilder::new().mode(0o700).create(&prepared).map_err(failed)?;
+    if let Some(marker) = marker {
+        File::create(prepared.join(marker)).map_err(failed)?;
+    }
     // A log counts as part of a cluster only if it has a vote. Every leader's vote is higher.
     DiskLog::create_in_cluster(&prepared.join(NEW_LOG), &Vote::new(1, OPERATOR), cluster_id)?;
     fs::rename(&prepared, directory.join(COMMITTED)).and_then(|()| sync(directory)).map_err(failed)
 }
 
-/// Carries out steps 3 and 4. May be repeated after an interruption.
-fn finish(directory: &Path) -> Result<(), OpenError> {
+/// Carries out steps 3 and 4, and returns the files' directory. May be repeated after an
+/// interruption.
+fn finish(directory: &Path) -> Result<PathBuf, OpenError> {
     exchange_files(directory)
         .and_then(|()| replace_earlier_files(directory))
         .map_err(|error| io_error(directory, error))
@@ -121,18 +140,20 @@ fn exchange_files(directory: &Path) -> io::Result<()> {
     sync_both()
 }
 
-fn replace_earlier_files(directory: &Path) -> io::Result<()> {
-    let target = directory.join(DIRECTORY);
+fn replace_earlier_files(directory: &Path) -> io::Result<PathBuf> {
+    let is_superseded = directory.join(COMMITTED).join(SUPERSEDED_MARKER).try_exists()?;
+    let name = if is_superseded { kept::SUPERSEDED_DIRECTORY } else { kept::DAMAGED_DIRECTORY };
+    let target = directory.join(name);
     if target.try_exists()? {
         failures::notice!(
             warn,
             directory = %target.display(),
-            "deleting the damaged Raft files of an earlier recovery, because only the latest are retained"
+            "deleting the Raft files of an earlier recovery, because only the latest are retained"
         );
         fs::remove_dir_all(&target)?;
     }
-    fs::rename(directory.join(COMMITTED), target)?;
-    sync(directory)
+    fs::rename(directory.join(COMMITTED), &target)?;
+    sync(directory).map(|()| target)
 }
 
 fn sync(directory: &Path) -> io::Result<()> {
@@ -146,6 +167,7 @@ fn io_error(directory: &Path, source: io::Error) -> OpenError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kept::DAMAGED_DIRECTORY as DIRECTORY;
 
     const FILES: [&str; 4] = ["raft.db", "raft.db.1", "raft.db.watermark", "snapshot-9"];
 
@@ -174,7 +196,7 @@ mod tests {
             let data_dir = damaged_data_dir("old");
             let directory = data_dir.path().join("raft");
             let committed = directory.join(COMMITTED);
-            commit(&directory, cluster_id).unwrap();
+            commit(&directory, cluster_id, None).unwrap();
             for name in FILES.iter().take(renames) {
                 fs::rename(directory.join(name), committed.join(name)).unwrap();
             }
@@ -208,6 +230,17 @@ mod tests {
         fs::write(directory.join(DIRECTORY).join("snapshot-1"), "first").unwrap();
         assert_holds(&set_aside(data_dir.path(), ClusterId::of_single(7)).unwrap(), "second");
         assert_eq!(fs::read_dir(&directory).unwrap().count(), 2, "the new log and one directory");
+    }
+
+    #[test]
+    fn saved_state_outlasts_any_number_of_recoveries() {
+        let data_dir = damaged_data_dir("old");
+        let saved = kept::free_state_path(&data_dir.path().join("raft")).unwrap();
+        fs::write(&saved, "last copy").unwrap();
+        for _ in 0..2 {
+            set_aside(data_dir.path(), ClusterId::of_single(7)).unwrap();
+        }
+        assert_eq!(fs::read_to_string(saved).unwrap(), "last copy");
     }
 
     #[test]

@@ -19,6 +19,12 @@ pub enum PlantedBug {
     LostAgentDelta,
     /// An importer acknowledges a delta without committing it.
     LostPeerDelta,
+    /// A sole voter elects itself at once, and no server compares a leader's history.
+    SecondHistory,
+    /// A damaged entry that a follower needs stops the leader.
+    UnreadableEntryStopsRaft,
+    /// A comparison counts a copy of the leader's snapshot as an independent state.
+    CopyOutvotesOriginal,
 }
 
 impl PlantedBug {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::{KvEntry, Tenancy};
-use state::{Command, Envelope, FORMAT, RequestId, query};
+use state::{Command, Envelope, FORMAT, RequestId, Store, query};
 
 use super::*;
 use crate::{
@@ -20,6 +20,7 @@ fn version(index: u64) -> StoreVersion {
     store.apply(index, &envelope);
     let servers = BTreeMap::from([(7, ServerInfo { raft_id: 7, ..ServerInfo::default() })]);
     StoreVersion {
+        history: Arc::default(),
         store: Arc::new(store),
         applied: Some(log_id(3, index)),
         membership: StoredMembership::new(Some(log_id(0, 0)), servers.into()),
@@ -147,10 +148,7 @@ fn corrupt_snapshot_is_named_and_previous_is_usable() {
         error.contains("it uses snapshot format 2, but this release supports up to 1"),
         "{error}"
     );
-    assert!(
-        error.contains("move it elsewhere to recover from the previous snapshot and the log"),
-        "{error}"
-    );
+    assert!(error.contains("the previous snapshot and the log"), "{error}");
 
     fs::rename(&newest, path.join("snapshot-10")).unwrap();
     fs::write(path.join("snapshot-10"), &intact).unwrap();
@@ -172,7 +170,7 @@ fn in_memory_snapshot_allows_full_purge() {
     snapshots.save(&saved).unwrap();
     assert_eq!(snapshots.purgeable_index(), Some(8));
     let (_, data) = snapshots.newest().unwrap();
-    assert!(matches!(data, SnapshotData::Memory(store) if Arc::ptr_eq(&store, &saved.store)));
+    assert!(matches!(data, SnapshotData::Memory(it) if Arc::ptr_eq(&it.store, &saved.store)));
 }
 
 #[test]

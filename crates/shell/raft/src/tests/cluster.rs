@@ -115,6 +115,25 @@ impl Cluster {
         }
     }
 
+    pub(super) fn with_files() -> Self {
+        let mut cluster = Self::new(1);
+        cluster.uses_files = true;
+        cluster
+    }
+
+    /// Writes two entries and purges the leader's log, so that a stopped server needs a snapshot.
+    pub(super) async fn purge_log(&self) {
+        let leader = self.server(self.leader().await);
+        for _ in 0..2 {
+            self.put("purged").await;
+        }
+        self.run_for(100).await;
+        leader.inner.raft.trigger().snapshot().await.unwrap();
+        self.run_for(100).await;
+        leader.inner.raft.trigger().purge_log(leader.applied_index()).await.unwrap();
+        self.run_for(1_000).await;
+    }
+
     pub(super) async fn of_three() -> Self {
         Self::new(1).bootstrap(3).await
     }

@@ -1,6 +1,6 @@
 //! Comparing the servers' state, quarantine and repair.
 
-use std::{fs, time::Duration};
+use std::{collections::BTreeSet, fs, time::Duration};
 
 use model::comparison::{Comparison, ComparisonStatus};
 use state::query::KvList;
@@ -104,7 +104,7 @@ async fn stopped_server_and_old_apply_version_make_the_result_incomplete() {
     assert_eq!(age(), 3);
     drop(cluster);
     let mut cluster = Cluster::new(1);
-    cluster.configure = |number, options| options.apply_version -= u32::from(number == 2);
+    cluster.configure = |number, options| options.apply_version = 9 - u32::from(number == 2);
     let comparison = compare(&cluster.bootstrap(3).await).await;
     assert_eq!((comparison.status, comparison.index), (ComparisonStatus::Incomplete, 0));
 }
@@ -167,11 +167,59 @@ async fn quarantine_and_repair_survive_a_restart() {
         fs::read(path).unwrap().windows(7).any(|window| window == b"planted")
     };
     let files = fs::read_dir(&directory).unwrap().map(|file| file.unwrap().path());
-    let copy = directory.join("snapshot-diverged");
-    assert_eq!(Vec::from_iter(files.filter(|path| has_planted(path))), std::slice::from_ref(&copy));
+    // The damaged record no longer names the first copy, which must not be replaced.
+    let copies = ["snapshot-diverged", "snapshot-diverged-2"].map(|name| directory.join(name));
+    assert_eq!(BTreeSet::from_iter(files.filter(|path| has_planted(path))), copies.clone().into());
     cluster.kill(follower).await;
     let server = cluster.start(follower).await;
     assert!(!server.is_quarantined() && server.comparisons().state().divergence.is_some());
-    fs::remove_file(copy).unwrap();
+    fs::remove_file(&copies[1]).unwrap();
     assert_eq!(server.comparisons().state().divergence, None);
+    assert_eq!(server.comparisons().state().saved_states, [copies[0].display().to_string()]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn restarted_server_is_compared_at_once() {
+    let mut cluster = Cluster::with_files().bootstrap(3).await;
+    let [_, follower, _] = cluster.roles().await;
+    compare(&cluster).await;
+    plant(&cluster, follower).await;
+    cluster.kill(follower).await;
+    let server = cluster.start(follower).await;
+    cluster.run_for(3_000).await;
+    assert!(server.comparisons().state().divergence.unwrap().is_repaired);
+}
+
+#[tokio::test(start_paused = true)]
+async fn copy_of_a_differing_leader_outvotes_nobody_also_after_a_restart() {
+    let mut cluster = Cluster::with_files().bootstrap(3).await;
+    let [leader, right, copy] = cluster.roles().await;
+    cluster.kill(copy).await;
+    plant(&cluster, leader).await;
+    cluster.purge_log().await;
+    for _ in 0..2 {
+        let server = cluster.start(copy).await;
+        cluster.run_for(3_000).await;
+        assert_eq!(keys(&server), keys(&cluster.server(leader)));
+        assert!(!compare(&cluster).await.has_majority);
+        cluster.kill(copy).await;
+    }
+    let state = cluster.server(right).comparisons().state();
+    assert!(state.divergence.is_none() && state.saved_states[0].ends_with("snapshot-disputed"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn repair_waits_until_it_can_save_the_state() {
+    let cluster = Cluster::with_files().bootstrap(3).await;
+    let [_, follower, _] = cluster.roles().await;
+    for round in 0..4 {
+        plant(&cluster, follower).await;
+        compare(&cluster).await;
+        cluster.run_for(2_000).await;
+        assert_eq!(cluster.server(follower).is_quarantined(), round == 3);
+    }
+    let state = cluster.server(follower).comparisons().state();
+    assert!(state.divergence.unwrap().error.unwrap().contains("which is the limit"));
+    fs::remove_file(&state.saved_states[0]).unwrap();
+    wait_for_repair(&cluster, follower).await;
 }

@@ -74,7 +74,7 @@ async fn foreign_log_is_rejected_with_both_ids_and_the_remedy() {
     let error = leader.add_learner(foreign.server).await.unwrap_err().to_string();
     let [ours, theirs] = [leader.identity().cluster_id, foreign.cluster_id].map(Option::unwrap);
     assert!(error.contains(&format!("cluster {theirs}, not of cluster {ours}")), "{error}");
-    assert!(error.contains("remove the raft subdirectory"), "{error}");
+    assert!(error.contains("move the raft directory out"), "{error}");
     assert_eq!(leader.configuration().len(), 3);
     let error = leader.initialize(theirs, leader.identity().voters).await.unwrap_err();
     assert!(error.to_string().contains("already belongs to cluster"), "{error}");
@@ -208,7 +208,7 @@ async fn peers_json_recovers_the_longest_log_and_excludes_the_others() {
     let leader = cluster.server(cluster.leader().await);
     let old = cluster.start(left_out[0]).await.identity().server;
     let error = leader.add_learner(old).await.unwrap_err().to_string();
-    assert!(error.contains("remove the raft subdirectory"), "{error}");
+    assert!(error.contains("move the raft directory out"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -88,6 +88,8 @@ async fn transfer_overrides_only_the_lease_of_the_leader_that_authorized_it() {
             version: 1,
             time: 0,
             recoveries: Vec::new(),
+            session: None,
+            history: None,
             body: RequestBody::Vote(Candidacy {
                 vote: (&Vote::new(authorized_in + 1, cluster.raft_id(candidate))).into(),
                 last: Some((&log_id(term, 1_000)).into()),

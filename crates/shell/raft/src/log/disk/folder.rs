@@ -93,6 +93,10 @@ pub(crate) trait RandomAccessFile: fmt::Debug + Send + Sync {
     /// Drops cached pages so that reads reflect the disk. After a failed sync, the OS may treat
     /// unwritten pages as clean.
     fn drop_page_cache(&self) {}
+
+    /// Like [`Self::drop_page_cache`] for a reader beside the writer. It must not sync, because the
+    /// OS reports a failed write to only one caller.
+    fn drop_clean_pages(&self) {}
 }
 
 /// A log directory, locked against other processes until [`LogDirectory::unlock`].
@@ -265,6 +269,10 @@ impl RandomAccessFile for LogFile {
         // Sync first, because only clean pages can be dropped. Errors are ignored here; the next
         // commit reports them again.
         let _ = self.0.sync_data();
+        self.drop_clean_pages();
+    }
+
+    fn drop_clean_pages(&self) {
         let _ = rustix::fs::fadvise(&*self.0, 0, None, rustix::fs::Advice::DontNeed);
     }
 }

@@ -23,6 +23,8 @@ impl<'c> CommitPlan<'c> {
             let first = plan.new_segment_at.unwrap_or(end);
             let next = first + plan.entries.len() as u64;
             match change {
+                Change::Nothing => {}
+                Change::StartSegment => plan.new_segment_at = Some(first),
                 Change::Set(row, bytes) => drop(plan.metadata.insert(*row, bytes)),
                 Change::Append(index, bytes) => {
                     if *index != next {

@@ -82,15 +82,7 @@ impl Segment {
         (first, first_frame): (u64, u64),
         rows: &MetadataRecords,
     ) -> io::Result<Self> {
-        let mut bytes = Vec::with_capacity(512);
-        bytes.extend_from_slice(&MAGIC);
-        bytes.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
-        bytes.extend_from_slice(&[0; 4]);
-        for value in [number, salt, first, first_frame] {
-            bytes.extend_from_slice(&value.to_le_bytes());
-        }
-        let checksum = header_checksum(&bytes[16..]);
-        bytes[12..16].copy_from_slice(&checksum.to_le_bytes());
+        let mut bytes = header([number, salt, first, first_frame]);
         frame::write(
             &mut bytes,
             salt,
@@ -170,6 +162,25 @@ impl Segment {
             return Err(SegmentError::Corrupt);
         }
         Ok(segment)
+    }
+
+    /// Checks the header and every frame. Frames that are appended meanwhile are not read.
+    pub(super) fn verify(&self) -> io::Result<()> {
+        self.file.drop_clean_pages();
+        let first_frame = self.first_frame().unwrap_or_default();
+        let mut stored = [0; HEADER_LEN];
+        self.file.read(0, &mut stored)?;
+        if stored[..] != header([self.number, self.salt, self.entries.start, first_frame]) {
+            return Err(io::Error::other("its header is corrupt"));
+        }
+        let start = (HEADER_LEN as u64, first_frame);
+        let mut frames = FrameReader::new(&*self.file, self.salt, start, self.end);
+        while frames.number < self.next_frame {
+            if frames.next()?.is_none() {
+                return Err(io::Error::other(format!("it is corrupt at offset {}", frames.offset)));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the number of the first frame.
@@ -252,4 +263,12 @@ impl Segment {
         }
         Ok(true)
     }
+}
+
+/// Encodes the segment's number, its salt, its first index and its first frame number.
+fn header(fields: [u64; 4]) -> Vec<u8> {
+    let fields = fields.map(u64::to_le_bytes);
+    let checksum = header_checksum(fields.as_flattened());
+    [&MAGIC[..], &FORMAT_VERSION.to_le_bytes(), &checksum.to_le_bytes(), fields.as_flattened()]
+        .concat()
 }

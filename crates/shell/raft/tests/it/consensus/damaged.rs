@@ -16,6 +16,8 @@ async fn error_after(change: Change) -> OpenError {
     consensus.shutdown().await;
     let raft = directory.path().join("raft");
     fs::write(raft.join("cluster-secret"), "").unwrap();
+    // Without an intact previous snapshot, the newest one cannot be skipped.
+    fs::write(raft.join("snapshot-1"), [0; 64]).unwrap();
     change(&raft);
     Consensus::open(options(directory.path())).await.unwrap_err()
 }

@@ -51,7 +51,7 @@ async fn startup_restores_latest_snapshot_and_replays_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
+async fn corrupt_snapshot_is_set_aside_without_loss() {
     let directory = tempfile::tempdir().unwrap();
     let consensus = open_ready(frequent_snapshot_options(directory.path())).await.unwrap();
     write_until_snapshots(&consensus, 5).await;
@@ -67,20 +67,11 @@ async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
     let mut bytes = fs::read(&newest).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    fs::write(&newest, bytes).unwrap();
-    let error = Consensus::open(frequent_snapshot_options(directory.path())).await.unwrap_err();
-    assert_eq!(
-        error.to_string(),
-        format!(
-            "\"{}\" cannot be used: it is corrupt (checksum mismatch); move it elsewhere to recover from the previous snapshot and the log",
-            newest.display()
-        )
-    );
-
-    fs::remove_file(&newest).unwrap();
+    fs::write(&newest, &bytes).unwrap();
     let consensus = open_ready(frequent_snapshot_options(directory.path())).await.unwrap();
     assert_eq!(keys(&consensus.store(), ""), before);
     consensus.shutdown().await;
+    assert_eq!(fs::read(directory.path().join("raft/damaged-snapshot")).unwrap(), bytes);
 
     // With both snapshots removed, the log alone cannot restore the state.
     for name in snapshot_file_names(directory.path()) {

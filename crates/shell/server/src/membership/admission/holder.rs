@@ -83,7 +83,8 @@ impl Holder {
             holder.save(None).await?;
         }
         let was_enforced = stored.as_ref().is_some_and(|secret| secret.is_enforced);
-        let is_alone = consensus.is_sole_voter() && consensus.configuration().len() == 1;
+        let local = consensus.identity().server;
+        let is_alone = consensus.configuration() == [(local, true)];
         // Clear the enforcement while admission is off, so that servers that join meanwhile get the
         // secret before it is enforced again.
         let is_enforced = holder.is_guarded() && (was_enforced || is_alone);

@@ -6,6 +6,9 @@ use state::{Store, removals};
 
 use crate::membership::server_probe::Description;
 
+/// Highest apply version of the first release in which a server compares a leader's history.
+const HISTORY_VERSION: u32 = 10;
+
 /// The leader's cluster, as far as admission depends on it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cluster<'a> {
@@ -94,7 +97,10 @@ pub(super) fn admit(candidate: &Description, cluster: Cluster<'_>) -> Admission 
         ));
     }
     // A backup from the time when the cluster had one server has the right ID, but has diverged.
-    if matches!(&candidate.voters[..], [only] if only.raft_id == server.raft_id) {
+    // A server that compares histories finds that out as a learner, and then replaces its log.
+    if matches!(&candidate.voters[..], [only] if only.raft_id == server.raft_id)
+        && candidate.max_apply_version < HISTORY_VERSION
+    {
         return Admission::Reject(format!(
             "server {:?} runs as a cluster of its own from an old copy of this cluster's data; \
              unless it rejoins by itself, {RESET_STEPS}",
