@@ -15,7 +15,7 @@ use model::{
     AutopilotConfig, acl::AclSettings, connect::CaSettings, peering::PeeringEnabled,
     tenancy::default_name,
 };
-use raft::{SimulatedDisk, rt};
+use raft::{OpenError, SimulatedDisk, recovery::damaged, rt};
 use server::{
     Bootstrap, ClientOptions, ClusterClient, ClusterLinks, RpcLimits, Server, ServerOptions,
 };
@@ -24,6 +24,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    files::DataDir,
     gossip::FakeGossip,
     history::{Check, History},
     load::{Clients, Phase},
@@ -48,6 +49,8 @@ pub(crate) struct Machine {
     /// Unix time at the start of the simulation.
     pub(crate) epoch: Duration,
     pub(crate) disk: SimulatedDisk,
+    /// Real files, which take the place of `disk`.
+    pub(crate) files: Option<Arc<DataDir>>,
     pub(crate) is_disk_full: Arc<AtomicBool>,
     pub(crate) network: Network,
     pub(crate) gossip: Arc<FakeGossip>,
@@ -110,7 +113,7 @@ impl Machine {
 
     /// Opens the server. Only a full disk or a power failure may prevent that.
     async fn open_server(&self, links: ClusterLinks) -> Option<Server> {
-        let data_dir = self.mount_disk();
+        let data_dir = self.files.as_ref().map_or_else(|| self.mount_disk(), |it| it.path().into());
         let (options, crashes) = (self.server_options(links, data_dir), self.disk.crash_count());
         loop {
             let was_full = self.is_disk_full.load(Ordering::Relaxed);
@@ -118,6 +121,11 @@ impl Machine {
                 Ok(server) => return Some(server),
                 Err(error) => error,
             };
+            if matches!(error, OpenError::Damaged { .. })
+                && self.replace_damaged_files(&options.links.rpc).await.is_some()
+            {
+                continue;
+            }
             let is_full = was_full || self.is_disk_full.load(Ordering::Relaxed);
             if !is_full && self.disk.crash_count() == crashes {
                 self.history.fail(Check::Durability, format!("{} cannot start: {error}", self.id));
@@ -125,6 +133,21 @@ impl Machine {
             }
             rt::sleep(Duration::from_millis(500)).await;
         }
+    }
+
+    /// Waits for a quorum of the other servers, as the agent does, and sets the files aside.
+    async fn replace_damaged_files(&self, rpc: &rpc::Client) -> Option<PathBuf> {
+        let files = self.files.as_ref()?;
+        let cluster_id = *files.cluster_id.get()?;
+        let mut others = self.plan.clusters().concat();
+        others.retain(|id| id.is_server && *id != self.id);
+        let addresses: Vec<_> =
+            others.iter().map(|id| SocketAddr::new(id.ip(), RPC_PORT)).collect();
+        while server::confirm_quorum(rpc, cluster_id, &addresses).await.is_err() {
+            rt::sleep(Duration::from_secs(1)).await;
+        }
+        self.history.note("recoveries from damaged files", self.id);
+        damaged::set_aside(files.path(), cluster_id).ok()
     }
 
     fn listen(&self, server: &Server) {

@@ -47,7 +47,10 @@ pub(crate) fn verify(world: &mut World) -> Result<(), Violation> {
     world.difference.clone().map(failed).map_or(Ok(()), Err)
 }
 
-fn compare(world: &mut World, cluster: u8) -> Result<Result<Comparison, String>, Violation> {
+pub(crate) fn compare(
+    world: &mut World,
+    cluster: u8,
+) -> Result<Result<Comparison, String>, Violation> {
     let Some(leader) = world.leader(cluster) else { return Ok(Err("there is no leader".into())) };
     world.complete(leader, |clients| async move {
         let compared = clients.cluster.operate(&Caller::Server, CompareState {}).await;

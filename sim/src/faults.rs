@@ -308,6 +308,6 @@ fn all_links(world: &World) -> Vec<Link> {
     ips().flat_map(|from| ips().map(move |to| (from, to))).filter(|(from, to)| from != to).collect()
 }
 
-fn links_of(world: &World, id: AgentId) -> Vec<Link> {
+pub(crate) fn links_of(world: &World, id: AgentId) -> Vec<Link> {
     all_links(world).into_iter().filter(|(from, to)| [*from, *to].contains(&id.ip())).collect()
 }

@@ -45,6 +45,10 @@ pub enum Check {
     Delta,
     /// After any disruption, a change travels as a delta again.
     DeltaUse,
+    /// While a majority has the right state, the cluster heals from faults of storage by itself.
+    Recovery,
+    /// An acknowledged write that a server without a fault had stays in a state or a reported file.
+    LastCopy,
     /// Nothing panics, hangs or returns an error that the faults do not explain.
     Robustness,
 }

@@ -6,7 +6,7 @@
 //!
 //! | Modules | Role |
 //! |---|---|
-//! | `network`, `process`, `gossip` | the simulated environment |
+//! | `network`, `process`, `gossip`, `files` | the simulated environment |
 //! | `plan`, `agent`, `world` | the topology, the software of each agent, and the event loop |
 //! | `faults` | the faults and their repair |
 //! | `register`, `load`, `watches`, `sessions`, `peering` | the clients |
@@ -14,10 +14,12 @@
 //! | `comparison` | the servers' own comparison of their state |
 //! | `scenario`, `runner` | the phases of one seed, and its thread |
 //! | `operator` | seeds with an operator's actions in place of faults |
+//! | `storage` | seeds with faults of files, memory and clocks |
 //! | `deltas` | seeds that compare patched results with full reads |
 //! | [`migration`] | a separate model of the cutover from Consul and of the rollback |
 #![allow(unexpected_cfgs, reason = "`cargo xtask sim` sets `tokio_unstable`")]
 
+mod files;
 mod gossip;
 mod network;
 mod process;
@@ -43,6 +45,7 @@ pub mod migration;
 mod operator;
 mod runner;
 mod scenario;
+mod storage;
 
 pub use history::{Check, Counts, Violation};
 pub use raft::rt::PlantedBug;

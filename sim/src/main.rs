@@ -5,7 +5,7 @@ use std::{process::ExitCode, time::Instant};
 
 use sim::{Counts, IS_REPLAYABLE, PLANTED_BUGS, PlantedBug, Scenario, Settings, migration};
 
-const USAGE: &str = "cargo xtask sim [--operator | --deltas | --migration] [--seeds=N] [--seed=S] [--planted | --plant=BUG] [--log=FILTER]";
+const USAGE: &str = "cargo xtask sim [--operator | --deltas | --storage | --migration] [--seeds=N] [--seed=S] [--planted | --plant=BUG] [--log=FILTER]";
 const DEFAULT_SEEDS: u64 = 200;
 const DEFAULT_MIGRATION_SEEDS: u64 = 20;
 const REPLAY_LOG: &str = "info,turmoil=off,openraft=off";
@@ -51,12 +51,16 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Options, String> {
             options.is_migration = true;
             continue;
         }
-        if arg == "--operator" || arg == "--deltas" {
+        let scenarios = [
+            ("--operator", Scenario::Operator),
+            ("--deltas", Scenario::Deltas),
+            ("--storage", Scenario::Storage),
+        ];
+        if let Some((_, scenario)) = scenarios.into_iter().find(|(flag, _)| arg == *flag) {
             if options.settings.scenario != Scenario::Faults {
                 return Err(format!("choose only one scenario; usage: {USAGE}"));
             }
-            options.settings.scenario =
-                if arg == "--deltas" { Scenario::Deltas } else { Scenario::Operator };
+            options.settings.scenario = scenario;
             continue;
         }
         let (name, value) = match arg.split_once('=') {

@@ -6,7 +6,7 @@
 
 mod actions;
 mod fleet;
-mod invariants;
+pub(crate) mod invariants;
 mod recovery;
 
 use std::time::Duration;

@@ -3,7 +3,13 @@
 //! turmoil runs all of its hosts in every step, so it cannot stop one as `SIGSTOP` does. Its hosts
 //! therefore play only the kernels, and each agent runs in a [`Process`] beside its host.
 
-use std::{cell::Cell, io, net::IpAddr, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    io,
+    net::IpAddr,
+    time::Duration,
+};
 
 use raft::rt::simulation::SystemClocks;
 use tokio::{
@@ -22,6 +28,8 @@ struct ProcessClock {
 
 thread_local! {
     static CURRENT: Cell<Option<ProcessClock>> = const { Cell::new(None) };
+    /// Seconds by which a host's wall clock is ahead.
+    static CLOCK_ERRORS: RefCell<BTreeMap<IpAddr, i64>> = const { RefCell::new(BTreeMap::new()) };
     static STEP_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
@@ -43,7 +51,13 @@ pub(crate) fn current_ip() -> Option<IpAddr> {
 /// Reads the current process's clocks. `epoch` is the Unix time at which the simulation starts.
 pub(crate) fn system_clocks(epoch: Duration) -> SystemClocks {
     let suspended = CURRENT.get().map_or(Duration::ZERO, |clock| clock.suspended);
+    let error = CLOCK_ERRORS.with_borrow(|errors| errors.get(&current_ip()?).copied());
+    let epoch = Duration::from_secs(epoch.as_secs().saturating_add_signed(error.unwrap_or(0)));
     SystemClocks { wall: epoch + now(), uptime: now(), suspended }
+}
+
+pub(crate) fn set_clock_error(ip: IpAddr, seconds: i64) {
+    CLOCK_ERRORS.with_borrow_mut(|errors| errors.insert(ip, seconds));
 }
 
 /// Makes the order in which a runtime drops its tasks independent of earlier seeds. That order

@@ -17,13 +17,14 @@ use crate::{
     history::{Check, Violation},
     operator, process,
     scenario::{self, Report},
+    storage,
 };
 
 /// `true` if this build seeds tokio's `select!`, without which a seed does not repeat exactly.
 pub const IS_REPLAYABLE: bool = cfg!(tokio_unstable);
 
 /// The planted bugs, each with the check that must catch it.
-pub const PLANTED_BUGS: [(PlantedBug, Check); 8] = [
+pub const PLANTED_BUGS: [(PlantedBug, Check); 11] = [
     (PlantedBug::MissingFsync, Check::Durability),
     (PlantedBug::StaleConsistentRead, Check::Linearizability),
     (PlantedBug::DoubleApply, Check::AtMostOnce),
@@ -32,6 +33,9 @@ pub const PLANTED_BUGS: [(PlantedBug, Check); 8] = [
     (PlantedBug::DeadVoterStays, Check::Membership),
     (PlantedBug::LostAgentDelta, Check::Delta),
     (PlantedBug::LostPeerDelta, Check::Delta),
+    (PlantedBug::SecondHistory, Check::Recovery),
+    (PlantedBug::UnreadableEntryStopsRaft, Check::Recovery),
+    (PlantedBug::CopyOutvotesOriginal, Check::LastCopy),
 ];
 /// Maximum number of seeds within which a planted bug must be caught.
 const MAX_PLANTED_SEEDS: u64 = 100;
@@ -50,6 +54,8 @@ pub enum Scenario {
     Operator,
     /// Catalog changes, with a comparison of patched results and full reads.
     Deltas,
+    /// Faults of files, memory and clocks.
+    Storage,
 }
 
 impl Scenario {
@@ -58,6 +64,7 @@ impl Scenario {
         match check {
             Check::Membership => Self::Operator,
             Check::Delta | Check::DeltaUse => Self::Deltas,
+            Check::Recovery | Check::LastCopy => Self::Storage,
             _ => Self::Faults,
         }
     }
@@ -68,6 +75,7 @@ impl Scenario {
             Self::Faults => "cargo xtask sim",
             Self::Operator => "cargo xtask sim --operator",
             Self::Deltas => "cargo xtask sim --deltas",
+            Self::Storage => "cargo xtask sim --storage",
         }
     }
 }
@@ -100,6 +108,7 @@ pub fn run(seed: u64, settings: &Settings) -> Report {
         Scenario::Faults => scenario::run,
         Scenario::Operator => operator::run,
         Scenario::Deltas => deltas::run,
+        Scenario::Storage => storage::run,
     };
     let thread = thread::Builder::new().name(format!("seed {seed}")).stack_size(STACK_BYTES);
     let spawned = thread.spawn(move || {

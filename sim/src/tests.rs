@@ -62,6 +62,18 @@ fn cluster_survives_operator_actions_of_more_seeds() {
 }
 
 #[test]
+fn cluster_survives_faults_of_storage() {
+    // A bad bit in the leader's log, a copy of a differing leader, and the first server's image.
+    assert_scenario_passes(Scenario::Storage, [35, 29, 55]);
+}
+
+#[test]
+#[ignore = "release: seeds"]
+fn cluster_survives_each_single_fault_of_storage() {
+    assert_scenario_passes(Scenario::Storage, 56..=62);
+}
+
+#[test]
 fn patched_results_equal_full_reads() {
     // This seed has a staged import.
     assert_scenario_passes(Scenario::Deltas, [21]);
@@ -77,7 +89,9 @@ fn patched_results_equal_full_reads_in_every_topology() {
 #[ignore = "release: harness"]
 fn planted_bugs_are_caught() {
     // The search starts at seeds whose faults are known to expose each bug.
-    for ((bug, check), first_seed) in PLANTED_BUGS.into_iter().zip([3, 1, 1, 1, 2, 2, 1, 1]) {
+    for ((bug, check), first_seed) in
+        PLANTED_BUGS.into_iter().zip([3, 1, 1, 1, 2, 2, 1, 1, 6, 35, 29])
+    {
         crate::catch(bug, check, first_seed).unwrap();
     }
 }

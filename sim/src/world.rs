@@ -58,8 +58,13 @@ impl Agent {
     }
 
     pub(crate) fn kill(&mut self) {
+        // A dropped server still writes, which a killed one cannot.
+        let image = self.machine.files.as_ref().map(|files| (files.clone(), files.image()));
         if let Some(process) = self.process.take() {
             process.enter(|| self.started = Arc::default());
+        }
+        if let Some((files, image)) = image {
+            files.restore(&image);
         }
         self.is_paused = false;
     }
@@ -144,6 +149,7 @@ impl World {
             metrics: Arc::default(),
             epoch: self.epoch,
             disk,
+            files: None,
             is_disk_full: Arc::default(),
             network: self.network.clone(),
             gossip,
@@ -179,8 +185,22 @@ impl World {
         if until.as_millis().is_multiple_of(GOSSIP_INTERVAL_MS) {
             self.probe_members();
             self.record_differences();
+            self.restart_on_request()?;
         }
         self.history.events().violation.clone().map_or(Ok(()), Err)
+    }
+
+    /// Restarts the servers that ask for it, as the `consul agent` command does.
+    fn restart_on_request(&mut self) -> Result<(), Violation> {
+        for (id, agent) in &mut self.agents {
+            let request = agent.with(|it| it.server.as_ref()?.restart_needed().now_or_never());
+            if request.flatten().is_some() {
+                self.history.note("restarts that a server asked for", id);
+                agent.kill();
+                agent.start()?;
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn record_differences(&mut self) {

@@ -38,7 +38,7 @@ pub(super) fn follows(world: &World, leader: &LocalStatus, id: AgentId) -> Resul
 }
 
 /// Checks that all running servers are healthy voters of one cluster.
-pub(super) fn one_cluster(world: &World) -> Result<LocalStatus, String> {
+pub(crate) fn one_cluster(world: &World) -> Result<LocalStatus, String> {
     let leader = leader_status(world)?;
     for id in running_servers(world) {
         if !follows(world, &leader, id)? {
@@ -75,7 +75,7 @@ pub(super) fn can_spare(world: &World, leader: &LocalStatus, target: AgentId) ->
 }
 
 /// Returns the store if it is the same on all running servers.
-pub(super) fn equal_stores(world: &World) -> Result<Arc<Store>, String> {
+pub(crate) fn equal_stores(world: &World) -> Result<Arc<Store>, String> {
     let mut stores = running_servers(world).into_iter().filter_map(|id| world.agents[&id].store());
     let first = stores.next().ok_or("no server is running")?;
     let bytes = first.write_snapshot().map_err(|error| error.to_string())?;

@@ -9,12 +9,7 @@ use failures::Failure;
 use openraft::{Raft, async_runtime::watch::WatchReceiver};
 
 use crate::{
-    failure::HealthTracker,
-    kept,
-    log::LogStore,
-    machine::StateMachine,
-    rt::{self, PlantedBug},
-    types::TypeConfig,
+    failure::HealthTracker, kept, log::LogStore, machine::StateMachine, rt, types::TypeConfig,
 };
 
 const MIN_INTERVAL: Duration = Duration::from_secs(300);
@@ -37,7 +32,7 @@ pub(crate) struct Scrubber {
 impl Scrubber {
     pub(crate) async fn run(self) {
         let snapshots = self.machine.snapshots();
-        if snapshots.directory().is_none() || PlantedBug::UnreadableEntryStopsRaft.is_planted() {
+        if snapshots.directory().is_none() {
             return;
         }
         let min_interval = if rt::is_simulated() { SIMULATED_INTERVAL } else { MIN_INTERVAL };
@@ -100,7 +95,7 @@ impl Scrubber {
         failures::notice!(error, %damage, "found a damaged Raft file; rewriting it from memory; check the disk");
         let Some(directory) = self.machine.snapshots().directory().cloned() else { return };
         let damage = damage.to_string();
-        drop(rt::run_blocking(move || kept::record_damage(&directory, &damage)).await);
+        let _ = rt::run_blocking(move || kept::record_damage(&directory, &damage)).await;
     }
 
     /// Begins a new segment, and purges the earlier ones behind a new snapshot.
