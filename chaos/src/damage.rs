@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 
 use product_tests::random::Random;
 
+/// A file in the home directory of a host whose Raft files this round has damaged.
+pub(crate) const MARKER: &str = "damage-injected";
 const ACTIVE_SEGMENT: &str = "raft.db";
 const SNAPSHOT_PREFIX: &str = "snapshot-";
 

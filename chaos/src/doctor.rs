@@ -6,10 +6,21 @@
 use product_tests::hosts::Output;
 use serde_json::Value;
 
+use crate::damage;
 use crate::node::Cluster;
 use crate::testbed::{Testbed, rows, text};
 
 pub(crate) fn require_ok(testbed: &Testbed, cluster: Cluster) -> Result<(), String> {
+    // Follow the remedy of `server.files-damaged` only where the damage was injected. A path that
+    // cannot be deleted shows as that finding.
+    for host in cluster.servers().into_iter().map(|node| testbed.host(node)) {
+        if std::fs::remove_file(host.home.join(damage::MARKER)).is_ok() {
+            let raft = host.data_dir().join("raft");
+            drop(std::fs::remove_dir_all(raft.join("damaged")));
+            drop(std::fs::remove_file(raft.join("damaged-snapshot")));
+            drop(std::fs::remove_file(raft.join("damaged.txt")));
+        }
+    }
     let host = testbed.host(cluster.first_server());
     let goal = format!("`consul doctor` in {cluster} to have no finding");
     testbed.wait(&goal, || evaluate(&host.run("consul doctor -format=json")))

@@ -44,6 +44,7 @@ fn inject(testbed: &Testbed, fault: Fault) -> Result<(), String> {
         }
         Fault::Damage(node, seed) => {
             testbed.stop(node, Program::Agent, "KILL")?;
+            testbed.host(node).write(damage::MARKER, "");
             let changes = damage::apply(&testbed.host(node).data_dir().join("raft"), seed);
             let changes = changes.map_err(|e| format!("cannot damage the files of {node}: {e}"))?;
             progress::print(&format!("  {node}: {changes}"));

@@ -65,7 +65,7 @@ Usage: cargo xtask <command>
   storm [--peered] [--rounds=200] [--seed=N]
                Repeatedly kill -9 a server under writes and check that no acknowledged write is lost.
                With --peered, kill two peered servers during a full sync and check that they converge
-  sim [--operator | --deltas] [--seeds=200] [--seed=S] [--planted | --plant=BUG] [--log=FILTER]
+  sim [--operator | --deltas | --storage] [--seeds=200] [--seed=S] [--planted | --plant=BUG] [--log=FILTER]
                Simulate clusters under faults in virtual time (docs/internals/testing.md). --seed alone
                replays one seed with its log. --planted checks that the planted bugs are caught
   sim --migration [--seeds=20] [--seed=S]

@@ -54,6 +54,9 @@ fn servers_recover_also_after_a_new_gossip_key_and_doctor_is_ok_again() {
         }
         start_agent(&s3);
         assert_recovers(&s1, &agent, &s2);
+        let report = s2.eventually("consul doctor -format=json", "server.files-damaged");
+        assert!(report.contains("raft/damaged on s1"), "{report}");
+        fs::remove_dir_all(s1.data_dir().join("raft/damaged")).unwrap();
         for host in [&s2, &s1] {
             host.eventually("consul doctor", HEALTHY);
         }

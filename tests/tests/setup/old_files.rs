@@ -15,9 +15,14 @@ const HCL: &str = r#"performance { raft_multiplier = 2 }
 fn set_up([first, second, third]: [&Host; 3]) -> String {
     [first, second, third].iter().for_each(|host| host.extra_hcl(HCL));
     let tokens = first.init("-servers 3").join_tokens();
+    grow(first, [second, third], &tokens[0])
+}
+
+/// Adds two voters, and returns the management token.
+fn grow(first: &Host, others: [&Host; 2], join_token: &str) -> String {
     thread::scope(|scope| {
-        for host in [second, third] {
-            scope.spawn(|| host.join(&tokens[0]));
+        for host in others {
+            scope.spawn(move || host.join(join_token));
         }
     });
     first.eventually("consul operator raft list-peers | grep -c true", "3");
@@ -80,6 +85,35 @@ fn old_image_regains_its_tokens_and_needs_the_printed_steps_after_a_new_ca() {
         start_agent(&s3);
         wait("the current tokens", has_tokens);
         wait("a certificate of its own", || host_id() == Some(own_id));
+    });
+}
+
+#[test]
+fn image_with_a_join_token_for_servers_follows_the_leader_and_saves_no_state() {
+    hosts::test(|network| {
+        let [s1, s2, s3] = network.hosts(["s1", "s2", "s3"]);
+        [&s1, &s2, &s3].iter().for_each(|host| host.extra_hcl(HCL));
+        let tokens = s1.init("-servers 3").join_tokens();
+        s1.kill();
+        s1.ok(&format!("cp -a {} image", s1.data_dir().display()));
+        start_agent(&s1);
+        s1.eventually("consul kv put early x", "Success");
+        let token = grow(&s1, [&s2, &s3], &tokens[0]);
+        // This write shows that the last promotion is committed.
+        s1.ok("consul kv put grown x");
+        s1.kill();
+        s2.eventually(&format!("consul kv put -token {token} late x"), "Success");
+
+        start_from_image(&s1).wait_for("listening for other servers");
+        s1.eventually("consul kv put returned x", "Success");
+        let list = format!("consul kv get -token {token} -stale -recurse");
+        for host in [&s1, &s2, &s3] {
+            host.eventually(&list, "early:x\ngrown:x\nlate:x\nreturned:x");
+        }
+        s1.eventually("consul operator raft list-peers | grep -c true", "3");
+        for path in ["raft/snapshot-diverged", "raft/superseded"] {
+            assert!(!s1.data_dir().join(path).exists(), "{path}");
+        }
     });
 }
 

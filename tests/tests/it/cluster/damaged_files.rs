@@ -92,7 +92,8 @@ fn delete_first_segment(raft: &Path) {
 }
 
 fn corrupt_snapshots(raft: &Path) {
-    for name in raft_files(raft).keys().filter(|name| name.starts_with("snapshot-")) {
+    let index = |name: &str| name.strip_prefix("snapshot-")?.parse::<u64>().ok();
+    for name in raft_files(raft).keys().filter(|name| index(name).is_some()) {
         edit(&raft.join(name), |bytes| bytes[40] ^= 1);
     }
 }
@@ -113,7 +114,7 @@ fn damage_and_recover(dc: &mut Datacenter, node: &str, damage: Damage, cause: &s
     assert!(raft_files(&raft.join("damaged")) == damaged, "{cause}: the files have changed");
 }
 
-fn stop(dc: &mut Datacenter, node: &str) {
+pub(super) fn stop(dc: &mut Datacenter, node: &str) {
     let mut agent = dc.take(node);
     agent.process.send_signal("TERM").unwrap();
     agent.process.wait(WAIT_TIMEOUT).unwrap();
@@ -173,7 +174,7 @@ fn follower_recovers_from_a_missing_segment_and_from_damaged_snapshots() {
     damage_and_recover(&mut dc, &node, delete_first_segment, "the segment is missing");
     wait_until_whole(&dc, &["key"]);
 
-    // Each stop writes a snapshot.
+    // Each stop writes a snapshot. With both damaged, the server has none to fall back on.
     stop(&mut dc, &node);
     put(&dc, "later", "x");
     dc.launch(&node);
@@ -181,6 +182,26 @@ fn follower_recovers_from_a_missing_segment_and_from_damaged_snapshots() {
     stop(&mut dc, &node);
     damage_and_recover(&mut dc, &node, corrupt_snapshots, "checksum mismatch");
     wait_until_whole(&dc, &["key", "later"]);
+}
+
+#[test]
+fn majority_with_damaged_newest_snapshots_starts_from_its_logs() {
+    let scratch = Scratch::new("damaged-snapshots").unwrap();
+    let mut dc = Datacenter::start(&scratch, &consul_binary(), "dc1", 3, "");
+    let [behind, damaged @ ..] = SERVERS;
+    put(&dc, "key", "x");
+    wait_until_whole(&dc, &["key"]);
+    dc.kill(behind);
+    put(&dc, "later", "x");
+    for node in damaged {
+        stop(&mut dc, node);
+        corrupt_snapshots(&raft_dir(&dc, node));
+    }
+    dc.launch_all();
+    wait_until_whole(&dc, &["key", "later"]);
+    for raft in damaged.map(|node| raft_dir(&dc, node)) {
+        assert!(raft.join("damaged-snapshot").exists() && !raft.join("damaged").exists());
+    }
 }
 
 #[test]

@@ -5,16 +5,17 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 
 use product_tests::agent::Agent;
-use product_tests::cluster::{Datacenter, FAST_TIMERS, WAIT_TIMEOUT};
+use product_tests::cluster::{Datacenter, FAST_TIMERS};
 use product_tests::scratch::Scratch;
 use product_tests::{dns, ports};
 use serde_json::{Value, json};
 
+use super::damaged_files::stop;
 use crate::consul_binary;
 
 const TOKEN: &str = "7e57f00d-0000-4000-8000-0000000000c0";
 /// A KV value and a node's address, each with the planted text of the same length.
-const VALUES: [&str; 2] = ["right-value", "wrong-value"];
+pub(super) const VALUES: [&str; 2] = ["right-value", "wrong-value"];
 const ADDRESSES: [&str; 2] = ["10.7.7.1", "10.7.7.2"];
 /// A query for the A record of `far.node.consul`.
 const DNS_QUERY: &[u8] = b"\0\x01\x01\0\0\x01\0\0\0\0\0\0\x03far\x04node\x06consul\0\0\x01\0\x01";
@@ -42,14 +43,14 @@ fn crc32(bytes: &[u8]) -> u32 {
     !bytes.iter().fold(u32::MAX, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift))
 }
 
-/// Changes the value and the address in the newest snapshot of a stopped server.
-fn plant_difference(raft: &Path) {
+/// Replaces the first occurrence of each text in the newest snapshot of a stopped server.
+pub(super) fn plant_difference(raft: &Path, changes: &[[&str; 2]]) {
     let names = fs::read_dir(raft).unwrap().map(|file| file.unwrap().file_name());
     let indexes =
         names.filter_map(|it| it.to_str()?.strip_prefix("snapshot-")?.parse::<u64>().ok());
     let path = raft.join(format!("snapshot-{}", indexes.max().unwrap()));
     let mut bytes = fs::read(&path).unwrap();
-    for [right, wrong] in [VALUES, ADDRESSES] {
+    for [right, wrong] in changes {
         let start = bytes.windows(right.len()).position(|it| it == right.as_bytes()).unwrap();
         bytes[start..start + wrong.len()].copy_from_slice(wrong.as_bytes());
     }
@@ -86,7 +87,7 @@ fn run(dc: &Datacenter, command: &str) -> Result<(Option<i32>, Value), String> {
 }
 
 /// Waits until the doctor exits with 0 and has these findings about servers, and returns them.
-fn wait_for_findings(dc: &Datacenter, expected: &[&str]) -> String {
+pub(super) fn wait_for_findings(dc: &Datacenter, expected: &[&str]) -> String {
     dc.wait(&format!("the doctor reports {expected:?}"), || {
         let (exit, report) = run(dc, "doctor")?;
         let mut findings: Vec<&Value> = report["Findings"].as_array().unwrap().iter().collect();
@@ -111,23 +112,36 @@ fn planted_difference_is_reported_and_repaired_without_another_wrong_read() {
     }
     // This also postpones the scheduled comparison, which could repair the follower too early.
     dc.assert_equal_state();
-    let name = dc.followers()[0].spec.node.clone();
-    let mut stopped = dc.take(&name);
-    stopped.process.send_signal("TERM").unwrap();
-    stopped.process.wait(WAIT_TIMEOUT).unwrap();
-    drop(stopped);
+    let leader = dc.leader().spec.node.clone();
+    let [name, third] = [0, 1].map(|index| dc.followers()[index].spec.node.clone());
+    stop(&mut dc, &name);
     let raft = dc.data_dir(&name).join("raft");
-    plant_difference(&raft);
+    plant_difference(&raft, &[VALUES, ADDRESSES]);
+    // The follower misses a write, so it cannot be elected. Without the third server no state has
+    // a majority, so the comparison after its restart does not repair it yet.
+    dc.wait("a write succeeds", || dc.leader().request_json("PUT", "/v1/kv/missed", ""));
+    dc.kill(&third);
     dc.launch(&name);
+    let disputed = [&leader, &name].map(|node| dc.data_dir(node).join("raft/snapshot-disputed"));
+    dc.wait("the restart causes a comparison", || {
+        disputed.iter().all(|path| path.exists()).then_some(()).ok_or_else(String::new)
+    });
     let follower = dc.agent(&name);
-    let client = dc.agent("client");
     assert_eq!(dc.wait("the follower serves reads", || read(follower, "&stale")), VALUES[1]);
     assert_eq!(dc.wait("the follower serves DNS", || look_up(follower)), ADDRESSES[1]);
+    // Each of these results doubles the delay of the next scheduled comparison.
+    for _ in 0..4 {
+        dc.wait("a comparison ends", || run(&dc, "operator raft compare"));
+    }
 
-    let comparison = dc.wait("a comparison covers the follower", || {
+    dc.launch(&third);
+    let follower = dc.agent(&name);
+    let client = dc.agent("client");
+    let comparison = dc.wait("a comparison covers all servers", || {
         let (exit, comparison) = run(&dc, "operator raft compare")?;
         assert_ne!(exit, Some(0), "{comparison}");
-        if exit == Some(1) { Ok(comparison) } else { Err(comparison.to_string()) }
+        let is_decided = exit == Some(1) && comparison["HasMajority"] == true;
+        if is_decided { Ok(comparison) } else { Err(comparison.to_string()) }
     });
     let servers = comparison["Servers"].as_array().unwrap().iter();
     let differing: Vec<&Value> = servers.filter(|it| it["Status"] != "equal").collect();
@@ -145,6 +159,7 @@ fn planted_difference_is_reported_and_repaired_without_another_wrong_read() {
         values.into_iter().try_for_each(|value| value.map(drop)).and_then(|()| address.map(drop))
     });
 
+    disputed.iter().for_each(|path| fs::remove_file(path).unwrap());
     let findings = wait_for_findings(&dc, &["server.repaired"]);
     assert!(findings.contains(&name) && findings.contains("tables kv, nodes"), "{findings}");
     let series = format!("consul_raft_comparison_repaired{{server=\"{name}\",table=\"kv\"}} 1");
