@@ -332,6 +332,7 @@ fn cluster_of_two_and_a_newer_format_are_not_recovered() {
         (!has_record).then_some(()).ok_or_else(String::new)
     });
     dc.kill(node);
+    edit(&log, |bytes| bytes[8] = 1);
     flip_header(&raft_dir(&dc, node));
     let message = failed_start(&mut dc, node);
     assert!(message.contains("restore the data directory from a backup"), "{message}");
