@@ -129,7 +129,8 @@ mod tests {
         let mut last: Option<LogId> = None;
         for (index, symbol) in log.chars().enumerate() {
             let new_term = symbol.to_digit(10).map(u64::from);
-            let id = log_id(new_term.or(last.map(|id| id.leader_id.term)).unwrap(), index as u64);
+            let term = new_term.unwrap_or_else(|| last.unwrap().leader_id.term);
+            let id = log_id(term, index as u64);
             if index >= unrecorded {
                 let command = [symbol as u8];
                 History::record(&mut history, last, id, new_term.is_none().then_some(&command));
