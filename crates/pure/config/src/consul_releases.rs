@@ -16,6 +16,7 @@ const ADDED_BY_PROCONSUL: &[&str] = &[
     "backup",
     "disable_server_admission",
     "peering.datacenter_aliases",
+    "peering.use_https_proxy",
     "raft_max_apply_version",
     "xds.allowed_cidrs",
 ];
