@@ -54,7 +54,7 @@ test("the token dialog previews and adds exports and intentions, but overrides n
   await page.getByLabel("Name of peer").fill("partner");
   await page.getByLabel("Services to export").fill("ledger");
   await page.getByLabel("Allowed callers").fill("web, batch");
-  assert.match((await dialog.textContent()) ?? "", /-name partner -export ledger -allow web -allow batch/);
+  assert.match((await dialog.textContent()) ?? "", /-name partner -partition default -namespace default -export ledger -allow web -allow batch/);
   await press("Generate token");
   await expect(dialog.getByRole("alert").getByText("denial of peer:partner/batch => ledger")).isVisible();
 

@@ -110,11 +110,7 @@ impl RenderContext<'_> {
     fn with_parameters(&self, path: &str, level: TenancyLevel) -> String {
         let parameters = self.location().query_parameters(level).join("&");
         let separator = if path.contains('?') { '&' } else { '?' };
-        if parameters.is_empty() {
-            path.to_owned()
-        } else {
-            format!("{path}{separator}{parameters}")
-        }
+        format!("{path}{separator}{parameters}")
     }
 
     /// Returns the absolute URL of an API path, for use in `curl` commands.

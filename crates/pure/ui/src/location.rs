@@ -9,6 +9,9 @@ use crate::url;
 
 /// The leading segments of a page's path, as in Consul's UI:
 /// `[_PARTITION/][~NAMESPACE/][:PEER/]DATACENTER/`.
+///
+/// In a page's path, an omitted name means `default` on every agent. In an API request or a command
+/// it depends on the agent, the token and the environment, so those always state their names.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PageLocation {
     /// Name of the datacenter. The HTTP handler rejects any datacenter other than the local one.
@@ -71,29 +74,27 @@ impl PageLocation {
         path + &url::encode_segment(&self.datacenter) + "/"
     }
 
-    /// Returns API query parameters such as `partition=lab` and `ns=team`, omitting defaults.
+    /// Returns API query parameters such as `partition=lab` and `ns=team`.
     pub(crate) fn query_parameters(&self, level: TenancyLevel) -> Vec<String> {
         let format_pair =
             |(key, name): (&str, &str)| format!("{key}={}", url::encode_segment(name));
-        self.non_default_names(level, ["partition", "ns"]).map(format_pair).collect()
+        self.names(level, ["partition", "ns"]).map(format_pair).collect()
     }
 
-    /// Returns CLI flags such as ` -partition lab`, omitting defaults.
+    /// Returns CLI flags such as ` -partition lab`.
     pub(crate) fn flags(&self, level: TenancyLevel) -> String {
         let format_pair = |(flag, name): (&str, &str)| format!(" -{flag} {}", quoted(name));
-        self.non_default_names(level, ["partition", "namespace"]).map(format_pair).collect()
+        self.names(level, ["partition", "namespace"]).map(format_pair).collect()
     }
 
-    fn non_default_names<'s>(
+    fn names<'s>(
         &'s self,
         level: TenancyLevel,
         keys: [&'static str; 2],
     ) -> impl Iterator<Item = (&'static str, &'s str)> {
         let Tenancy { partition, namespace } = &self.tenancy;
-        let namespace =
-            if level == TenancyLevel::Namespace { non_default_name(namespace) } else { "" };
-        let names = [non_default_name(partition), namespace];
-        keys.into_iter().zip(names).filter(|(_, name)| !name.is_empty())
+        let namespace = (level == TenancyLevel::Namespace).then_some(&**namespace);
+        keys.into_iter().zip([&**partition].into_iter().chain(namespace))
     }
 }
 

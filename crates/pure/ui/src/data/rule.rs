@@ -105,10 +105,18 @@ impl Rule {
         }
     }
 
-    /// Formats the API's `source` parameter: `web`, `team/web` or `peer:east/web`.
-    pub(crate) fn caller(&self) -> String {
-        let name = self.source_name();
-        if self.peer.is_local() { name } else { format!("peer:{}/{name}", self.peer) }
+    /// Formats the API's `source` and `destination` parameters. Both state their namespace, which
+    /// need not be that of the page.
+    pub(crate) fn api_names(&self) -> [String; 2] {
+        let cluster = match (&*self.peer, &*self.source_partition) {
+            ("", "") => String::new(),
+            ("", partition) => format!("{partition}/"),
+            (peer, _) => format!("peer:{peer}/"),
+        };
+        [
+            format!("{cluster}{}/{}", self.source_namespace, self.source),
+            format!("{}/{}", self.namespace, self.destination),
+        ]
     }
 
     /// Formats the source without its peer: `web`, `team/web` or `finance/team/web`.
@@ -130,7 +138,7 @@ impl Rule {
             && self.sameness_group.is_empty()
     }
 
-    /// Formats the API's `destination` parameter.
+    /// Formats the destination: `db` or `team/db`.
     pub(crate) fn destination_name(&self) -> String {
         qualified_name(&self.namespace, &self.destination)
     }

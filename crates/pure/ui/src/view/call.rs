@@ -1,7 +1,7 @@
 //! The "Can A call B?" page: a form, and the hops of the call that it names.
 
 use askama::Template;
-use model::{PeerName, Str, tenancy::DEFAULT};
+use model::{PeerName, Str};
 use syntax::shell::quoted;
 
 use super::{ICONS, panel::ReportPanel};
@@ -72,15 +72,9 @@ fn peer_choices<'a>(context: &'a RenderContext<'a>, chosen: &'a Str) -> Vec<Peer
 /// Formats the equivalent command, with names in the form that `consul intention` also takes.
 fn command(context: &RenderContext<'_>, draft: &CallDraft) -> String {
     let own = &context.data.page.location.tenancy.namespace;
-    // The command's default namespace depends on the form of each name, so all or none have one.
-    let has_namespaces = &**own != DEFAULT
-        || [&draft.source_namespace, &draft.namespace, &draft.partition]
-            .iter()
-            .any(|name| !name.is_empty());
     let qualified = |peer: &str, partition: &str, namespace: &str, service: &str| {
         let namespace = if namespace.is_empty() { &**own } else { namespace };
-        let name =
-            if has_namespaces { format!("{namespace}/{service}") } else { service.to_owned() };
+        let name = format!("{namespace}/{service}");
         match (peer, partition) {
             ("", "") => name,
             ("", _) => format!("{partition}/{name}"),

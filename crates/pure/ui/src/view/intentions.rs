@@ -196,7 +196,7 @@ fn row<'a>(context: &RenderContext<'_>, rule: &'a Rule) -> Row<'a> {
 }
 
 fn delete_dialog(context: &RenderContext<'_>, rule: &Rule) -> DeleteDialog {
-    let (source, destination) = (rule.caller(), rule.destination_name());
+    let [source, destination] = rule.api_names();
     let query = format!(
         "source={}&destination={}",
         url::encode_segment(&source),

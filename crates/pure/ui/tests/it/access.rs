@@ -110,10 +110,7 @@ fn pages_never_contain_secrets() {
         assert!(!sample.html(path).contains(SECRET), "{path}");
     }
     let token = sample.html(&format!("fra1/acls/tokens/{TOKEN_ACCESSOR_ID}"));
-    assert!(
-        token.contains(&format!("data-reads=\"/v1/acl/token/{TOKEN_ACCESSOR_ID}\"")),
-        "{token}"
-    );
+    assert!(token.contains(&format!("data-reads=\"/v1/acl/token/{TOKEN_ACCESSOR_ID}?")), "{token}");
 }
 
 #[test]

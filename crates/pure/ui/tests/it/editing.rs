@@ -67,9 +67,9 @@ fn entry_is_written_and_deleted_with_its_index() {
     let path = "fra1/config/service-defaults/products";
     let index = document(&sample, path).row.modify_index;
     let html = sample.html(&format!("{path}?delete=1"));
-    assert!(index > 0 && html.contains(&format!("\"PUT /v1/config?cas={index}\"")), "{html}");
+    assert!(index > 0 && html.contains(&format!("\"PUT /v1/config?cas={index}&")), "{html}");
     assert!(html.contains(&format!("DELETE /v1/config/service-defaults/products?cas={index}")));
-    assert!(sample.html("fra1/config/create").contains("\"PUT /v1/config?cas=0\""));
+    assert!(sample.html("fra1/config/create").contains("\"PUT /v1/config?cas=0&"));
     assert!(!sample.data("fra1/config/create?kind=nonsense").is_found());
 }
 
@@ -192,7 +192,8 @@ fn no_command_deletes_another_folder() {
     assert!(!sample.html("fra1/kv//a/edit?delete=1").contains("consul kv "));
     let html = sample.html("fra1/kv/d%2F../?delete=1");
     assert!(html.contains(">e<") && !html.contains("recurse"), "{html}");
-    assert!(sample.html("fra1/kv/b/?delete=1").contains("consul kv delete -recurse b/"));
+    let command = "consul kv delete -partition default -namespace default -recurse b/";
+    assert!(sample.html("fra1/kv/b/?delete=1").contains(command));
 }
 
 #[test]

@@ -15,6 +15,7 @@ mod rendered;
 mod reports;
 mod sample;
 mod sample_mesh;
+mod tenancy;
 mod text;
 mod topology;
 mod traffic;

@@ -15,7 +15,7 @@ use super::{
     text::{row, rows},
 };
 
-const PAGES: &[&str] = &[
+pub(crate) const PAGES: &[&str] = &[
     "fra1/topology",
     "fra1/proxies",
     "fra1/services/web/topology",

@@ -189,10 +189,10 @@ fn overview_lists_former_hosts_and_active_join_tokens() {
 fn call_page_quotes_its_command_and_checks_only_a_complete_call() {
     let sample = SampleCluster::new();
     let html = sample.html("fra1/call?source=a%20b&destination=c%3Bd&destination-peer=ams1");
-    assert!(html.contains("call &#39;a b&#39; &#39;peer:ams1/c;d&#39;"), "{html}");
+    assert!(html.contains("&#39;default/a b&#39; &#39;peer:ams1/default/c;d&#39;"), "{html}");
     assert!(html.contains("report=call"));
     let html = sample.html("fra1/call?source=a&source-peer=ams1&source-ns=team&destination=b");
-    assert!(html.contains("call peer:ams1/team/a default/b"), "{html}");
+    assert!(html.contains("call -partition default peer:ams1/team/a default/b"), "{html}");
     assert!(!sample.html("fra1/call?source=a").contains("report=call"));
 }
 
@@ -284,7 +284,7 @@ fn only_a_disconnected_dialer_can_retry() {
     let sample = SampleCluster::new();
     let html = sample.html("fra1/peers");
     assert_eq!(html.matches("data-retry=").count(), 1);
-    assert!(html.contains(r#"data-retry="/v1/peering/retry/warehouse-gdansk""#));
+    assert!(html.contains(r#"data-retry="/v1/peering/retry/warehouse-gdansk?partition=default""#));
     let html = sample.data_with_rules("fra1/peers", r#"peering = "read""#).html(&shell());
     assert!(!html.contains("data-retry=") && html.contains("Retrying needs"), "{html}");
 }
